@@ -197,7 +197,8 @@ impl Segment {
         if self.size + incoming.size > u64::from(config.segment_bytes) && self.size > 0 {
             Some(RollReason::Size)
         } else if self.size > 0
-            && self.waited_ms(incoming.max_timestamp, now_ms) > config.segment_ms - self.jitter_ms
+            && incoming.segment_age_ms(self.first_timestamp, self.created_ms, now_ms)
+                > config.segment_ms - self.jitter_ms
         {
             Some(RollReason::Time)
         } else if self.size > 0
@@ -286,13 +287,15 @@ impl Segment {
         self.size += batch.size_in_bytes() as u64;
         self.next_offset = batch.next_offset();
     }
+}
 
-    /// Age of the segment: by the records' timestamps if they have any, otherwise by the clock.
-    fn waited_ms(&self, incoming_timestamp: i64, now_ms: i64) -> i64 {
-        if self.first_timestamp >= 0 {
-            incoming_timestamp.saturating_sub(self.first_timestamp)
+impl Incoming {
+    /// Age of the segment that this batch would join: by the records' timestamps if they have any, otherwise by the clock.
+    pub(crate) fn segment_age_ms(&self, first_timestamp: i64, created_ms: i64, now_ms: i64) -> i64 {
+        if first_timestamp >= 0 {
+            self.max_timestamp.saturating_sub(first_timestamp)
         } else {
-            now_ms.saturating_sub(self.created_ms)
+            now_ms.saturating_sub(created_ms)
         }
     }
 }

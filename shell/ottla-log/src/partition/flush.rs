@@ -370,7 +370,12 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
         };
         let must_roll = match &state.segments.active {
             Some(active) => active.roll_reason(&incoming, &state.config, now_ms).is_some(),
-            None => facts.must_roll(&incoming, state.config.segment_bytes),
+            // After a start the indexes are not in memory, and recovery does not know `segment.ms` yet.
+            None => {
+                facts.must_roll(&incoming, state.config.segment_bytes)
+                    || state.is_configured
+                        && facts.is_older(state.config.segment_ms, &incoming, now_ms)
+            }
         };
         if must_roll {
             break;
@@ -396,6 +401,11 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
 }
 
 impl SegmentRecord {
+    fn is_older(&self, segment_ms: i64, incoming: &Incoming, now_ms: i64) -> bool {
+        self.size > 0
+            && incoming.segment_age_ms(self.first_timestamp, self.created_ms, now_ms) > segment_ms
+    }
+
     /// Whether a batch needs a new segment, as far as this can be decided without the indexes.
     fn must_roll(&self, incoming: &Incoming, segment_bytes: u32) -> bool {
         let full = self.size > 0 && self.size + incoming.size > u64::from(segment_bytes);

@@ -35,3 +35,28 @@ fn an_idle_log_expires() {
         assert_eq!((partition.offsets().log_start, partition.offsets().log_end), (2, 2));
     });
 }
+
+/// Goal: `segment.ms` also ends a segment that began before the start, so that its records can expire.
+#[test]
+fn a_busy_log_expires_after_a_restart() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let mut starts = Vec::new();
+        for appends in [1, 10] {
+            let options = DataDirOptions { retention_check_ms: 1000, ..small(Path::new("/data")) };
+            let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+            let config = LogConfig { segment_ms: 25_000, retention_ms: 75_000, ..config() };
+            let partition = dir.create_partition(&id("t", 1, 0), config).unwrap();
+            for _ in 0..appends {
+                let now_ms = env.wall_ms();
+                let options = AppendOptions::client(0, now_ms);
+                partition.append(batch(&[b"v"], now_ms), &options).unwrap();
+                env.sleep(Duration::from_secs(10)).await;
+            }
+            starts.push(partition.offsets().log_start);
+            dir.close().await;
+        }
+        assert_eq!(starts, [0, 3]);
+    });
+}
