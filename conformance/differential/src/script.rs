@@ -1,4 +1,4 @@
-//! Reads the scripts from their files, and creates one script for each version and case.
+//! Reads the scripts from their files, and creates one script for each state, version and case.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ const MERGED: &str = "..case";
 /// One script in one version and one case.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestScript {
-    /// `family/script[/case][@vN]`.
+    /// `family[/state]/script[/case][@vN]`.
     pub(crate) name: String,
     /// The tested API and its version.
     pub(crate) subject: Option<(ApiKey, i16)>,
@@ -102,7 +102,19 @@ struct ScriptFile {
     #[serde(default)]
     #[expect(dead_code, reason = "for the reader of the file")]
     about: String,
+    /// If a file has states, each of its scripts is played once in each of them.
+    #[serde(default)]
+    states: BTreeMap<String, ScriptState>,
     script: Vec<ScriptEntry>,
+}
+
+/// Steps that bring a broker into a state. Their answers are not compared.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ScriptState {
+    /// The state in which the steps begin.
+    after: Option<String>,
+    steps: Vec<ScriptStep>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -134,10 +146,11 @@ pub(crate) fn load(folder: &Path) -> Result<Vec<RequestScript>, String> {
         let text = std::fs::read_to_string(path).map_err(at)?;
         let file: ScriptFile =
             toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
-        for entry in &file.script {
-            entry
-                .expand(&family, &mut scripts)
-                .map_err(|e| format!("{family}/{}: {e}", entry.name))?;
+        if file.states.is_empty() {
+            scripts.extend(file.scripts(&family, &[])?);
+        }
+        for state in file.states.keys() {
+            scripts.extend(file.scripts(&format!("{family}/{state}"), &file.steps_to(state)?)?);
         }
     }
     let mut names: Vec<&str> = scripts.iter().map(|script| script.name.as_str()).collect();
@@ -145,6 +158,33 @@ pub(crate) fn load(folder: &Path) -> Result<Vec<RequestScript>, String> {
     match names.windows(2).find(|pair| pair[0] == pair[1]) {
         Some(pair) => Err(format!("two scripts are called {}", pair[0])),
         None => Ok(scripts),
+    }
+}
+
+impl ScriptFile {
+    /// All scripts of the file, each with the steps `first` before its own.
+    fn scripts(&self, prefix: &str, first: &[ScriptStep]) -> Result<Vec<RequestScript>, String> {
+        let mut scripts = Vec::new();
+        for entry in &self.script {
+            let expanded = entry.expand(prefix, &mut scripts);
+            expanded.map_err(|error| format!("{prefix}/{}: {error}", entry.name))?;
+        }
+        for script in &mut scripts {
+            script.steps = [first, &script.steps].concat();
+        }
+        Ok(scripts)
+    }
+
+    fn steps_to(&self, state: &str) -> Result<Vec<ScriptStep>, String> {
+        let (mut name, mut steps) = (state, Vec::new());
+        for _ in 0..=self.states.len() {
+            let one = self.states.get(name).ok_or_else(|| format!("unknown state {name}"))?;
+            let quiet = one.steps.iter().map(|step| ScriptStep { quiet: true, ..step.clone() });
+            steps = quiet.chain(steps).collect();
+            let Some(before) = &one.after else { return Ok(steps) };
+            name = before;
+        }
+        Err(format!("the states before {state} form a circle"))
     }
 }
 

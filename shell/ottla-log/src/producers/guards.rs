@@ -28,6 +28,9 @@ pub enum TransactionRule {
     Any,
     /// Records must belong to the transaction that is open in this partition, or come with the producer's guard.
     Open(Option<TransactionGuard>),
+    /// The same with the newer protocol, where each transaction begins with sequence 0. A partition that does not know
+    /// the producer can thus tell that earlier records are missing.
+    OpenFromZero(Option<TransactionGuard>),
     /// A marker must have a newer epoch than the producer, or the same one while no transaction is open. Otherwise it
     /// is a late one, and would end the producer's next transaction.
     NewerMarker,
@@ -73,7 +76,14 @@ impl TransactionGuards {
     ) -> Result<(), SequenceError> {
         let state = producers.get(batch.producer_id);
         let (fits, reason) = match rule {
-            TransactionRule::Open(guard) if marker.is_none() && batch.is_transactional() => {
+            TransactionRule::OpenFromZero(Some(_))
+                if state.is_none() && batch.base_sequence != 0 =>
+            {
+                (false, (ErrorCode::OutOfOrderSequenceNumber, "the first sequence must be 0"))
+            }
+            TransactionRule::Open(guard) | TransactionRule::OpenFromZero(guard)
+                if marker.is_none() && batch.is_transactional() =>
+            {
                 let known = self.by_producer.get(&batch.producer_id);
                 let is_guarded = guard.is_some() && known == guard.as_ref();
                 let fits = is_guarded || has_open_transaction(state, batch.producer_epoch);

@@ -52,9 +52,10 @@ pub(crate) fn commit_in_transaction(
     let valid = match validate(groups, hard, step, i16::MAX, request) {
         _ if !names_member => Ok(()),
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
-        // Producers know no other error for an old epoch, and end for good.
-        Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
-        Err(ErrorCode::GroupIdNotFound) if version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION => {
+        // Older producers do not know these errors, and would end for good.
+        Err(ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound)
+            if version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION =>
+        {
             Err(ErrorCode::IllegalGeneration)
         }
         valid => valid,

@@ -29,12 +29,16 @@ type GuardOutcomes = BTreeMap<PartitionKey, Result<Option<TransactionGuard>, Err
 /// The coordinator's confirmations for the partitions of one request.
 pub(super) struct Confirmed {
     outcomes: GuardOutcomes,
+    version: i16,
 }
 
 impl Confirmed {
     /// The rule for the append of a transactional batch.
     pub(super) fn rule(&self, topic: Uuid, index: i32) -> Result<TransactionRule, ErrorCode> {
         match self.outcomes.get(&(topic, index)) {
+            Some(outcome) if self.version >= ADDING_VERSION => {
+                outcome.map(TransactionRule::OpenFromZero)
+            }
             Some(outcome) => outcome.map(TransactionRule::Open),
             // This node became the leader after the coordinator was asked. The producer retries, and then the
             // coordinator is asked about this partition too.
@@ -86,7 +90,9 @@ async fn confirm_once<E: Env>(
             outcomes.insert(new.place, Err(ErrorCode::InvalidProducerIdMapping));
         }
     }
-    let Some((producer, new)) = asked else { return Confirmed { outcomes } };
+    let Some((producer, new)) = asked else {
+        return Confirmed { outcomes, version: context.version };
+    };
     let mut partitions = TransactionPartitions::new();
     for one in &new {
         partitions.entry(one.topic.clone()).or_default().push(one.place.1);
@@ -114,7 +120,7 @@ async fn confirm_once<E: Env>(
         }
         outcomes.insert(place, outcome);
     }
-    Confirmed { outcomes }
+    Confirmed { outcomes, version: context.version }
 }
 
 /// The partitions on this node in which a transaction begins with this request. The others that this node leads need no
@@ -159,7 +165,7 @@ mod tests {
     #[test]
     fn partitions_that_nobody_asked_about_are_retried() {
         let outcomes = GuardOutcomes::from([((Uuid::ZERO, 0), Ok(None))]);
-        let confirmed = Confirmed { outcomes };
+        let confirmed = Confirmed { outcomes, version: ABORTABLE_VERSION };
         assert_eq!(confirmed.rule(Uuid::ZERO, 0), Ok(TransactionRule::Open(None)));
         assert_eq!(confirmed.rule(Uuid::ZERO, 1), Err(ErrorCode::NotEnoughReplicas));
     }
