@@ -294,4 +294,12 @@ plants! {
     DeadConsumerStays: "KAFKA-9752: a group waits for dead members",
     /// Partitions that a member is giving up count as free.
     RevokingForgotten: "KAFKA-16147: a partition with two owners",
+    /// The cleaner takes an aborted record for the last value of its key.
+    AbortedKeyMapped: "Redpanda 6664: an aborted record shadowed a committed one",
+    /// The cleaner compacts records of open transactions.
+    CleanedAboveStable: "Redpanda 6664: an aborted record shadowed a committed one",
+    /// The cleaner keeps aborted records, but forgets that they are aborted.
+    AbortedRecordsKept: "Redpanda 16295: aborted records were visible",
+    /// A cleaned segment replaces the old ones without a sync.
+    CleanedNotSynced: "Redpanda 28730: a half-cleaned file was taken for complete",
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::{Disk, Env, File, OpenOptions, contained};
+use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, decompress,
 };
@@ -148,7 +149,8 @@ impl<E: Env> PartitionLog<E> {
         let keys_max = ((limits.map_bytes / SLOT_BYTES) as f64 * limits.map_load) as usize;
         let secret = [env.random_u64(), env.random_u64()];
         let rules = CleaningRules {
-            keys: KeyMap::new(keys_max.min(dirty), limits.map_load, secret),
+            keys: KeyMap::new(keys_max.min(dirty), limits.map_load, secret)
+                .complete_from(range.first_dirty),
             mapped_end: range.first_dirty,
             round_end: range.end,
             now_ms,
@@ -263,7 +265,9 @@ impl<E: Env> Cleaning<E> {
         let is_dirty = header.last_offset() >= self.range.first_dirty;
         if header.is_control() {
             self.transactions.pass_marker(&header, marker);
-        } else if !self.transactions.pass_data(&header) && is_dirty {
+        } else if (!self.transactions.pass_data(&header) || planted(Plant::AbortedKeyMapped))
+            && is_dirty
+        {
             // A panic must cost only this round.
             let mapped = contained(|| self.map_records(&header, &batch));
             self.is_mapped = !mapped.map_err(|panicked| self.damaged(&panicked))??;
@@ -288,17 +292,17 @@ impl<E: Env> Cleaning<E> {
                 Some(unpacked.map_err(|error| self.damaged(&error))?)
             }
         };
+        let mut keys = Vec::new();
         for record in RecordRefs::new(header, unpacked.as_deref().unwrap_or(packed)) {
             let record = record.map_err(|error| self.damaged(&error))?;
-            let Some(key) = record.key.filter(|_| record.offset >= self.range.first_dirty) else {
-                continue;
-            };
-            if !self.rules.keys.put(key, record.offset) {
-                return Ok(false);
-            }
-            self.rules.mapped_end = record.offset + 1;
+            let key = record.key.filter(|_| record.offset >= self.range.first_dirty);
+            keys.extend(key.map(|key| (key, record.offset)));
         }
-        Ok(true)
+        let taken = self.rules.keys.put(&keys);
+        if let Some((_, last)) = keys[..taken].last() {
+            self.rules.mapped_end = last + 1;
+        }
+        Ok(taken == keys.len())
     }
 
     /// Copies the next batch. Returns the number of bytes read and written, or `None` at the end of the round.
@@ -342,6 +346,9 @@ impl<E: Env> Cleaning<E> {
             let mut rest = segments[..mapped].iter().copied();
             for count in groups(&segments[..mapped], end, &self.config) {
                 self.groups.push_back(rest.by_ref().take(count).collect());
+            }
+            if planted(Plant::AbortedRecordsKept) {
+                self.aborted.clear();
             }
             self.transactions = TransactionTrack::new(std::mem::take(&mut self.aborted));
             self.totals.keys = self.rules.keys.len();
@@ -398,7 +405,9 @@ impl<E: Env> Cleaning<E> {
         let path = |kind| self.log.cleaned_path(base_offset, kind);
         let log = path(SegmentFileKind::Log);
         writer.write_pending().map_err(DiskError::at("write", &log))?;
-        writer.file.sync_data().map_err(DiskError::at(SYNC_NEW, &log))?;
+        if !planted(Plant::CleanedNotSynced) {
+            writer.file.sync_data().map_err(DiskError::at(SYNC_NEW, &log))?;
+        }
         let (_, mut indexes) = writer.segment.clone().seal(writer.record.modified_ms);
         let mut aborted = crate::index::TxnIndex::new();
         writer.aborted.iter().for_each(|one| aborted.append(*one));
@@ -436,8 +445,8 @@ impl<E: Env> Cleaning<E> {
             }
             let Some(reader) = &mut self.reader else { continue };
             let source = FileView { file: &**reader.file, size: reader.record.size };
-            let path = self.log.folder();
-            match reader.walk.next_batch(&source).map_err(DiskError::at("read", &path))? {
+            let next = reader.walk.next_batch(&source);
+            match next.map_err(|error| DiskError::at("read", &self.log.folder())(error))? {
                 Ok(Some((_, header, batch))) => return Ok(Some((header, batch))),
                 Ok(None) => self.reader = None,
                 Err(damage) => return Err(self.damaged(&damage)),
@@ -465,6 +474,8 @@ impl<E: Env> SegmentWriter<E> {
 
     fn write_pending(&mut self) -> std::io::Result<()> {
         self.file.write_all_at(&self.pending, self.written)?;
+        // Otherwise the sync of the whole segment would occupy the disk, and appends would wait for it.
+        let _ = self.file.start_writeback(self.written, self.pending.len() as u64);
         self.written += self.pending.len() as u64;
         self.pending.clear();
         Ok(())

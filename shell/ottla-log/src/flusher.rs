@@ -39,6 +39,9 @@ const SHORT_FLUSH_MS: u64 = 1_000;
 /// Interval of retention while the disk is short of space.
 const SHORT_RETENTION_MS: u64 = 10_000;
 
+/// A checkpoint for the log cleaner follows the last one after this many times its duration, and at least after [`TICK`].
+const CLEANER_PAUSE_FACTOR: u32 = 20;
+
 /// Why a pass stopped early.
 #[derive(Debug)]
 pub(crate) enum Halt {
@@ -71,6 +74,8 @@ pub(crate) struct Flusher<E: Env> {
     /// The last pass stopped early.
     must_retry: bool,
     last_retention: MonoTime,
+    /// Earliest time of a checkpoint that only the log cleaner needs.
+    cleaner_turn: MonoTime,
 }
 
 /// The next work of the loop.
@@ -101,6 +106,7 @@ impl<E: Env> Flusher<E> {
             is_memory_freed: false,
             must_retry: false,
             last_retention: now,
+            cleaner_turn: now,
         }
     }
 
@@ -127,6 +133,9 @@ impl<E: Env> Flusher<E> {
                     continue;
                 }
                 DueWork::Flush => self.flush().await,
+                DueWork::Checkpoint if self.volume.cleaner.is_waiting.load(Ordering::Acquire) => {
+                    self.checkpoint_for_cleaner().await
+                }
                 DueWork::Checkpoint => self.checkpoint(false).await,
                 DueWork::Close => {
                     self.close().await;
@@ -166,12 +175,15 @@ impl<E: Env> Flusher<E> {
         // and all durable entries are in segments, a pass can do nothing, so both reasons must wait.
         let can_help = unflushed > 0 || !is_stalled;
         let is_urgent = can_help && (self.must_retry || wal.take_was_busy());
-        let age = self.volume.env.now().since(self.last_pass);
+        let now = self.volume.env.now();
+        let age = now.since(self.last_pass);
         // Deletions free space only once they are in segments, so a short disk flushes them early.
         let age_max_ms = if self.space.is_short() { SHORT_FLUSH_MS } else { options.flush_age_ms };
         let is_old = age >= Duration::from_millis(age_max_ms.min(options.flush_age_ms));
         let has_deleted = !self.volume.deleted_folders.lock().is_empty();
-        if is_old && self.volume.awaits_checkpoint.load(Ordering::Acquire) {
+        let is_cleaner_due =
+            self.volume.cleaner.is_waiting.load(Ordering::Acquire) && now >= self.cleaner_turn;
+        if (is_old || is_cleaner_due) && self.volume.awaits_checkpoint.load(Ordering::Acquire) {
             return DueWork::Checkpoint;
         }
         if unflushed >= options.flush_bytes || (needs_buffers && unflushed > 0) || is_urgent {
@@ -227,6 +239,16 @@ impl<E: Env> Flusher<E> {
             self.flush_dirty().await?;
         }
         Ok(())
+    }
+
+    /// Paces these checkpoints, because each covers all partitions of the directory.
+    async fn checkpoint_for_cleaner(&mut self) -> Result<(), Halt> {
+        self.volume.cleaner.is_waiting.store(false, Ordering::Release);
+        let began = self.volume.env.now();
+        let done = self.checkpoint(false).await;
+        let now = self.volume.env.now();
+        self.cleaner_turn = now + TICK.max(now.since(began) * CLEANER_PAUSE_FACTOR);
+        done
     }
 
     /// Writes all partitions to segments, then a checkpoint for them.

@@ -39,6 +39,8 @@ pub(crate) struct CleanerNotes {
     pub(crate) changed: Mutex<BTreeSet<u64>>,
     /// Numbers of partitions whose retention waits for it.
     pub(crate) expired: Mutex<BTreeSet<u64>>,
+    /// It cannot go on with some log until there is another checkpoint.
+    pub(crate) is_waiting: AtomicBool,
     /// Whether the directory is closed. The cleaner holds this lock during each step, so a closed directory has no
     /// writer.
     pub(crate) is_closed: RwLock<bool>,

@@ -127,8 +127,7 @@ impl CleaningRules {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let is_last = self.keys.get(key).is_none_or(|last| record.offset >= last);
-        is_last && (record.value.is_some() || keeps_tombstones)
+        !self.keys.is_replaced(key, record.offset) && (record.value.is_some() || keeps_tombstones)
     }
 
     /// A batch whose records are all gone.

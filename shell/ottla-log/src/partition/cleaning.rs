@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_env::{Disk, Env};
+use ottla_plant::{Plant, planted};
 
 use super::state::{DroppedFiles, Replacement, ReplacementStage};
 use super::{LogState, PartitionLog};
@@ -197,6 +198,8 @@ impl<E: Env> PartitionLog<E> {
     fn request_checkpoint(&self, state: &mut LogState) {
         self.mark_dirty(state);
         self.volume.awaits_checkpoint.store(true, Ordering::Release);
+        self.volume.cleaner.is_waiting.store(true, Ordering::Release);
+        self.volume.wal.flush_wanted.notify_one();
     }
 
     /// Puts cleaned segments in use that a durable checkpoint lists. Part of a flush, before it removes files.
@@ -358,7 +361,11 @@ fn facts(state: &LogState) -> LogFacts<'_> {
     LogFacts {
         segments: &state.segments.list,
         log_start: state.offsets.log_start,
-        last_stable: state.reported_offsets().last_stable,
+        last_stable: if planted(Plant::CleanedAboveStable) {
+            i64::MAX
+        } else {
+            state.reported_offsets().last_stable
+        },
         cleaned_end: state.cleaning.cleaned_end,
     }
 }

@@ -17,7 +17,7 @@ const NOW: i64 = 1_000_000;
 /// Rules of a round that has seen the last offsets `keys`.
 fn rules(keys: &[(&str, i64)]) -> CleaningRules {
     let mut map = KeyMap::new(100, 0.9, [1, 2]);
-    keys.iter().for_each(|(key, offset)| assert!(map.put(key.as_bytes(), *offset)));
+    keys.iter().for_each(|(key, offset)| assert_eq!(map.put(&[(key.as_bytes(), *offset)]), 1));
     CleaningRules {
         keys: map,
         mapped_end: 1000,
