@@ -20,11 +20,11 @@ const USAGE: &str =
   --seeds N   number of seeds (100)
   --start S   first seed (0)
   --seed X    run only this seed, and print its figures
-  --height H  scenario. swarm: whole clusters with all kinds of faults; transactions, consumers:
-              the same with transactional clients, or with groups of KIP-848; quorum, partition,
-              controller: state machines alone; broker: one broker with power cuts;
+  --height H  scenario. swarm: whole clusters with all kinds of faults; transactions, consumers,
+              compaction: the same with transactional clients, groups of KIP-848, or the log cleaner;
+              quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
-  --nodes N   number of nodes for swarm, transactions and consumers (1)
+  --nodes N   number of nodes for swarm, transactions, consumers and compaction (1)
   --flush M   ottla.flush: wal (no record may be lost) or none (losses are reported)
   --plant P   activate this planted bug (with the feature `planted`)
   --each      print one line per seed for programs, and continue after a failure
@@ -131,7 +131,11 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
             _ => return Err(format!("unknown flag {flag}")),
         }
     }
-    if let Height::Swarm(of) | Height::Transactions(of) | Height::Consumers(of) = &mut plan.height {
+    if let Height::Swarm(of)
+    | Height::Transactions(of)
+    | Height::Consumers(of)
+    | Height::Compaction(of) = &mut plan.height
+    {
         *of = nodes.max(1);
     }
     plan.seeds = plan.seeds.min(u64::MAX - plan.start);
@@ -187,6 +191,7 @@ fn height(word: &str) -> Result<Height, String> {
         "swarm" => Ok(Height::Swarm(1)),
         "transactions" => Ok(Height::Transactions(1)),
         "consumers" => Ok(Height::Consumers(1)),
+        "compaction" => Ok(Height::Compaction(1)),
         _ => Err(format!(
             "--height is swarm, transactions, consumers, quorum, partition, controller, broker, log, \
              log-life or group-life, not {word}"

@@ -39,6 +39,8 @@ pub enum PlantScenario {
     Transactions,
     /// Three nodes with consumer groups of KIP-848.
     Consumers,
+    /// One node that compacts its logs.
+    Compaction,
 }
 
 impl PlantScenario {
@@ -54,6 +56,7 @@ impl PlantScenario {
             PlantScenario::Cluster => "swarm 3",
             PlantScenario::Transactions => "txns 3",
             PlantScenario::Consumers => "groups 3",
+            PlantScenario::Compaction => "compact 1",
         }
     }
 
@@ -86,12 +89,16 @@ impl PlantScenario {
             PlantScenario::Cluster => three(Focus::Records),
             PlantScenario::Transactions => three(Focus::Transactions),
             PlantScenario::Consumers => three(Focus::Consumers),
+            PlantScenario::Compaction => swarm::run_with(seed, 1, Flush::Wal, Focus::Compaction)
+                .violations
+                .into_iter()
+                .next(),
         };
         first.map(|found| (found.promise.to_owned(), found.text))
     }
 
-    /// The scenario in which a planted bug of transactions or of consumer groups has an effect.
-    fn of_coordinators(plant: Plant) -> Option<PlantScenario> {
+    /// The scenario in which a planted bug of transactions, consumer groups or compaction has an effect.
+    fn focused_on(plant: Plant) -> Option<PlantScenario> {
         match plant {
             Plant::GroupAnsweredEarly
             | Plant::MarkersBeforeDecision
@@ -123,13 +130,17 @@ impl PlantScenario {
             | Plant::DepartureUnnoticed
             | Plant::DeadConsumerStays
             | Plant::RevokingForgotten => Some(PlantScenario::Consumers),
+            Plant::AbortedKeyMapped
+            | Plant::CleanedAboveStable
+            | Plant::AbortedRecordsKept
+            | Plant::CleanedNotSynced => Some(PlantScenario::Compaction),
             _ => None,
         }
     }
 
     /// The scenario in which a planted bug has an effect.
     fn of(plant: Plant) -> PlantScenario {
-        if let Some(scenario) = PlantScenario::of_coordinators(plant) {
+        if let Some(scenario) = PlantScenario::focused_on(plant) {
             return scenario;
         }
         match plant {

@@ -34,6 +34,8 @@ pub enum Height {
     Transactions(u8),
     /// The same with consumer groups of KIP-848.
     Consumers(u8),
+    /// The same with compaction and transactions.
+    Compaction(u8),
 }
 
 impl Height {
@@ -48,6 +50,7 @@ impl Height {
             Height::Controller => "controller".to_owned(),
             Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
+            Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
             Height::Consumers(nodes) => format!("consumers --nodes {nodes}"),
         }
     }
@@ -125,6 +128,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Swarm(nodes) => swarm(nodes, Focus::Records),
         Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),
+        Height::Compaction(nodes) => swarm(nodes, Focus::Compaction),
     };
     catch_unwind(AssertUnwindSafe(run_scenario)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();

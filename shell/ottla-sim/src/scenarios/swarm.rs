@@ -7,6 +7,7 @@
 mod choice;
 mod closing;
 mod cluster;
+mod compacted;
 mod decided;
 mod diary;
 mod directories;
@@ -107,6 +108,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         nodes: cluster.addresses().to_vec(),
         diary: Diary::default(),
         seen: Mutex::default(),
+        table: Mutex::default(),
         stopping: AtomicBool::new(false),
         lives: AtomicU64::new(0),
         grown: AtomicI32::new(1),

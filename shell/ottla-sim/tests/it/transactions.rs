@@ -1,4 +1,4 @@
-//! Short simulations of clusters with transactional clients, and with consumer groups of KIP-848.
+//! Short simulations of clusters with transactional clients, consumer groups of KIP-848, and compaction.
 
 use ottla_sim::runner::Height;
 
@@ -8,6 +8,12 @@ use super::keeps_its_promises;
 fn transactions_keep_their_promises() {
     keeps_its_promises(Height::Transactions(1), 0, 2);
     keeps_its_promises(Height::Transactions(3), 0, 3);
+}
+
+#[test]
+fn compaction_keeps_the_last_values() {
+    keeps_its_promises(Height::Compaction(1), 0, 2);
+    keeps_its_promises(Height::Compaction(3), 0, 2);
 }
 
 #[test]

@@ -136,6 +136,8 @@ pub enum Focus {
     Transactions,
     /// Consumer groups of KIP-848.
     Consumers,
+    /// A compacted topic and transactions. The log cleaner works all the time, also on the internal topics.
+    Compaction,
 }
 
 /// Percentage of focused runs without other workloads, which are quicker.
@@ -155,6 +157,37 @@ impl TransactionWork {
     /// Draws the protocol of a transaction.
     pub(super) fn is_newer(self, random: &mut Random) -> bool {
         random.chance(self.newer_percent)
+    }
+}
+
+/// Settings of the log cleaner.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CompactionWork {
+    roll_ms: u64,
+    /// Memory for the map of keys.
+    map_bytes: u64,
+    delete_retention_ms: u64,
+}
+
+impl CompactionWork {
+    fn new(nodes: usize, random: &mut Random) -> CompactionWork {
+        CompactionWork {
+            roll_ms: [300, 1_500][random.index(2)],
+            map_bytes: [600, 1 << 20][random.index(2)],
+            // As in Kafka, a replica that is away for longer than this misses tombstones and markers.
+            delete_retention_ms: if nodes == 1 { 2_000 } else { 1 << 40 },
+        }
+    }
+
+    /// Settings of each node.
+    pub(super) fn settings(self) -> [(&'static str, String); 5] {
+        [
+            ("log.roll.ms", self.roll_ms.to_string()),
+            ("log.cleaner.backoff.ms", "200".to_owned()),
+            ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),
+            ("log.cleaner.dedupe.buffer.size", self.map_bytes.to_string()),
+            ("log.cleaner.delete.retention.ms", self.delete_retention_ms.to_string()),
+        ]
     }
 }
 
@@ -193,6 +226,7 @@ pub(super) struct Choice {
     pub(super) transactions: Option<TransactionWork>,
     /// Number of members of the consumer group of KIP-848.
     pub(super) consumers: u64,
+    pub(super) compaction: Option<CompactionWork>,
 }
 
 /// How replicas move between log directories.
@@ -255,6 +289,7 @@ impl Choice {
             passing: Vec::new(),
             transactions: None,
             consumers: 0,
+            compaction: None,
         };
         // This draws no number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
@@ -281,7 +316,12 @@ impl Choice {
             self.has_stranger = false;
         }
         let has_both = random.chance(20);
-        if focus == Focus::Transactions || has_both {
+        if focus == Focus::Compaction {
+            self.compaction = Some(CompactionWork::new(self.nodes, random));
+            // The cleaner has work only after the first flush.
+            self.trouble_ms += 15_000;
+        }
+        if focus != Focus::Consumers || has_both {
             self.transactions = Some(TransactionWork {
                 producers: random.between(1, 3),
                 copiers: [0, 1, 2, 2][random.index(4)],
@@ -317,6 +357,9 @@ impl std::fmt::Display for Choice {
         write!(f, ", large from {}", self.large_write_bytes)?;
         if let Some(transactions) = &self.transactions {
             write!(f, ", {transactions:?}")?;
+        }
+        if let Some(compaction) = &self.compaction {
+            write!(f, ", {compaction:?}")?;
         }
         if self.consumers > 0 {
             write!(f, ", {} consumers", self.consumers)?;

@@ -5,6 +5,7 @@
 //! grew again, a missed failover, an observer that stayed behind.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::diary::name_of;
 use super::settled::Places;
-use super::work::{self, CONSUMERS, GROUP, SHORT, place, upgrader};
+use super::work::{self, CONSUMERS, GROUP, SHORT, TABLE, place, upgrader};
 use super::{CALM_LIMIT, SwarmRun, files, replicas};
 use crate::wire::RawConnection;
 
@@ -52,6 +53,7 @@ impl SwarmRun<'_> {
             starts.insert(partition.to_string(), start);
         }
         self.compare_copies(&env).await?;
+        self.check_table(&env, &admin).await?;
         let places = self.until_moved(&env, &admin, calm_since).await?;
         if self.cluster.len() == 1 && places.is_empty() {
             return Ok(());
@@ -320,6 +322,12 @@ impl SwarmRun<'_> {
         for (partition, by_node) in by_partition {
             // Uncommitted metadata records may differ between nodes.
             let is_metadata = partition.starts_with("__cluster_metadata");
+            let is_compacted =
+                partition.starts_with(TABLE) || (partition.starts_with("__") && !is_metadata);
+            if is_compacted && self.setup.choice.compaction.is_some() {
+                // Each replica is compacted on its own.
+                continue;
+            }
             let below = if is_metadata { quorum.high_watermark } else { i64::MAX };
             let start = starts.get(&partition).copied().unwrap_or(0);
             if let Some(wrong) = SameFiles::all(&partition, &by_node, start..below) {
@@ -340,6 +348,15 @@ impl SwarmRun<'_> {
         if self.cluster.len() == 1 {
             return Ok(None);
         }
+        replicas::compare(env, &self.replicas_of(env, partition).await?, partition, range).await
+    }
+
+    /// The nodes that have a partition, with their addresses.
+    pub(super) async fn replicas_of(
+        &self,
+        env: &SimEnv,
+        partition: &TopicPartition,
+    ) -> Result<Vec<(i32, SocketAddr)>, String> {
         let admin = Admin::new(work::connect(env, &self.setup.bootstrap));
         let topic = admin.describe_topic(&partition.topic).await;
         let topic = topic.map_err(|error| error.to_string())?;
@@ -348,8 +365,7 @@ impl SwarmRun<'_> {
             let at = usize::try_from(*node - 1).ok()?;
             Some((*node, *self.cluster.addresses().get(at)?))
         };
-        let nodes: Vec<_> = replicas.iter().filter_map(address).collect();
-        replicas::compare(env, &nodes, partition, range).await
+        Ok(replicas.iter().filter_map(address).collect())
     }
 }
 
@@ -406,9 +422,9 @@ fn disorder(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<Stri
     None
 }
 
-/// Partitions of the topics that clients write to.
+/// Partitions of the topics that clients write to, except the compacted one.
 fn partitions(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Vec<TopicPartition> {
     let keys = reported.first().into_iter().flat_map(BTreeMap::keys);
-    let ours = keys.filter(|(topic, _)| !topic.starts_with("__"));
+    let ours = keys.filter(|(topic, _)| !topic.starts_with("__") && &**topic != TABLE);
     ours.map(|(topic, index)| TopicPartition::new(topic.clone(), *index)).collect()
 }

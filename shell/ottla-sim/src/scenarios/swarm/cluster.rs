@@ -13,7 +13,7 @@ use ottla_env::Env;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use tokio::sync::oneshot;
 
-use super::choice::{Choice, Moves};
+use super::choice::{Choice, CompactionWork, Moves};
 use crate::node::{Flush, PORT};
 
 /// First log directory of a node.
@@ -49,6 +49,7 @@ pub(super) struct SwarmCluster<'a> {
     flush: Flush,
     begins_at: Option<&'static str>,
     moves: Option<Moves>,
+    compaction: Option<CompactionWork>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -70,12 +71,13 @@ impl<'a> SwarmCluster<'a> {
             sim.disk(&member.name).set_large_write_bytes(choice.large_write_bytes);
         }
         let addresses = ips[..choice.nodes].iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
-        let &Choice { nodes: brokers, begins_at, moves, .. } = choice;
+        let &Choice { nodes: brokers, begins_at, moves, compaction, .. } = choice;
         SwarmCluster {
             sim,
             flush,
             begins_at,
             moves,
+            compaction,
             brokers,
             members,
             addresses,
@@ -287,6 +289,7 @@ impl<'a> SwarmCluster<'a> {
                 ("transaction.state.log.min.isr", self.brokers.min(2).to_string()),
             ]);
         }
+        settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         Layers::new(settings.into_iter().map(|(key, value)| Setting::flag(key, value)))

@@ -9,7 +9,7 @@ use ottla_judge::watch::Copied;
 use super::SwarmRun;
 use super::closing::LOOK;
 use super::work::caller::Caller;
-use super::work::{COPIES, LEDGER, copier};
+use super::work::{COPIES, LEDGER, TABLE, copier};
 
 impl SwarmRun<'_> {
     /// Waits until consumers of committed records can read every partition to its end.
@@ -38,7 +38,8 @@ impl SwarmRun<'_> {
                 .clone()
                 .map(move |index| (TopicPartition::new(topic, index), OffsetSpec::Latest))
         });
-        let asked: Vec<_> = partitions.collect();
+        let table = self.setup.choice.compaction.map(|_| TopicPartition::new(TABLE, 0));
+        let asked: Vec<_> = partitions.chain(table.zip(Some(OffsetSpec::Latest))).collect();
         // The high watermark first: markers may arrive between the two questions.
         let ends = admin.list_offsets(&asked, Isolation::ReadUncommitted).await;
         let stable = admin.list_offsets(&asked, Isolation::ReadCommitted).await;

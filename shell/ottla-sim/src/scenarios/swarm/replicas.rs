@@ -11,6 +11,7 @@ use ottla_judge::watch::{Equal, NodeNumber};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::batches;
 
 use crate::wire::RawConnection;
@@ -19,7 +20,7 @@ use crate::wire::RawConnection;
 const FETCH_NEWEST: i16 = 12;
 const FETCH_BYTES: i32 = 1 << 20;
 /// Most responses without records, half a second each.
-const WAITS_MAX: u32 = 20;
+pub(super) const WAITS_MAX: u32 = 20;
 
 /// A hash of each batch, by base offset.
 type BatchHashes = BTreeMap<i64, u64>;
@@ -56,12 +57,7 @@ async fn read(
     let mut found = BatchHashes::new();
     let (mut first, mut next, mut waits) = (start, start, 0);
     while next < end {
-        let request = request(partition, next);
-        let answered = connection.call(&request, FETCH_NEWEST).await;
-        let mut response = answered.map_err(|error| error.to_string())?;
-        let topic = response.responses.pop().ok_or("the response lacks the topic")?;
-        let answer =
-            topic.partitions.into_iter().next().ok_or("the response lacks the partition")?;
+        let answer = fetch(&mut connection, &request(partition, next)).await?;
         if answer.error_code == ErrorCode::OffsetOutOfRange.code() && found.is_empty() {
             // This replica was the leader when records were deleted, and nobody else learned of that. Its records are
             // gone.
@@ -92,7 +88,18 @@ async fn read(
     Ok((first, found))
 }
 
-fn request(partition: &TopicPartition, offset: i64) -> FetchRequest {
+/// Sends a request for one partition.
+pub(super) async fn fetch(
+    connection: &mut RawConnection<SimEnv>,
+    request: &FetchRequest,
+) -> Result<PartitionData, String> {
+    let answered = connection.call(request, FETCH_NEWEST).await;
+    let mut response = answered.map_err(|error| error.to_string())?;
+    let mut topic = response.responses.pop().ok_or("the response lacks the topic")?;
+    Ok(topic.partitions.pop().ok_or("the response lacks the partition")?)
+}
+
+pub(super) fn request(partition: &TopicPartition, offset: i64) -> FetchRequest {
     let wanted = FetchPartition {
         partition: partition.partition,
         current_leader_epoch: -1,

@@ -13,6 +13,7 @@ mod offsets;
 mod producer;
 mod reader;
 mod stranger;
+mod table;
 mod transactional;
 mod transactions;
 pub(super) mod upgrader;
@@ -26,6 +27,7 @@ use ottla_client::{Client, ClientOptions};
 use ottla_env::sim::{Random, SimEnv};
 use ottla_env::{Env, Task};
 use ottla_judge::RecordPlace;
+use ottla_judge::watch::LastValues;
 use parking_lot::Mutex;
 
 pub(super) use observer::ObservedLogs;
@@ -46,6 +48,8 @@ pub(super) const GROWING: &str = "growing";
 /// A topic with transactions, and its copy.
 pub(super) const LEDGER: &str = "ledger";
 pub(super) const COPIES: &str = "copies";
+/// A compacted topic with one partition.
+pub(super) const TABLE: &str = "table";
 /// The group of the classic protocol.
 pub(super) const GROUP: &str = "billing";
 /// The group that copies `LEDGER`.
@@ -77,6 +81,8 @@ pub(super) struct SwarmSetup {
     pub(super) nodes: Vec<SocketAddr>,
     pub(super) diary: Diary,
     pub(super) seen: Mutex<ObservedLogs>,
+    /// The writes to `TABLE`.
+    pub(super) table: Mutex<LastValues>,
     /// Clients must begin nothing new.
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
@@ -100,6 +106,9 @@ impl SwarmSetup {
         if choice.transactions.is_some() {
             topics.push((LEDGER, choice.partitions, vec![segment.clone()]));
             topics.push((COPIES, choice.partitions, vec![segment.clone()]));
+        }
+        if choice.compaction.is_some() {
+            topics.push((TABLE, 1, vec![segment.clone(), ("cleanup.policy", "compact".into())]));
         }
         if choice.has(ClientWork::Trim) {
             topics.push((TRIMMED, 1, vec![segment]));
@@ -230,6 +239,15 @@ fn begin_focused(
         let (env, setup, random) = next();
         let run = consumer_member::run(env.clone(), setup, random, number);
         tasks.push(spawn(&env, "consumer", run));
+    }
+    if choice.compaction.is_some() {
+        let (env, setup, random) = next();
+        tasks.push(spawn(&env, "table writer", table::write(env.clone(), setup, random)));
+        for id in ["table-a", "table-b"] {
+            let (env, setup, random) = next();
+            let run = table::transact(env.clone(), setup, random, id.to_owned());
+            tasks.push(spawn(&env, "table writer", run));
+        }
     }
     tasks
 }

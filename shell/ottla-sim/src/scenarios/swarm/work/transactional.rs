@@ -45,6 +45,9 @@ const ADD_PARTITIONS_NEWEST: i16 = 3;
 const ADD_OFFSETS_NEWEST: i16 = 4;
 const INIT_NEWEST: i16 = 5;
 
+/// The key and the value of a record.
+pub(super) type KeyAndValue = (Option<String>, Option<String>);
+
 /// The transaction cannot be committed: the client must abort it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MustAbort;
@@ -139,15 +142,26 @@ impl<E: Env> TransactionalClient<E> {
         self.caller.coordinator(Coordinates::Transaction, &self.id).await
     }
 
-    /// Appends records to a partition. Returns the offset of the first.
+    /// Appends records without keys to a partition. Returns the offset of the first.
     pub(super) async fn send(
         &mut self,
-        (topic, partition): (&'static str, i32),
+        place: (&'static str, i32),
         values: &[String],
         deadline: MonoTime,
     ) -> Result<i64, MustAbort> {
+        let records: Vec<_> = values.iter().map(|value| (None, Some(value.clone()))).collect();
+        self.send_keyed(place, &records, deadline).await
+    }
+
+    /// Appends records to a partition. Returns the offset of the first.
+    pub(super) async fn send_keyed(
+        &mut self,
+        (topic, partition): (&'static str, i32),
+        records: &[KeyAndValue],
+        deadline: MonoTime,
+    ) -> Result<i64, MustAbort> {
         self.add_partition((topic, partition), deadline).await?;
-        let request = self.produce_request((topic, partition), values);
+        let request = self.produce_request((topic, partition), records);
         while self.caller.env.now() < deadline {
             let leaders = self.caller.topic(topic).await.map(|(_, leaders)| leaders);
             let leader = leaders.and_then(|leaders| leaders.get(partition as usize).copied());
@@ -159,7 +173,7 @@ impl<E: Env> TransactionalClient<E> {
                 match (answer, code) {
                     (Some(answer), Some(ErrorCode::None)) => {
                         *self.sequences.entry((topic, partition)).or_default() +=
-                            values.len() as i32;
+                            records.len() as i32;
                         return Ok(answer.base_offset);
                     }
                     (_, Some(code)) if !code.is_retriable() => return self.fail(),
@@ -177,7 +191,11 @@ impl<E: Env> TransactionalClient<E> {
         Err(MustAbort)
     }
 
-    fn produce_request(&self, place: (&'static str, i32), values: &[String]) -> ProduceRequest {
+    fn produce_request(
+        &self,
+        place: (&'static str, i32),
+        records: &[KeyAndValue],
+    ) -> ProduceRequest {
         let (topic, partition) = place;
         let mut batch = BatchBuilder::new(BatchOptions {
             producer_id: self.producer_id,
@@ -187,8 +205,9 @@ impl<E: Env> TransactionalClient<E> {
             ..BatchOptions::default()
         });
         let now_ms = self.caller.env.wall_ms();
-        for value in values {
-            batch.push(now_ms, None, Some(value.as_bytes()), &[]);
+        for (key, value) in records {
+            let [key, value] = [key, value].map(|text| text.as_deref().map(str::as_bytes));
+            batch.push(now_ms, key, value, &[]);
         }
         let data = PartitionProduceData {
             index: partition,
