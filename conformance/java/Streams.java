@@ -155,6 +155,7 @@ public class Streams {
         List<String> topics = new ArrayList<>(Arrays.asList(SmokeTestDriver.topics()));
         topics.addAll(List.of("fk", "min-raw", "min-suppressed", "sws-raw", "sws-suppressed"));
         createTopics(topics.stream().distinct().toList(), PARTITIONS);
+        avoidMidnight();
         var killer = new Thread(() -> replaceApplications(folder));
         killer.start();
         PrintStream output = System.out;
@@ -173,6 +174,12 @@ public class Streams {
         // They close their stores and leave the group.
         for (Process child : children) child.destroy();
         for (Process child : children) require(child.waitFor(60, TimeUnit.SECONDS), "an application does not end");
+    }
+
+    /** The smoke test aggregates by day and expects one result for each key, so all of its input must have the same date in UTC. */
+    static void avoidMidnight() throws InterruptedException {
+        long day = Duration.ofDays(1).toMillis(), left = day - System.currentTimeMillis() % day;
+        if (left < (SECONDS + 120) * 1000L) Thread.sleep(left + 1000);
     }
 
     /** Runs two applications and kills one of them now and then. Its state stays in its folder. */
