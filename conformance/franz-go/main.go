@@ -98,6 +98,10 @@ func roundTrip(name string, count int, opts ...kgo.Opt) func(context.Context) er
 }
 
 func main() {
+	if len(os.Args) == 3 {
+		host(os.Args[1], os.Args[2])
+		return
+	}
 	check("idempotent produce, acks=all, and consume", roundTrip("f-idem", 5000))
 	check("acks=1", roundTrip("f-acks1", 100, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()))
 	for name, codec := range map[string]kgo.CompressionCodec{

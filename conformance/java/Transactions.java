@@ -29,6 +29,7 @@ public class Transactions {
 
     static final int PARTITIONS = 3;
     static final int RECORDS = 600;
+    static final int KILLS = 20;
     static final String SERVERS = System.getenv().getOrDefault("BOOTSTRAP", "127.0.0.1:9092");
     static final long SEED = Long.parseLong(System.getenv().getOrDefault("SEED", Long.toString(System.nanoTime())));
     static final short REPLICAS = Short.parseShort(System.getenv().getOrDefault("NODES", "1"));
@@ -46,6 +47,7 @@ public class Transactions {
             check("a new producer fences the old one", () -> fence(in, run));
             check("a topic is copied exactly once", () -> copy(in, out, run));
             check("transactions are listed and described", () -> describe(admin, run));
+            if ("1".equals(System.getenv("LONG"))) check("Kafka's copier is killed " + KILLS + " times", () -> killCopiers(admin, run));
         }
         System.exit(failed ? 1 : 0);
     }
@@ -124,6 +126,29 @@ public class Transactions {
         checkCommitted(out, expected);
     }
 
+    /** Kafka's own TransactionalMessageCopier aborts at random, and is killed in each round. */
+    static void killCopiers(Admin admin, String run) throws Exception {
+        String in = "many-" + run, out = "copied-" + run;
+        int count = KILLS * 1000;
+        admin.createTopics(List.of(new NewTopic(in, 1, REPLICAS), new NewTopic(out, PARTITIONS, REPLICAS))).all().get();
+        try (var producer = new KafkaProducer<>(Map.<String, Object>of("bootstrap.servers", SERVERS), new StringSerializer(), new StringSerializer())) {
+            for (int i = 0; i < count; i++) producer.send(new ProducerRecord<>(in, Integer.toString(i)));
+        }
+        var command = new ProcessBuilder("java", "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+            "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", SERVERS, "--input-topic", in, "--input-partition", "0",
+            "--output-topic", out, "--consumer-group", out, "--transactional-id", out, "--transaction-size", "10", "--enable-random-aborts")
+            .redirectError(ProcessBuilder.Redirect.DISCARD);
+        for (int round = 0; ; round++) {
+            require(round < 2 * KILLS, "the copier does not finish");
+            Process copier = command.start();
+            // It prints a line for each transaction.
+            copier.inputReader().lines().limit(round < KILLS ? 20 + random.nextInt(100) : Long.MAX_VALUE).forEach(line -> {});
+            if (round < KILLS) copier.destroyForcibly();
+            if (copier.waitFor() == 0 && round >= KILLS) break;
+        }
+        checkCommitted(out, count);
+    }
+
     /** Ends after some transactions, or if there are no records. */
     static void copySome(KafkaConsumer<String, String> consumer, KafkaProducer<String, String> producer, String out) {
         long idle = System.currentTimeMillis() + 5000;
@@ -163,6 +188,11 @@ public class Transactions {
 
     static void describe(Admin admin, String run) throws Exception {
         int listed = 0;
+        // The markers of the last transaction may still be on their way.
+        long deadline = System.currentTimeMillis() + 30_000;
+        while (admin.describeTransactions(List.of("c-" + run)).description("c-" + run).get().state() == TransactionState.PREPARE_COMMIT) {
+            require(System.currentTimeMillis() < deadline, "the last commit does not complete");
+        }
         for (var listing : admin.listTransactions().all().get()) {
             if (!listing.transactionalId().endsWith(run)) continue;
             listed++;
@@ -204,7 +234,7 @@ public class Transactions {
         try (KafkaConsumer<String, String> consumer = consumer(isolation, null)) {
             consumer.assign(partitions);
             consumer.seekToBeginning(partitions);
-            Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
+            Map<TopicPartition, Long> ends = highWatermarks(partitions);
             long deadline = System.currentTimeMillis() + 30_000;
             while (partitions.stream().anyMatch(partition -> consumer.position(partition) < ends.get(partition))) {
                 require(System.currentTimeMillis() < deadline, "cannot read up to " + ends);
@@ -214,6 +244,13 @@ public class Transactions {
             }
         }
         return values;
+    }
+
+    /** The coordinator answers a commit before it writes the markers, so the last stable offsets may still lack that transaction. */
+    static Map<TopicPartition, Long> highWatermarks(List<TopicPartition> partitions) {
+        try (KafkaConsumer<String, String> consumer = consumer("read_uncommitted", null)) {
+            return consumer.endOffsets(partitions);
+        }
     }
 
     static KafkaProducer<String, String> producer(String id) {

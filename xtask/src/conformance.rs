@@ -7,7 +7,7 @@ mod several;
 use std::process::Command;
 use std::time::Duration;
 
-use clients::{CLIENTS, ConformanceClient};
+use clients::{CHURN, CLIENTS, ConformanceClient};
 
 use crate::broker::StartedBroker;
 use crate::source;
@@ -17,10 +17,11 @@ const USAGE: &str = "usage: cargo xtask conformance [CLIENT...] [OPTIONS]
   --against HOST:PORT   use this running broker
   --binary PATH         the broker; built with --release by default
   --nodes N             start a cluster of N nodes; all are bootstrap servers
-  --restarting          with --nodes: restart one node after the other, every ten seconds
+  --restarting          restart one node after the other, every ten seconds
   --killing             the same, but the nodes are killed
   --every MS            time between restarts, instead of ten seconds
-  --long                run Kafka Streams and Kafka Connect for minutes, and kill their processes often
+  --long                run Kafka Streams, Kafka Connect, Kafka's copier and large groups for minutes, and kill their
+                        processes often
   --kafka VERSION       with --nodes: run Apache Kafka on the nodes, for comparison
   --run COMMAND         with --nodes: run this bash command instead of clients; the addresses are in BOOTSTRAP";
 
@@ -61,7 +62,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         }
     };
     let rows = match &options.against {
-        None if options.nodes > 1 => several::run(&options, clients)?,
+        None if options.nodes > 1 || options.restarting => several::run(&options, clients)?,
         Some(address) => clients(&ConformanceTarget::of(&StartedBroker::running(address))),
         None => {
             let broker = StartedBroker::start(options.binary.as_deref(), &[])?;
@@ -83,7 +84,11 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         failed += row.failed.len();
     }
     println!("{passed} passed, {failed} failed");
-    if failed == 0 { Ok(()) } else { Err("conformance: some checks failed".to_string()) }
+    // The end of the output names the failures, because logs are read from there.
+    let failing = rows.iter().filter(|row| !row.failed.is_empty());
+    let named: Vec<_> =
+        failing.map(|row| format!("{}: {}", row.name, row.failed.join("; "))).collect();
+    if failed == 0 { Ok(()) } else { Err(format!("conformance: {}", named.join("\n"))) }
 }
 
 /// Installs a client.
@@ -146,7 +151,8 @@ fn parse(args: &[String]) -> Result<ConformanceOptions, String> {
         }
     }
     if options.clients.is_empty() {
-        options.clients.extend(CLIENTS.iter().filter(|client| client.nodes <= options.nodes));
+        let fitting = CLIENTS.iter().filter(|client| client.nodes <= options.nodes);
+        options.clients.extend(fitting.filter(|client| options.long || client.name != CHURN));
     }
     Ok(options)
 }

@@ -24,8 +24,11 @@ const JAVA: &str = "test target/libs -nt pom.xml || \
     { mvn -q -B dependency:copy-dependencies -DoutputDirectory=target/libs -DincludeScope=runtime && \
       touch target/libs; }";
 
+/// This program takes minutes, so it runs only by name or with `--long`.
+pub(crate) const CHURN: &str = "churn";
+
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 14] = [
+pub(crate) const CLIENTS: [ConformanceClient; 15] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -88,6 +91,14 @@ pub(crate) const CLIENTS: [ConformanceClient; 14] = [
         folder: "java",
         install: JAVA,
         run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Transactions.java 2>/dev/null",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: CHURN,
+        folder: ".",
+        install: "test -x franz-go/franz-go -a -x python/.venv/bin/python -a -d java/target/libs || \
+            { echo 'run the clients confluent-kafka, franz-go and java first' >&2; false; }",
+        run: "python/.venv/bin/python churn.py",
         nodes: 1,
     },
     ConformanceClient {
