@@ -4,6 +4,7 @@ import re
 import subprocess
 import time
 
+import exactly_once
 import java_latency
 import machine
 import raw
@@ -186,6 +187,9 @@ def java_16(bench, broker):
 
 def java_left_out(bench, broker):
     return java(bench, broker, "busy=1", "rate=2000", client=java_latency.OLD_CLIENT)
+
+
+compaction, rebalance = exactly_once.compaction, exactly_once.rebalance
 
 
 def first_record(broker):

@@ -7,14 +7,15 @@ import subprocess
 import time
 
 import brokers
+import exactly_once
 import failover
 import machine
 import raw
 
 NODES = 3
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
-CELLS = ["replicated_1k", "replicated_64k", "replicated_latency_100", "replicated_latency_1000", "after_load", "kill_quorum_leader",
-         "kill_other_leader"]
+CELLS = ["replicated_1k", "replicated_64k", "replicated_latency_100", "replicated_latency_1000", "after_load", "transact", "copy",
+         "kill_quorum_leader", "kill_other_leader"]
 REPLICAS = [("min.insync.replicas", "2")]
 
 
@@ -202,6 +203,14 @@ def after_load(bench, cluster):
     finally:
         cluster.drop(loaded)
         cluster.drop(topic)
+
+
+def transact(bench, cluster):
+    return exactly_once.transactions(bench, cluster, "transact")
+
+
+def copy(bench, cluster):
+    return exactly_once.transactions(bench, cluster, "copy")
 
 
 def kill_quorum_leader(bench, cluster):

@@ -83,5 +83,18 @@ THREE_NODES = [
     Row("most memory: MiB", "replicated_load", "peak_mib", form="{:,.0f}"),
 ]
 
+EXACTLY_ONCE = [
+    Row("three nodes, transactions of 100 records: per CPU-s", "transact", "transactions_per_cpu_s", "3 times Kafka", ahead(0, 3), "{:,.0f}"),
+    Row("the same: per second", "transact", "transactions_per_s", form="{:,.0f}"),
+    Row("the same: p99 of a commit, ms", "transact", "p99_ms", form="{:.1f}"),
+    Row("three nodes, consume, process, produce: records per CPU-s", "copy", "records_per_cpu_s", "3 times Kafka", ahead(0, 3), "{:,.0f}"),
+    Row("the same: records per second", "copy", "records_per_s", form="{:,.0f}"),
+    Row("compaction of 5 million keys in 128 MiB: MB/s", "compaction", "mb_per_s", "twice Kafka", ahead(0, 2), "{:.0f}"),
+    Row("the same: CPU-s/GB", "compaction", "cpu_s_per_gb", "1/2 of Kafka", of_kafka(1 / 2)),
+    Row("produce meanwhile: p99 ms", "compaction", "p99_ms"),
+    Row("the same, divided by the p99 before", "compaction", "p99_factor", "<= 1.2", most(1.2)),
+    Row("rebalance of 1,000 members: ms", "rebalance", "rebalance_ms", "<= 1,000", most(1000), "{:.0f}"),
+]
+
 NAMES = {"K": "Apache Kafka", "W": "Ottla, durable", "N": "Ottla, flush=none"}
-TABLES = {"Goals": GOALS, "One node": ONE_NODE, "Three nodes": THREE_NODES}
+TABLES = {"Goals": GOALS, "One node": ONE_NODE, "Three nodes": THREE_NODES, "Transactions, compaction and groups": EXACTLY_ONCE}

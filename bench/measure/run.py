@@ -20,13 +20,16 @@ import volumes
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 LOAD = ["librdkafka_1k", "librdkafka_100", "lean_64k", "lean_100x1k", "lean_one", "consume_1", "consume_6",
         "latency_100", "end_to_end_200", "end_to_end_10k", "java_16", "java_left_out"]
+# These come after the peak of memory is read: the map of the log cleaner has a size of its own.
+AFTER_LOAD = ["rebalance", "compaction"]
 ALONE = ["first_record", "recovery", "partitions"]
-CELLS = LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS
+CELLS = LOAD + AFTER_LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS
 # Cells that run rdkafka_performance.
 LIBRDKAFKA = {"librdkafka_1k", "librdkafka_100", "consume_1", "consume_6", "replicated_1k", "capped_1", "capped_4", volumes.REPLICATED}
 # Figures that are printed after each cell.
 TOLD = ["cpu_s_per_gb", "mb_per_s", "us_per_request", "disk_bytes_per_byte", "gap_s", "p50_ms", "p99_ms", "acknowledged_ms",
-        "acknowledged_s", "start_s", "bytes_per_partition", "foreign_share"]
+        "acknowledged_s", "start_s", "bytes_per_partition", "records_per_s", "records_per_cpu_s", "calm_p99_ms", "rebalance_ms",
+        "foreign_share"]
 
 
 class Run:
@@ -96,30 +99,33 @@ class Run:
         self.flags.out.write_text(json.dumps(self.data, indent=1) + "\n")
 
     def load_cells(self):
-        wanted = [cell for cell in LOAD if cell in self.flags.cells]
-        if not wanted:
+        if not set(LOAD + AFTER_LOAD) & set(self.flags.cells):
             return
         running = {variant: self.broker(variant, f"load-{variant}", 2 * index) for index, variant in enumerate(self.flags.variants)}
         try:
             for broker in running.values():
                 broker.start()
             self.warm_up(running)
-            for cell in wanted:
-                for number in range(self.flags.rounds):
-                    order = self.flags.variants if number % 2 == 0 else self.flags.variants[::-1]
-                    for variant in order:
-                        broker = running[variant]
-                        if not broker.alive():
-                            self.note(f"{goals.NAMES[variant]} had ended and was restarted before {cell}")
-                            broker.launch().connect().close()
-                        self.take(cell, variant, number, lambda: getattr(cells, cell)(self.bench, broker))
+            self.take_in_turns(LOAD, running)
             for variant, broker in running.items():
                 held = broker.held()
                 self.data["samples"].append({"cell": "load", "variant": variant, "round": 0, "values": {
                     "peak_mib": held["peak"] / 1048576, "rss_mib": held["rss"] / 1048576, "files": held["files"], "threads": held["threads"]}})
+            self.take_in_turns(AFTER_LOAD, running)
         finally:
             for broker in running.values():
                 broker.remove()
+
+    def take_in_turns(self, names: list[str], running: dict[str, brokers.Broker]) -> None:
+        for cell in (cell for cell in names if cell in self.flags.cells):
+            for number in range(self.flags.rounds):
+                order = self.flags.variants if number % 2 == 0 else self.flags.variants[::-1]
+                for variant in order:
+                    broker = running[variant]
+                    if not broker.alive():
+                        self.note(f"{goals.NAMES[variant]} had ended and was restarted before {cell}")
+                        broker.launch().connect().close()
+                    self.take(cell, variant, number, lambda: getattr(cells, cell)(self.bench, broker))
 
     def warm_up(self, running):
         """Runs a first load, which creates the log's files. Kafka gets three times as much, so that the JVM compiles its hot code."""
