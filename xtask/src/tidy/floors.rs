@@ -3,7 +3,7 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 19] = [
+const FLOORS: [(&str, &str, u8); 20] = [
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
@@ -14,6 +14,7 @@ const FLOORS: [(&str, &str, u8); 19] = [
     ("pure", "ottla-replica", 2),
     ("pure", "ottla-coordinator", 2),
     ("shell", "ottla-env", 0),
+    ("shell", "ottla-tls", 0),
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 1),
     ("shell", "ottla-broker", 3),

@@ -1,0 +1,152 @@
+//! TLS of a listener.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use crate::mapping::MappingRules;
+use crate::name;
+use crate::policy::TlsPolicy;
+use crate::session::TlsSession;
+use crate::settings::TlsSettings;
+
+/// The certificate of a listener, and its rules for clients.
+pub struct ServerTls {
+    acceptor: TlsAcceptor,
+    rules: MappingRules,
+    subject: String,
+    hosts: BTreeSet<String>,
+    expires_at_ms: i64,
+    warnings: Vec<String>,
+}
+
+/// A connection whose handshake is complete.
+pub struct AcceptedTls<S>(TlsStream<S>);
+
+impl ServerTls {
+    /// # Errors
+    /// If there is no keystore, a store cannot be opened, or a setting is not supported.
+    pub fn new(settings: &TlsSettings) -> Result<ServerTls, String> {
+        let identity = settings.identity()?.ok_or(
+            "TLS needs a key and a certificate; set ssl.keystore.location (`ottla cert dev` makes one for tests)",
+        )?;
+        let own = name::parse(&identity.cert[0])?;
+        let (subject, hosts) = (name::subject(&own)?, name::hosts(&own));
+        let expires_at_ms = own.validity().not_after.timestamp().saturating_mul(1000);
+        let policy = TlsPolicy::new(settings)?;
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&policy.provider))
+            .with_protocol_versions(&policy.versions)
+            .map_err(|error| error.to_string())?
+            .with_client_cert_verifier(verifier(settings, &policy)?)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        // A resumed session would skip the check of the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        let rules =
+            MappingRules::parse(settings.get("ssl.principal.mapping.rules").unwrap_or("DEFAULT"))?;
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+        Ok(ServerTls { acceptor, rules, subject, hosts, expires_at_ms, warnings: policy.warnings })
+    }
+
+    /// The successor of this one on a running listener.
+    ///
+    /// # Errors
+    /// Those of [`ServerTls::new`]. Also if the certificate has another subject or fewer hosts, unless the settings
+    /// allow that (KIP-978).
+    pub fn renewed(&self, settings: &TlsSettings) -> Result<ServerTls, String> {
+        let next = ServerTls::new(settings)?;
+        let allows =
+            |key| settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        if next.subject != self.subject && !allows("ssl.allow.dn.changes") {
+            return Err(format!(
+                "the new certificate is for {}, not for {}; that needs a restart or ssl.allow.dn.changes=true",
+                next.subject, self.subject
+            ));
+        }
+        if let Some(lost) = self.hosts.difference(&next.hosts).next()
+            && !allows("ssl.allow.san.changes")
+        {
+            return Err(format!(
+                "the new certificate lacks the host {lost}; that needs a restart or ssl.allow.san.changes=true"
+            ));
+        }
+        Ok(next)
+    }
+
+    /// Remarks about parts of the settings that have no effect.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// End of the certificate's validity, in milliseconds since 1970.
+    pub fn expires_at_ms(&self) -> i64 {
+        self.expires_at_ms
+    }
+
+    /// Makes the handshake, without a time limit. The caller has read the bytes `first` from the stream.
+    ///
+    /// # Errors
+    /// See [`handshake_failure`](crate::handshake_failure).
+    pub async fn accept<S>(&self, first: [u8; 4], stream: S) -> io::Result<AcceptedTls<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let mut fed = Ok(0);
+        let accepting =
+            self.acceptor.accept_with(stream, |new| fed = new.read_tls(&mut &first[..]));
+        fed?;
+        accepting.await.map(AcceptedTls)
+    }
+
+    /// The user that the client's certificate names. `None` if it has sent none.
+    ///
+    /// # Errors
+    /// If no mapping rule matches.
+    pub fn user<S>(&self, accepted: &AcceptedTls<S>) -> Result<Option<String>, String> {
+        let Some([own, ..]) = accepted.0.get_ref().1.peer_certificates() else { return Ok(None) };
+        let subject = name::subject(&name::parse(own)?)?;
+        self.rules.apply(&subject).map(Some).ok_or_else(|| {
+            format!("no rule matches its certificate {subject:?}; add one to ssl.principal.mapping.rules")
+        })
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AcceptedTls<S> {
+    /// For a caller that has lent its stream, and drives it itself.
+    pub fn into_session(self) -> TlsSession {
+        TlsSession::new(self.0.into_inner().1)
+    }
+
+    /// The decrypted stream. Writes need a flush.
+    pub fn into_stream(self) -> impl AsyncRead + AsyncWrite + Unpin {
+        self.0
+    }
+}
+
+fn verifier(
+    settings: &TlsSettings,
+    policy: &TlsPolicy,
+) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let roots = settings.roots()?;
+    let is_optional = match settings.get("ssl.client.auth").map(str::to_ascii_lowercase).as_deref()
+    {
+        None | Some("none") => return Ok(WebPkiClientVerifier::no_client_auth()),
+        Some("requested") => true,
+        Some("required") => false,
+        Some(_) => return Err("ssl.client.auth takes none, requested or required".to_owned()),
+    };
+    let roots =
+        roots.ok_or("ssl.client.auth needs the CA of the clients; set ssl.truststore.location")?;
+    let builder =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&policy.provider));
+    let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
+    builder.build().map_err(|error| error.to_string())
+}

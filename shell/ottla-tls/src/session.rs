@@ -1,0 +1,121 @@
+//! A listener's side of a connection after its handshake. It never waits: the caller owns the socket.
+
+use std::cell::RefCell;
+use std::io::{self, BufRead as _, ErrorKind, IoSlice, Write};
+
+use rustls::ServerConnection;
+
+/// Most bytes that one call encrypts or decrypts. A client that does not read holds this much memory.
+const STEP_BYTES: usize = 128 << 10;
+
+thread_local! {
+    /// Bytes on their way into rustls. Shared, so that an idle connection has no such buffer.
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; STEP_BYTES]);
+}
+
+/// Encrypts and decrypts the bytes of one connection.
+pub struct TlsSession {
+    connection: ServerConnection,
+    /// Bytes of the caller that are encrypted, and not yet reported as sent.
+    encrypted: usize,
+}
+
+impl TlsSession {
+    pub(crate) fn new(mut connection: ServerConnection) -> TlsSession {
+        connection.set_buffer_limit(Some(STEP_BYTES));
+        TlsSession { connection, encrypted: 0 }
+    }
+
+    /// Whether [`TlsSession::receive`] has a result even if the socket is not readable.
+    pub fn has_received(&self) -> bool {
+        !self.connection.wants_read()
+    }
+
+    /// Passes up to `room` decrypted bytes to `take`, and calls `read` at most once for more. Returns their number, or 0
+    /// at the end of the stream.
+    ///
+    /// # Errors
+    /// Those of `read`; `WouldBlock` if no record is complete; `InvalidData` for bytes that are not from the peer.
+    pub fn receive(
+        &mut self,
+        room: usize,
+        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+        mut take: impl FnMut(&[u8]),
+    ) -> io::Result<usize> {
+        if self.has_received() {
+            return Ok(self.deliver(room, &mut take));
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            // With at most `room` new bytes, less than one record is left over. rustls has space for that.
+            let length = read(&mut scratch[..room.min(STEP_BYTES)])?;
+            let (mut rest, mut taken) = (&scratch[..length], 0);
+            while !rest.is_empty() && self.connection.read_tls(&mut rest)? > 0 {
+                let processed = self.connection.process_new_packets();
+                processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+                taken += self.deliver(room - taken, &mut take);
+            }
+            if taken == 0 && length > 0 { Err(ErrorKind::WouldBlock.into()) } else { Ok(taken) }
+        })
+    }
+
+    /// Sends the first bytes of `slices`. They count as sent when the socket has all of their records, so nothing stays
+    /// behind here when the caller's queue is empty.
+    ///
+    /// # Errors
+    /// Those of `socket`. After `WouldBlock`, the next call must begin with the same bytes.
+    pub fn send(&mut self, slices: &[IoSlice<'_>], socket: &mut dyn Write) -> io::Result<usize> {
+        if self.encrypted == 0 {
+            self.encrypted = self.connection.writer().write_vectored(slices)?;
+        }
+        self.flush(socket)
+    }
+
+    /// Like [`TlsSession::send`], for `length` bytes that are not in memory. `fill` reads the first of them.
+    ///
+    /// # Errors
+    /// Those of `fill` and `socket`.
+    pub fn send_from(
+        &mut self,
+        length: usize,
+        fill: impl FnOnce(&mut [u8]) -> io::Result<()>,
+        socket: &mut dyn Write,
+    ) -> io::Result<usize> {
+        if self.encrypted == 0 {
+            self.encrypted = SCRATCH.with_borrow_mut(|scratch| {
+                let bytes = &mut scratch[..length.min(STEP_BYTES)];
+                fill(bytes)?;
+                self.connection.writer().write(bytes)
+            })?;
+        }
+        self.flush(socket)
+    }
+
+    /// Tells the peer that the stream ends, if the socket accepts that without waiting.
+    pub fn close(&mut self, socket: &mut dyn Write) {
+        self.connection.send_close_notify();
+        let _gone = self.flush(socket);
+    }
+
+    fn flush(&mut self, socket: &mut dyn Write) -> io::Result<usize> {
+        while self.connection.wants_write() {
+            if self.connection.write_tls(socket)? == 0 {
+                return Err(ErrorKind::WriteZero.into());
+            }
+        }
+        Ok(std::mem::take(&mut self.encrypted))
+    }
+
+    fn deliver(&mut self, room: usize, take: &mut impl FnMut(&[u8])) -> usize {
+        let mut reader = self.connection.reader();
+        let mut taken = 0;
+        while taken < room
+            && let Ok(bytes @ [_, ..]) = reader.fill_buf()
+        {
+            let length = bytes.len().min(room - taken);
+            take(&bytes[..length]);
+            reader.consume(length);
+            taken += length;
+        }
+        taken
+    }
+}
