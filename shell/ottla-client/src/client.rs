@@ -18,6 +18,7 @@ use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::login::Login;
 use crate::options::ClientOptions;
+use crate::security::ClientSecurity;
 
 /// Time limit for connecting to one broker while there are others to try.
 const FIRST_CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -30,8 +31,7 @@ pub struct Client<E: Env> {
 struct ClientInner<E: Env> {
     env: E,
     options: ClientOptions,
-    /// The user, for brokers that want a login.
-    login: Option<Login>,
+    security: ClientSecurity,
     cluster: Mutex<KnownCluster>,
     connections: Mutex<ConnectionSlots<E>>,
 }
@@ -88,15 +88,16 @@ impl<E: Env> Clone for Client<E> {
 impl<E: Env> Client<E> {
     /// Creates a client. It does not connect yet.
     pub fn new(env: E, options: ClientOptions) -> Client<E> {
-        Self::with_login(env, options, None)
+        Self::with_security(env, options, ClientSecurity::default())
     }
 
-    fn with_login(env: E, options: ClientOptions, login: Option<Login>) -> Client<E> {
+    /// Like [`Client::new`], for brokers that want TLS, a login or both.
+    pub fn with_security(env: E, options: ClientOptions, security: ClientSecurity) -> Client<E> {
         Client {
             inner: Arc::new(ClientInner {
                 env,
                 options,
-                login,
+                security,
                 cluster: Mutex::new(KnownCluster::default()),
                 connections: Mutex::new(BTreeMap::new()),
             }),
@@ -116,7 +117,19 @@ impl<E: Env> Client<E> {
     /// # Errors
     /// Those of [`Client::connect`], and if the broker rejects the login.
     pub async fn connect_as(env: E, options: ClientOptions, login: Login) -> Result<Client<E>> {
-        Self::with_login(env, options, Some(login)).connected().await
+        Self::connect_with(env, options, ClientSecurity::new(None, Some(login))).await
+    }
+
+    /// Like [`Client::connect`], for brokers that want TLS, a login or both.
+    ///
+    /// # Errors
+    /// Those of [`Client::connect`] and [`Connection::open_with`].
+    pub async fn connect_with(
+        env: E,
+        options: ClientOptions,
+        security: ClientSecurity,
+    ) -> Result<Client<E>> {
+        Self::with_security(env, options, security).connected().await
     }
 
     async fn connected(self) -> Result<Client<E>> {
@@ -127,6 +140,11 @@ impl<E: Env> Client<E> {
     /// The environment that the client runs in.
     pub fn env(&self) -> &E {
         &self.inner.env
+    }
+
+    /// TLS and login of the client's connections.
+    pub fn security(&self) -> &ClientSecurity {
+        &self.inner.security
     }
 
     /// The client's options.
@@ -449,11 +467,8 @@ impl<E: Env> Client<E> {
         if let Some(connection) = held.as_ref().filter(|connection| !connection.is_failed()) {
             return Ok(connection.clone());
         }
-        let ClientInner { env, options, login, .. } = &*self.inner;
-        let opened = match login {
-            Some(login) => Connection::open_as(env, address, options, login).await?,
-            None => Connection::open(env, address, options).await?,
-        };
+        let ClientInner { env, options, security, .. } = &*self.inner;
+        let opened = Connection::open_with(env, address, options, security).await?;
         Ok(held.insert(Arc::new(opened)).clone())
     }
 

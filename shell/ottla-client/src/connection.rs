@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ottla_env::{Env, Stream, Task, contained};
+use ottla_env::{Env, MonoTime, Stream, Task, contained};
 use ottla_protocol::messages::{RequestHeader, ResponseHeader};
 use ottla_protocol::{DecodeError, Decoder, Encoder, Message, Request, Str};
+use ottla_tls::{ClientTls, certificate_refusal, handshake_failure};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::error::TrySendError;
@@ -20,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::error::{Error, Result};
 use crate::login::Login;
 use crate::options::{ClientOptions, host_and_port};
+use crate::security::ClientSecurity;
 
 mod login;
 mod versions;
@@ -37,6 +39,8 @@ pub struct Connection<E: Env> {
     waiting: Arc<ResponseWaiters>,
     frames: mpsc::Sender<Vec<Bytes>>,
     reader: Task,
+    /// Shortly before the end of the login's session, if it has one.
+    spent_at: Option<MonoTime>,
 }
 
 /// The callers that wait for answers, or the reason why there will be none.
@@ -63,7 +67,7 @@ impl<E: Env> Connection<E> {
     /// # Errors
     /// If no connection can be opened in time, or the peer has no version in common with this client.
     pub async fn open(env: &E, address: &str, options: &ClientOptions) -> Result<Self> {
-        Self::open_with(env, address, options, None).await
+        Self::open_with(env, address, options, &ClientSecurity::default()).await
     }
 
     /// Like [`Connection::open`], for a peer that wants a login.
@@ -76,14 +80,19 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         login: &Login,
     ) -> Result<Self> {
-        Self::open_with(env, address, options, Some(login)).await
+        Self::open_with(env, address, options, &ClientSecurity::new(None, Some(login.clone())))
+            .await
     }
 
-    async fn open_with(
+    /// Like [`Connection::open`], for a peer that wants TLS, a login or both.
+    ///
+    /// # Errors
+    /// Those of [`Connection::open_as`], and [`Error::Invalid`] if one side refuses the other's certificate.
+    pub async fn open_with(
         env: &E,
         address: &str,
         options: &ClientOptions,
-        login: Option<&Login>,
+        security: &ClientSecurity,
     ) -> Result<Self> {
         let connect = |reason: String| Error::Connect { address: address.to_owned(), reason };
         let Some((host, port)) = host_and_port(address) else {
@@ -94,7 +103,21 @@ impl<E: Env> Connection<E> {
             for socket in env.resolve(host, port).await.map_err(|e| connect(e.to_string()))? {
                 match env.connect(socket).await {
                     Ok(stream) => {
-                        return Self::negotiate(env, address, stream, options, login).await;
+                        let connection = match &security.tls {
+                            // Boxed, because a handshake is large and would be part of every caller's future.
+                            Some(tls) => {
+                                Box::pin(Self::encrypted(
+                                    env,
+                                    (address, host),
+                                    stream,
+                                    options,
+                                    tls,
+                                ))
+                                .await?
+                            }
+                            None => Self::over(env, address, stream.split(), options),
+                        };
+                        return connection.negotiate(security).await;
                     }
                     Err(error) => last = connect(error.to_string()),
                 }
@@ -107,14 +130,30 @@ impl<E: Env> Connection<E> {
             .unwrap_or_else(|_| Err(connect(format!("no answer within {} ms", limit.as_millis()))))
     }
 
-    async fn negotiate(
+    async fn encrypted(
         env: &E,
-        address: &str,
+        (address, host): (&str, &str),
         stream: E::Stream,
         options: &ClientOptions,
-        login: Option<&Login>,
+        tls: &ClientTls,
     ) -> Result<Self> {
-        let (reader, writer) = stream.split();
+        let failed = |error| match handshake_failure(&error) {
+            Some(reason) => tls_refused(address, &reason),
+            None => Error::Disconnected {
+                address: address.to_owned(),
+                reason: format!("{error}; if the listener has no TLS, change security.protocol"),
+            },
+        };
+        let stream = tls.connect(host, stream).await.map_err(failed)?;
+        Ok(Self::over(env, address, tokio::io::split(stream), options))
+    }
+
+    /// Starts the tasks of both directions.
+    fn over<R, W>(env: &E, address: &str, (reader, writer): (R, W), options: &ClientOptions) -> Self
+    where
+        R: AsyncRead + Send + Unpin + 'static,
+        W: AsyncWrite + Send + Unpin + 'static,
+    {
         let address: Arc<str> = address.into();
         let waiting = Arc::new(ResponseWaiters {
             state: Mutex::new(WaitingState { callers: BTreeMap::new(), failed: None }),
@@ -125,7 +164,7 @@ impl<E: Env> Connection<E> {
         drop(env.spawn("client-write", writing));
         let reader =
             env.spawn("client-read", read_frames(reader, waiting.clone(), address.clone()));
-        let mut connection = Connection {
+        Connection {
             env: env.clone(),
             address,
             client_id: Str::copy_from(&options.client_id),
@@ -135,12 +174,28 @@ impl<E: Env> Connection<E> {
             waiting,
             frames,
             reader,
-        };
-        connection.versions = versions::ask(&connection).await?;
-        if let Some(login) = login {
-            connection.log_in(login).await?;
+            spent_at: None,
         }
-        Ok(connection)
+    }
+
+    /// Asks for the versions, and logs in.
+    async fn negotiate(mut self, security: &ClientSecurity) -> Result<Self> {
+        self.versions = versions::ask(&self).await.map_err(|mut error| {
+            if let (Error::Disconnected { reason, .. }, None) = (&mut error, &security.tls) {
+                reason.push_str(
+                    "; if the listener has TLS, set security.protocol to SSL or SASL_SSL",
+                );
+            }
+            error
+        })?;
+        if let Some(login) = &security.login {
+            let began = self.env.now();
+            let session_ms = u32::try_from(self.log_in(login).await?).ok().filter(|ms| *ms > 0);
+            // Java renews a session at 85 % of its lifetime at the earliest.
+            self.spent_at =
+                session_ms.map(|ms| began + Duration::from_millis(ms.into()) * 85 / 100);
+        }
+        Ok(self)
     }
 
     /// The address it was opened with.
@@ -151,6 +206,12 @@ impl<E: Env> Connection<E> {
     /// Whether the connection has failed, so that another one is needed.
     pub fn is_failed(&self) -> bool {
         self.waiting.state.lock().failed.is_some()
+    }
+
+    /// Whether new requests need another connection: this one has failed, or the peer will soon end the session of its
+    /// login (`connections.max.reauth.ms`).
+    pub fn is_spent(&self) -> bool {
+        self.is_failed() || self.spent_at.is_some_and(|at| at <= self.env.now())
     }
 
     /// The version in which a request is sent.
@@ -332,6 +393,10 @@ impl ResponseWaiters {
     }
 }
 
+fn tls_refused(address: &str, reason: &str) -> Error {
+    Error::Invalid(format!("the TLS handshake with {address} failed: {reason}"))
+}
+
 async fn write_frames<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut queue: mpsc::Receiver<Vec<Bytes>>,
@@ -404,6 +469,9 @@ async fn read_frame<R: AsyncRead + Unpin>(
 ) -> Result<(i32, Bytes)> {
     const STEP: usize = 1 << 20;
     let lost = |error: std::io::Error| {
+        if let Some(reason) = certificate_refusal(&error) {
+            return tls_refused(address, reason);
+        }
         let reason = match error.kind() {
             std::io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
             _ => error.to_string(),

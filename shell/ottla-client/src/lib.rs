@@ -7,6 +7,7 @@
 
 pub mod error;
 pub mod login;
+pub mod security;
 pub mod options;
 mod backoff;
 mod topic_partition;
@@ -32,4 +33,5 @@ pub use producer::{
     Acks, CommitError, Delivered, Delivery, OpenTransaction, Producer, ProducerOptions,
     ProducerRecord, TransactionOptions, TransactionWriter,
 };
+pub use security::{ClientSecurity, ClientTls, TlsSettings};
 pub use topic_partition::TopicPartition;

@@ -52,7 +52,8 @@ impl Default for ClientOptions {
 /// Splits "host:port", "host" or "[v6]:port" into host and port.
 pub(crate) fn host_and_port(address: &str) -> Option<(&str, u16)> {
     const DEFAULT_PORT: u16 = 9092;
-    // Addresses may name the protocol, as in Kafka's configuration. Only PLAINTEXT is supported.
+    // Addresses may name the protocol, as in Kafka's configuration. Only PLAINTEXT is taken: the name of another
+    // would promise a security that the address cannot turn on.
     let address = address.strip_prefix("PLAINTEXT://").unwrap_or(address);
     if let Some(rest) = address.strip_prefix('[') {
         let (host, rest) = rest.split_once(']')?;

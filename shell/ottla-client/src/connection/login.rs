@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::plain;
 use ottla_sasl::scram::{ClientStart, ScramMechanism, SecretBytes};
@@ -17,8 +19,8 @@ use crate::login::Login;
 const NONCE_BYTES: usize = 26;
 
 impl<E: Env> Connection<E> {
-    /// Logs in, as the first thing on a new connection.
-    pub(super) async fn log_in(&self, login: &Login) -> Result<()> {
+    /// Logs in, as the first thing on a new connection. Returns the lifetime of the session in milliseconds; 0 if it has no end.
+    pub(super) async fn log_in(&self, login: &Login) -> Result<i64> {
         let scram = login.mechanism.scram();
         let mechanism = scram.map_or("PLAIN", ScramMechanism::name);
         let request = SaslHandshakeRequest { mechanism: Str::from(mechanism) };
@@ -36,8 +38,9 @@ impl<E: Env> Connection<E> {
         };
         Error::check(answer.error_code, offered, None)?;
         let Some(scram) = scram else {
-            self.send_message(login, plain::message(&login.user, &login.password)).await?;
-            return Ok(());
+            let answer =
+                self.send_message(login, plain::message(&login.user, &login.password)).await?;
+            return Ok(answer.session_lifetime_ms);
         };
         let mut random = [0; NONCE_BYTES];
         self.env.fill_random(&mut random);
@@ -45,17 +48,22 @@ impl<E: Env> Connection<E> {
         let refused =
             |refusal| Error::Invalid(format!("cannot log in to {}: {refusal}", self.address));
         let challenge = self.send_message(login, start.message.clone().into_bytes()).await?;
-        let last = start.prove(&login.password, &challenge).map_err(refused)?;
+        let last = start.prove(&login.password, &challenge.auth_bytes).map_err(refused)?;
         let answer = self.send_message(login, last.message.clone().into_bytes()).await?;
-        last.check(&answer).map_err(refused)
+        last.check(&answer.auth_bytes).map_err(refused)?;
+        Ok(answer.session_lifetime_ms)
     }
 
-    async fn send_message(&self, login: &Login, message: Vec<u8>) -> Result<Bytes> {
+    async fn send_message(
+        &self,
+        login: &Login,
+        message: Vec<u8>,
+    ) -> Result<SaslAuthenticateResponse> {
         let request =
             SaslAuthenticateRequest { auth_bytes: Bytes::from(message), ..Default::default() };
         let answer = self.call(&request, Duration::ZERO).await?;
         let doing = || format!("log in as {:?}", login.user);
         Error::check(answer.error_code, doing, answer.error_message.as_deref())?;
-        Ok(answer.auth_bytes)
+        Ok(answer)
     }
 }
