@@ -1,6 +1,6 @@
 //! The `keys!` macro. Each row defines one `KeyDef`, and some also a typed field of a snapshot.
 
-/// Rows of one group of keys. `fields` are typed fields of the struct. `shared` keys are defaults of other keys.
+/// Rows of one group of keys. `fields` are typed fields of the struct. `shared` keys are defaults of other keys, or read by name.
 /// `accepted` keys have no effect, for the given reason.
 macro_rules! keys {
     (

@@ -36,6 +36,7 @@ pub mod keys;
 mod layers;
 mod listener;
 pub mod resolve;
+pub mod secured;
 
 pub mod parse;
 

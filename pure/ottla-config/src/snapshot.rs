@@ -26,6 +26,7 @@ use crate::list;
 use crate::listener::{self, Advertised, ListenerTexts, NodeListener};
 use crate::reader::KeyReader;
 use crate::resolve::{self, Overrides};
+use crate::secured::{self, listener_prefix};
 use crate::setting::{Setting, SettingOrigin};
 use crate::value::{self, ConfigValue, Password};
 
@@ -260,11 +261,15 @@ impl BrokerConfig {
 
     /// Java's login configuration for a mechanism of a listener, with its users. The most precise key counts.
     pub fn sasl_login(&self, listener: &str, mechanism: &str) -> Option<Password> {
-        let prefix = listener_prefix(listener);
-        let own = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
-        let of_listener = format!("{prefix}sasl.jaas.config");
-        let text = self.layers.set_value(&own).map(str::to_owned);
-        text.or_else(|| resolve::broker_text(&self.layers, &of_listener)).map(Password::new)
+        secured::sasl_login(&self.layers, listener, mechanism)
+    }
+
+    /// The listeners that this node's roles need.
+    pub fn served_listeners(&self) -> impl Iterator<Item = &NodeListener> {
+        self.listeners.iter().filter(|listener| match listener.is_controller {
+            true => self.is_controller(),
+            false => self.is_broker(),
+        })
     }
 
     /// Source of a broker key's value.
@@ -282,11 +287,6 @@ impl BrokerConfig {
         };
         self.listeners.iter().find(wanted)
     }
-}
-
-/// Prefix of the keys for one listener.
-fn listener_prefix(listener: &str) -> String {
-    format!("listener.name.{}.", listener.to_ascii_lowercase())
 }
 
 fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, NodeListener};
+use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
 use ottla_env::{Env, Task};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -33,15 +33,14 @@ use crate::log::{self, DataDirOptions, DataDirs, OpenError};
 use crate::net::bound::{self, BoundListener};
 use crate::net::budget::Budget;
 use crate::net::gate::{Gate, GateLimits};
-use crate::net::hello::Strangers;
 use crate::net::listener::{Doorway, serve};
-use crate::net::pool::BufferPool;
 use crate::node::Node;
 use crate::partition::office::Office;
 use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
 use crate::partition::session::FetchSessions;
 use crate::phase::{NodePhase, PhaseSender};
+use crate::security::keyring::Keyring;
 use crate::shares::Shares;
 use crate::users;
 
@@ -154,12 +153,15 @@ impl<E: Env> Broker<E> {
     }
 
     async fn start_parts(claim: Claim, env: E, layers: Layers) -> Result<Broker<E>, StartError> {
-        let config = configure(layers)?;
+        let config = BrokerConfig::build(layers).map_err(StartError::Config)?;
+        let keyring = open_keyring(&env, &config).map_err(StartError::Config)?;
+        let cell = ConfigCell::new(config.clone(), keyring);
+        let mut crew = Crew::new(env.clone());
+        crew.drivers.extend(cell.follow_keyring(&env));
         let listeners = bind(&env, &config).await?;
-        let beginning = format::begin(&env, &config, &controller_sockets(&listeners)).await;
+        let beginning = format::begin(&env, &cell, &controller_sockets(&listeners)).await;
         let Beginning { cluster_id, founds_quorum } = beginning.map_err(StartError::Format)?;
         let shares = shares(&env, &config);
-        let mut crew = Crew::new(env.clone());
         crew.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
         let options = data_dir_options(&config, cluster_id.as_deref(), &shares);
         let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut crew).await?;
@@ -167,27 +169,18 @@ impl<E: Env> Broker<E> {
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
         let gate = Gate::new(connection_limits(&config), shares.connections);
         let budget = Budget::new(shares.requests);
-        let created = create_parts(env.clone(), config, data_dirs, &bound, founds_quorum).await;
+        let created = create_parts(env.clone(), cell, data_dirs, &bound, founds_quorum).await;
         let (node, mut crew) = crew.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let doorway = Arc::new(Doorway {
-            node: Arc::clone(&node),
-            gate: Arc::clone(&gate),
-            budget,
-            pool: Arc::new(BufferPool::default()),
-            phase: phase.subscribe(),
-            strangers: Strangers::default(),
-        });
+        let doorway = Doorway::new(&node, Arc::clone(&gate), budget, &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
-        let controller_doorway = Arc::new(Doorway {
-            node: Arc::clone(&node),
-            gate: Gate::new(controller_limits(), shares.controller_connections),
-            budget: Budget::new(CONTROLLER_REQUESTS.min(shares.requests)),
-            pool: Arc::new(BufferPool::default()),
-            phase: controller_phase.subscribe(),
-            strangers: Strangers::default(),
-        });
+        let controller_doorway = Doorway::new(
+            &node,
+            Gate::new(controller_limits(), shares.controller_connections),
+            Budget::new(CONTROLLER_REQUESTS.min(shares.requests)),
+            &controller_phase,
+        );
         let accept = |listener: BoundListener<E>| {
             let doorway = if listener.is_controller { &controller_doorway } else { &doorway };
             serve(doorway, listener)
@@ -217,6 +210,8 @@ impl<E: Env> Broker<E> {
         crew.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         crew.drivers.push(node.moves.start());
         crew.drivers.extend(cleaner::start(&node.handles()));
+        // The metadata may name other stores than the settings of the start.
+        node.config.refresh_keyring(&env).await;
         crew.tasks.extend(clients.into_iter().flat_map(accept));
         crew.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&doorway))));
         crew.tasks.extend(start_coordinators(&node));
@@ -305,20 +300,25 @@ async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut crew: Crew<
     node.data_dirs.close().await;
 }
 
-fn configure(layers: Layers) -> Result<BrokerConfig, StartError> {
-    let config = BrokerConfig::build(layers).map_err(StartError::Config)?;
-    users::check(&config).map_err(StartError::Config)?;
-    Ok(config)
+/// Checks users, keystores and truststores as the start of a node does.
+///
+/// # Errors
+/// The faults that would prevent the start.
+pub fn check_security<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
+    open_keyring(env, config).map(drop)
+}
+
+fn open_keyring<E: Env>(env: &E, config: &BrokerConfig) -> Result<Arc<Keyring>, Vec<ConfigError>> {
+    users::check(config)?;
+    let error =
+        |message| ConfigError { key: "listeners".into(), origin: None, message, expected: None };
+    Keyring::open(env, config).map_err(|faults| faults.into_iter().map(error).collect())
 }
 
 /// Binds the listeners that this node's roles need.
 async fn bind<E: Env>(env: &E, config: &BrokerConfig) -> Result<Vec<BoundListener<E>>, StartError> {
     let mut listeners = Vec::new();
-    let is_ours = |listener: &&NodeListener| match listener.is_controller {
-        true => config.is_controller(),
-        false => config.is_broker(),
-    };
-    for listener in config.listeners.iter().filter(is_ours) {
+    for listener in config.served_listeners() {
         let bound = bound::bind(env, listener, &config.listeners).await;
         listeners.push(bound.map_err(|source| StartError::Listen {
             listener: listener.name.clone(),
@@ -329,10 +329,12 @@ async fn bind<E: Env>(env: &E, config: &BrokerConfig) -> Result<Vec<BoundListene
     Ok(listeners)
 }
 
-/// The sockets of the controller listeners.
-fn controller_sockets<E: Env>(listeners: &[BoundListener<E>]) -> Vec<&E::Listener> {
+/// The sockets of the controller listeners, each with its listener's name.
+fn controller_sockets<E: Env>(listeners: &[BoundListener<E>]) -> Vec<(&str, &E::Listener)> {
     let controllers = listeners.iter().filter(|bound| bound.is_controller);
-    controllers.flat_map(|bound| &bound.sockets).collect()
+    controllers
+        .flat_map(|bound| bound.sockets.iter().map(|socket| (&*bound.name, socket)))
+        .collect()
 }
 
 /// Opens the data directories, and starts the task that watches them.
@@ -360,19 +362,19 @@ async fn open_data_dirs<E: Env>(
 /// Creates the node's parts. Except for the quorum they do nothing before they are started.
 async fn create_parts<E: Env>(
     env: E,
-    config: BrokerConfig,
+    config: ConfigCell,
     data_dirs: DataDirs<E>,
     bound: &[(String, SocketAddr)],
     founds_quorum: bool,
 ) -> Result<Arc<Node<E>>, StartError> {
-    let slots = config.listener.max_incremental_fetch_session_cache_slots;
+    let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
     let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
     let identity = NodeIdentity {
-        node_id: config.node_id,
+        node_id: config.get().node_id,
         cluster_id: Arc::from(data_dirs.main().cluster_id()),
         directory_id: data_dirs.main().directory_id(),
     };
-    let handles = NodeHandles { env, identity, config: ConfigCell::new(config), data_dirs };
+    let handles = NodeHandles { env, identity, config, data_dirs };
     let NodeHandles { env, identity, config, data_dirs } = &handles;
     let office = Office::new(env.clone(), identity.node_id, config.clone());
     let partitions = PartitionRegistry::new(data_dirs.clone(), office);

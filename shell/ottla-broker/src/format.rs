@@ -14,9 +14,10 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientOptions, Connection};
+use ottla_client::ClientOptions;
 use ottla_config::{BrokerConfig, VoterAddress};
 use ottla_env::{Disk, Env};
 use ottla_log::error::DiskError;
@@ -25,7 +26,9 @@ use ottla_protocol::messages::DescribeClusterRequest;
 use ottla_protocol::{ErrorCode, Uuid};
 use tokio::sync::mpsc;
 
+use crate::identity::ConfigCell;
 use crate::log::OpenError;
+use crate::security::keyring::{Keyring, PeerRole};
 
 mod founder;
 mod porter;
@@ -89,21 +92,22 @@ pub(crate) struct Beginning {
 /// that this node is up.
 pub(crate) async fn begin<E: Env>(
     env: &E,
-    config: &BrokerConfig,
-    doors: &[&E::Listener],
+    cell: &ConfigCell,
+    doors: &[(&str, &E::Listener)],
 ) -> Result<Beginning, FormatError> {
+    let (config, keyring) = (&*cell.get(), cell.keyring());
     let deciding = async {
         let has_peers = config.has_peers();
         if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
-            return Ok(founder::decide(env, config).await);
+            return Ok(founder::decide(env, config, keyring).await);
         }
-        let cluster_id = cluster_id(env, config).await?;
+        let cluster_id = cluster_id(env, config, keyring).await?;
         Ok(Beginning { cluster_id, founds_quorum: config.founds_quorum() && !has_peers })
     };
     tokio::select! {
         biased;
         begun = deciding => begun,
-        never = porter::answer(env, doors) => match never {},
+        never = porter::answer(env, cell, doors) => match never {},
     }
 }
 
@@ -115,7 +119,11 @@ fn remembers<E: Env>(env: &E, data_dir: &str) -> bool {
     files.iter().any(|path| env.disk().try_exists(path).unwrap_or(true))
 }
 
-async fn cluster_id<E: Env>(env: &E, config: &BrokerConfig) -> Result<Option<String>, FormatError> {
+async fn cluster_id<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    keyring: &Arc<Keyring>,
+) -> Result<Option<String>, FormatError> {
     let configured = config.ottla.cluster_id.clone();
     if configured.is_some() || !config.has_peers() || is_formatted(env, &config.data_dir)? {
         return Ok(configured);
@@ -124,7 +132,7 @@ async fn cluster_id<E: Env>(env: &E, config: &BrokerConfig) -> Result<Option<Str
     let limit = config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
     let (mut began, waited) = (env.now(), Duration::from_millis(limit));
     for round in 1_u32.. {
-        match ask_all(env, &asked).await {
+        match ask_all(env, keyring, &asked).await {
             QuorumFindings::Cluster(found) => return Ok(Some(found)),
             // The controllers wait for each other. Their cluster begins when all of them are up.
             QuorumFindings::Waiting => began = env.now(),
@@ -187,12 +195,13 @@ enum QuorumFindings {
 }
 
 /// Asks all controllers at once. Returns the first cluster that one of them names.
-async fn ask_all<E: Env>(env: &E, addresses: &[String]) -> QuorumFindings {
+async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) -> QuorumFindings {
     let (tell, mut answers) = mpsc::channel(addresses.len().max(1));
     for address in addresses {
+        let keyring = Arc::clone(keyring);
         let (env_of_task, address, tell) = (env.clone(), address.clone(), tell.clone());
         let asking = async move {
-            if let Some(id) = ask(&env_of_task, &address).await {
+            if let Some(id) = ask(&env_of_task, &keyring, &address).await {
                 // Fails if another controller has answered before.
                 let _ = tell.send(id).await;
             }
@@ -215,13 +224,13 @@ async fn ask_all<E: Env>(env: &E, addresses: &[String]) -> QuorumFindings {
 }
 
 /// Asks a controller for its cluster id. The id is empty if the controller belongs to no cluster yet.
-async fn ask<E: Env>(env: &E, address: &str) -> Option<String> {
+async fn ask<E: Env>(env: &E, keyring: &Keyring, address: &str) -> Option<String> {
     let options = ClientOptions {
         connect_timeout: ASK_MAX,
         request_timeout: ASK_MAX,
         ..ClientOptions::new(address)
     };
-    let connection = Connection::open(env, address, &options).await.ok()?;
+    let connection = keyring.connect(env, PeerRole::Controller, address, &options).await.ok()?;
     let request =
         DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
     let response = connection.call(&request, Duration::ZERO).await.ok()?;

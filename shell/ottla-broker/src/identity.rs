@@ -4,10 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::BrokerConfig;
-use ottla_env::Env;
+use ottla_env::{Env, Task};
 use ottla_protocol::Uuid;
 use tokio::sync::watch;
 
+use crate::security::keyring::Keyring;
+
+/// Time between two reads of the keystores and truststores.
+const STORES_EVERY: Duration = Duration::from_secs(2);
 /// Time limit to resolve this machine's name.
 const RESOLVE_MAX: Duration = Duration::from_secs(2);
 
@@ -30,11 +34,35 @@ pub(crate) struct NodeIdentity {
 #[derive(Clone)]
 pub(crate) struct ConfigCell {
     current: Arc<watch::Sender<Arc<BrokerConfig>>>,
+    keyring: Arc<Keyring>,
 }
 
 impl ConfigCell {
-    pub(crate) fn new(config: BrokerConfig) -> ConfigCell {
-        ConfigCell { current: Arc::new(watch::Sender::new(Arc::new(config))) }
+    pub(crate) fn new(config: BrokerConfig, keyring: Arc<Keyring>) -> ConfigCell {
+        ConfigCell { current: Arc::new(watch::Sender::new(Arc::new(config))), keyring }
+    }
+
+    /// The certificates and logins that the configuration names.
+    pub(crate) fn keyring(&self) -> &Arc<Keyring> {
+        &self.keyring
+    }
+
+    /// Brings the keyring up to the current settings and files.
+    pub(crate) async fn refresh_keyring<E: Env>(&self, env: &E) {
+        self.keyring.refresh(env, || self.get().layers.clone()).await;
+    }
+
+    /// Starts the task that keeps the keyring current, if the node has keys.
+    pub(crate) fn follow_keyring<E: Env>(&self, env: &E) -> Option<Task> {
+        let (cell, env_of_task) = (self.clone(), env.clone());
+        let following = async move {
+            let mut changes = cell.watch();
+            loop {
+                let _either = env_of_task.timeout(STORES_EVERY, changes.changed()).await;
+                cell.refresh_keyring(&env_of_task).await;
+            }
+        };
+        self.keyring.is_used().then(|| env.spawn_lasting("keyring", following))
     }
 
     /// The current snapshot.

@@ -2,9 +2,11 @@
 //!
 //! A module uses only modules that stand before it in this file.
 
-mod identity;
-
 mod users;
+
+mod security;
+
+mod identity;
 
 mod phase;
 
@@ -20,8 +22,6 @@ mod drivers;
 
 mod node;
 
-mod security;
-
 mod api;
 
 mod net;
@@ -33,6 +33,7 @@ mod broker;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 
-pub use broker::{Broker, Claim, StartError};
+pub use broker::{Broker, Claim, StartError, check_security};
 pub use drivers::lifecycle::LifecycleError;
 pub use format::FormatError;
+pub use security::sources::security_towards_brokers;

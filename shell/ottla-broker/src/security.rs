@@ -1,3 +1,7 @@
-//! Authentication of clients.
+//! Certificates and logins: those that this node checks, and those that it shows to other nodes.
+
+pub(crate) mod sources;
+
+pub(crate) mod keyring;
 
 pub(crate) mod sasl;

@@ -1,7 +1,7 @@
 //! The users of a node and their passwords. PLAIN users stand in the configuration, SCRAM users in the cluster's
 //! metadata.
 
-use ottla_config::{BrokerConfig, ConfigError, NodeListener, SecurityProtocol};
+use ottla_config::{BrokerConfig, ConfigError, NodeListener};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_sasl::jaas::{self, LoginModule};
@@ -33,7 +33,7 @@ pub(crate) fn plain_users(config: &BrokerConfig, listener: &str) -> Result<Login
 /// A listener offers PLAIN, and its users are missing or cannot be read.
 pub(crate) fn check(config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
     let has_plain = |listener: &&NodeListener| {
-        listener.protocol == SecurityProtocol::SaslPlaintext
+        listener.protocol.has_login()
             && config.sasl_mechanisms(&listener.name).iter().any(|name| name == PLAIN)
     };
     let faults = config.listeners.iter().filter(has_plain).filter_map(|listener| {
@@ -45,21 +45,17 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
     if faults.is_empty() { Ok(()) } else { Err(faults) }
 }
 
-/// Returns the stored keys of a SCRAM user. An unknown user gets a credential that no password fits, so that
-/// nobody can find out who exists. `secret` makes it the same each time.
+/// The keys of a SCRAM user that the cluster stores.
 pub(crate) fn scram_credential(
     image: &MetadataImage,
     mechanism: ScramMechanism,
     user: &str,
-    secret: &SecretBytes,
-) -> ScramKeys {
-    match image.scram.get(&Str::from(user.to_owned()), mechanism.code()) {
-        Some(known) => ScramKeys {
-            salt: known.salt.to_vec(),
-            stored_key: SecretBytes(known.stored_key.to_vec()),
-            server_key: SecretBytes(known.server_key.to_vec()),
-            iterations: known.iterations.unsigned_abs(),
-        },
-        None => ScramKeys::decoy(mechanism, secret, user),
-    }
+) -> Option<ScramKeys> {
+    let known = image.scram.get(&Str::from(user.to_owned()), mechanism.code())?;
+    Some(ScramKeys {
+        salt: known.salt.to_vec(),
+        stored_key: SecretBytes(known.stored_key.to_vec()),
+        server_key: SecretBytes(known.server_key.to_vec()),
+        iterations: known.iterations.unsigned_abs(),
+    })
 }

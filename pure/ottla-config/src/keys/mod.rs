@@ -23,6 +23,7 @@ pub mod sasl;
 pub mod security;
 pub mod share;
 pub mod streams;
+pub mod tls;
 pub mod topic;
 pub mod topic_level;
 pub mod transaction;
@@ -43,6 +44,7 @@ const BROKER: &[&[KeyDef]] = &[
     streams::StreamsConfig::KEYS,
     remote::RemoteConfig::KEYS,
     security::SecurityConfig::KEYS,
+    tls::TlsConfig::KEYS,
     sasl::SaslConfig::KEYS,
     oauth::OauthConfig::KEYS,
     ottla::OttlaConfig::KEYS,

@@ -15,7 +15,8 @@ pub(crate) const METADATA_LOG: &str = "the metadata log is stored like any other
 pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_QUOTAS: &str = "this version does not enforce quotas";
-pub(crate) const NO_SECURITY: &str = "this version does not support TLS, SASL and ACLs";
+pub(crate) const NO_SECURITY: &str =
+    "this version does not support Kerberos, OAuth and delegation tokens";
 pub(crate) const NO_SHARE: &str = "this version does not support share groups";
 pub(crate) const NO_STREAMS: &str = "this version does not support streams groups";
 pub(crate) const NO_TELEMETRY: &str = "this version does not request metrics from clients";

@@ -23,14 +23,14 @@ keys! {
         max_reauth_ms: i64 = "0", Check::Any, "connections.max.reauth.ms", ReadOnly, Medium;
     }
     shared {
-    }
-    accepted {
         /// SASL mechanism between brokers.
         String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium;
         /// SASL mechanism towards the controller.
         String "sasl.mechanism.controller.protocol" = "GSSAPI", Check::Any,
-            ReadOnly, High => NO_SECURITY;
+            ReadOnly, High;
+    }
+    accepted {
         /// A Java class that answers SASL client callbacks.
         Class "sasl.client.callback.handler.class" = null, Check::Any, ReadOnly, Medium => NO_JVM;
         /// A Java class that answers SASL server callbacks.

@@ -10,6 +10,15 @@ pub fn parse(path: &str, text: &str) -> Result<Vec<Setting>, Vec<ParseError>> {
     for (line, logical) in logical_lines(text.strip_prefix('\u{feff}').unwrap_or(text)) {
         let (key, value) = split(&logical);
         match (unescape(key), unescape(value)) {
+            // The other lines of a private key would appear in the log, as unknown keys.
+            (Ok(key), Ok(value))
+                if value.matches("-----BEGIN ").count() > value.matches("-----END ").count() =>
+            {
+                let message = format!(
+                    "the PEM text of {key} is cut off; end each of its lines but the last with a backslash"
+                );
+                errors.push(ParseError { path: path.to_owned(), line, message });
+            }
             (Ok(key), Ok(value)) => {
                 let origin = SettingOrigin::File { path: path.to_owned(), line };
                 settings.push(Setting { key, value, origin });

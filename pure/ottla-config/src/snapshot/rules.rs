@@ -3,7 +3,7 @@
 mod quorum;
 
 use super::{BrokerConfig, ConfigError};
-use crate::listener::SecurityProtocol;
+use crate::secured::PeerListener;
 
 /// Largest number of data directories.
 const DIRECTORIES_MAX: usize = 64;
@@ -135,30 +135,20 @@ impl BrokerConfig {
 
     /// Unsupported security settings must prevent the start. They must never be ignored.
     fn supported_security(&self, errors: &mut Vec<ConfigError>) {
-        let between_nodes = self.inter_broker_listener().filter(|_| self.has_peers());
-        for listener in &self.listeners {
-            let (name, protocol) = (&listener.name, listener.protocol.name());
-            let is_between_nodes = listener.is_controller
-                || between_nodes.is_some_and(|shared| shared.name == listener.name);
-            match listener.protocol {
-                SecurityProtocol::Plaintext => {}
-                SecurityProtocol::SaslPlaintext if !is_between_nodes => {
-                    self.supported_mechanisms(name, errors);
-                }
-                SecurityProtocol::SaslPlaintext => {
-                    let message = format!(
-                        "listener {name} uses SASL_PLAINTEXT between nodes, which this version does not support; \
-                         give them a PLAINTEXT listener of their own and name it in inter.broker.listener.name"
-                    );
-                    self.reject("listeners", message, errors);
-                }
-                SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => {
-                    let message = format!(
-                        "listener {name} uses {protocol}, which this version does not support; \
-                         use PLAINTEXT or SASL_PLAINTEXT"
-                    );
-                    self.reject("listeners", message, errors);
-                }
+        let peers =
+            [PeerListener::of_brokers(&self.layers), PeerListener::of_controllers(&self.layers)];
+        for listener in self.listeners.iter().filter(|listener| listener.protocol.has_login()) {
+            let name = &listener.name;
+            self.supported_mechanisms(name, errors);
+            let Some(peer) = peers.iter().find(|peer| peer.name == *name) else { continue };
+            let offered = self.sasl_mechanisms(name);
+            let own = self.layers.set_value(peer.mechanism_key).unwrap_or_default();
+            if self.has_peers() && !offered.contains(&own.trim().to_ascii_uppercase()) {
+                let message = format!(
+                    "nodes log in to each other on listener {name}; name one of its mechanisms: {}",
+                    offered.join(", ")
+                );
+                self.reject(peer.mechanism_key, message, errors);
             }
         }
         let authorizer = &self.security.authorizer_class_name;

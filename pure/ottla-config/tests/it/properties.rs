@@ -126,3 +126,11 @@ proptest! {
         prop_assert_eq!(map(properties::parse("f", &text).unwrap()), pairs);
     }
 }
+
+#[test]
+fn the_lines_of_a_private_key_never_become_keys() {
+    let text = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----";
+    let errors = format!("{:?}", properties::parse("f", text).unwrap_err());
+    assert!(errors.contains("backslash") && !errors.contains("secret"), "{errors}");
+    assert_eq!(properties::parse("f", &text.replace('\n', " \\\n")).unwrap().len(), 1);
+}

@@ -198,7 +198,8 @@ impl<E: Env> ControllerChannel<E> {
         let mut used = None;
         let outcome = self.env.timeout(left, async {
             let view = self.raft.watch();
-            let connection = line.connection(&self.env, address, &options, view).await?;
+            let connection =
+                line.connection(&self.env, self.config.keyring(), address, &options, view).await?;
             used.insert(connection).call(request, Duration::ZERO).await
         });
         let mut view = self.raft.watch();

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::metadata::MetadataDriver;
 use crate::identity::ConfigCell;
+use crate::security::keyring::PeerRole;
 
 /// Time limit for a connection, and for a response.
 const ASK_MAX: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ impl<E: Env> BrokerConnections<E> {
         let address = self.address_of(broker)?;
         let key = (address.clone(), lane.rem_euclid(LANES));
         let kept = self.connections.lock().get(&key).cloned();
-        if let Some(connection) = kept.filter(|connection| !connection.is_failed()) {
+        if let Some(connection) = kept.filter(|connection| !connection.is_spent()) {
             return Some(connection);
         }
         let options = ClientOptions {
@@ -48,7 +49,8 @@ impl<E: Env> BrokerConnections<E> {
             request_timeout: ASK_MAX,
             ..ClientOptions::new(&address)
         };
-        let opened = Arc::new(Connection::open(&self.env, &address, &options).await.ok()?);
+        let opened = self.config.keyring().connect(&self.env, PeerRole::Broker, &address, &options);
+        let opened = Arc::new(opened.await.ok()?);
         self.connections.lock().insert(key, Arc::clone(&opened));
         Some(opened)
     }

@@ -2,9 +2,10 @@
 //! creates a new cluster only if all other controllers in the list report that they are empty too. Otherwise a founder
 //! whose disk is not mounted would create a second cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientOptions, Connection};
+use ottla_client::ClientOptions;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_protocol::Str;
@@ -12,6 +13,7 @@ use ottla_protocol::messages::{DescribeClusterRequest, VoteRequest, vote_request
 use ottla_raft::founding::{Outlook, VoterMemory, outlook};
 
 use super::{ASK_MAX, ASK_PAUSE, Beginning, CONTROLLERS, WAITING, controllers};
+use crate::security::keyring::{Keyring, PeerRole};
 
 /// Time before the first warning. Controllers that are started one after the other cause none.
 const FIRST_LINE: Duration = Duration::from_secs(3);
@@ -26,13 +28,17 @@ struct ControllerReport {
 }
 
 /// Waits until another controller has data of a cluster, or until all are empty.
-pub(super) async fn decide<E: Env>(env: &E, config: &BrokerConfig) -> Beginning {
+pub(super) async fn decide<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    keyring: &Arc<Keyring>,
+) -> Beginning {
     let configured = config.ottla.cluster_id.clone();
     let others = controllers(config);
     let is_excluded = |address: &String| config.ottla.begin_without.contains(address);
     let (mut could_found, mut next_line) = (false, env.now() + FIRST_LINE);
     loop {
-        let reports = ask_all(env, config.node_id, &others).await;
+        let reports = ask_all(env, keyring, config.node_id, &others).await;
         if let Some(one) = reports.iter().find(|report| report.memory == VoterMemory::Kept) {
             tracing::warn!(
                 "this controller is empty, and another controller has data of a cluster: this one joins that \
@@ -66,14 +72,20 @@ pub(super) async fn decide<E: Env>(env: &E, config: &BrokerConfig) -> Beginning 
 }
 
 /// Asks all controllers at once. Returns their reports in the order of the addresses.
-async fn ask_all<E: Env>(env: &E, node_id: i32, addresses: &[String]) -> Vec<ControllerReport> {
+async fn ask_all<E: Env>(
+    env: &E,
+    keyring: &Arc<Keyring>,
+    node_id: i32,
+    addresses: &[String],
+) -> Vec<ControllerReport> {
     let mut asked = Vec::new();
     for address in addresses {
         let (sender, receiver) = tokio::sync::oneshot::channel();
+        let keyring = Arc::clone(keyring);
         let (env_of_task, address) = (env.clone(), address.clone());
         drop(env.spawn("founder", async move {
             // Fails if the round is over.
-            let _ = sender.send(ask(&env_of_task, node_id, &address).await);
+            let _ = sender.send(ask(&env_of_task, &keyring, node_id, &address).await);
         }));
         asked.push(receiver);
     }
@@ -87,13 +99,18 @@ async fn ask_all<E: Env>(env: &E, node_id: i32, addresses: &[String]) -> Vec<Con
     reports
 }
 
-async fn ask<E: Env>(env: &E, node_id: i32, address: &str) -> Option<ControllerReport> {
+async fn ask<E: Env>(
+    env: &E,
+    keyring: &Keyring,
+    node_id: i32,
+    address: &str,
+) -> Option<ControllerReport> {
     let options = ClientOptions {
         connect_timeout: ASK_MAX,
         request_timeout: ASK_MAX,
         ..ClientOptions::new(address)
     };
-    let connection = Connection::open(env, address, &options).await.ok()?;
+    let connection = keyring.connect(env, PeerRole::Controller, address, &options).await.ok()?;
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
     let cluster = connection.call(&request, Duration::ZERO).await.ok()?;
     if cluster.error_code == WAITING.code() {

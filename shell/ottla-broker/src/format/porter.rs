@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,12 +13,16 @@ use ottla_env::{Env, Listener as _, Task};
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
-    RequestHeader, ResponseHeader,
+    RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use ottla_protocol::{ApiKey, Decoder, Encoder, ErrorCode, Message};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use ottla_protocol::{ApiKey, Decoder, Encoder, ErrorCode, Message, Str};
+use ottla_sasl::scram::SecretBytes;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{CONTROLLERS, WAITING};
+use crate::identity::ConfigCell;
+use crate::security::sasl::{LoginRealm, SaslSession, SaslStep};
 
 /// Largest number of connections. A new one closes the oldest.
 const CONNECTIONS_MAX: usize = 100;
@@ -25,6 +30,8 @@ const CONNECTIONS_MAX: usize = 100;
 const REQUEST_BYTES_MAX: usize = 1 << 16;
 /// A connection is closed after this time without a request.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// First byte of a TLS connection.
+const TLS_HANDSHAKE: u8 = 0x16;
 /// Pause after an error of `accept`.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -39,9 +46,15 @@ impl Drop for OpenConnections {
 }
 
 /// Answers requests on all `listeners` until it is dropped.
-pub(super) async fn answer<E: Env>(env: &E, listeners: &[&E::Listener]) -> Infallible {
-    let mut answering: Vec<_> =
-        listeners.iter().map(|listener| Box::pin(answer_at(env, *listener))).collect();
+pub(super) async fn answer<E: Env>(
+    env: &E,
+    cell: &ConfigCell,
+    listeners: &[(&str, &E::Listener)],
+) -> Infallible {
+    let mut answering: Vec<_> = listeners
+        .iter()
+        .map(|(name, socket)| Box::pin(answer_at(Porter::new(env, cell, name), *socket)))
+        .collect();
     poll_fn(|context| {
         for one in &mut answering {
             if let Poll::Ready(never) = one.as_mut().poll(context) {
@@ -53,7 +66,8 @@ pub(super) async fn answer<E: Env>(env: &E, listeners: &[&E::Listener]) -> Infal
     .await
 }
 
-async fn answer_at<E: Env>(env: &E, listener: &E::Listener) -> Infallible {
+async fn answer_at<E: Env>(porter: Arc<Porter<E>>, listener: &E::Listener) -> Infallible {
+    let env = &porter.env;
     let mut connections = OpenConnections::default();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -63,24 +77,159 @@ async fn answer_at<E: Env>(env: &E, listener: &E::Listener) -> Infallible {
         if connections.0.len() >= CONNECTIONS_MAX {
             connections.0.remove(0).abort();
         }
-        let env_of_task = env.clone();
+        let porter = Arc::clone(&porter);
         connections.0.push(env.spawn("porter", async move {
             // An error ends the connection. The other controller then opens a new one.
-            let _ended = serve(&env_of_task, stream).await;
+            let _ended = porter.admit(stream).await;
         }));
     }
 }
 
-async fn serve<E: Env>(env: &E, mut stream: E::Stream) -> io::Result<()> {
-    loop {
-        let request = env.timeout(SILENCE_MAX, read(&mut stream)).await;
-        let request = request.map_err(io::Error::other)??;
-        let Some(answer) = answer_to(request) else { return Ok(()) };
-        stream.write_all(&answer).await?;
+/// Serves one listener, with its TLS and its login.
+struct Porter<E> {
+    env: E,
+    cell: ConfigCell,
+    listener: Arc<str>,
+    /// See [`LoginRealm::secret`]. `None` on a listener without SASL.
+    secret: Option<SecretBytes>,
+}
+
+/// The login of a connection.
+struct PorterLogin {
+    session: SaslSession,
+    has_failed: bool,
+}
+
+impl<E: Env> Porter<E> {
+    fn new(env: &E, cell: &ConfigCell, listener: &str) -> Arc<Porter<E>> {
+        let wants_login =
+            cell.get().listeners.iter().any(|one| one.name == listener && one.protocol.has_login());
+        let secret = wants_login.then(|| {
+            let mut secret = SecretBytes(vec![0; 16]);
+            env.fill_random(&mut secret.0);
+            secret
+        });
+        Arc::new(Porter { env: env.clone(), cell: cell.clone(), listener: listener.into(), secret })
+    }
+
+    async fn admit(&self, mut stream: E::Stream) -> io::Result<()> {
+        let Some(tls) = self.cell.keyring().tls(&self.listener) else {
+            return self.serve(stream).await;
+        };
+        let accepting = async {
+            let first = stream.read_u32().await?.to_be_bytes();
+            // No alert for a client without TLS: Java takes it for the length of a huge answer.
+            if first[0] != TLS_HANDSHAKE {
+                self.warn("it speaks without TLS; check its listener.security.protocol.map");
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+            tls.accept(first, stream).await
+        };
+        let accepted = self.env.timeout(SILENCE_MAX, accepting).await.map_err(io::Error::other)?;
+        if let Some(reason) = accepted.as_ref().err().and_then(ottla_tls::handshake_failure) {
+            self.warn(&reason);
+        }
+        self.serve(accepted?.into_stream()).await
+    }
+
+    fn warn(&self, reason: &str) {
+        self.cell
+            .keyring()
+            .warn(&self.env, format!("listener {} refused a node: {reason}", self.listener));
+    }
+
+    async fn serve(
+        &self,
+        mut stream: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> io::Result<()> {
+        let session = SaslSession::new(Arc::clone(&self.listener));
+        let mut login = PorterLogin { session, has_failed: false };
+        while !login.has_failed {
+            let request = self.env.timeout(SILENCE_MAX, read(&mut stream)).await;
+            let request = request.map_err(io::Error::other)??;
+            let Some(answer) = self.answer_to(request, &mut login) else { break };
+            if login.has_failed {
+                let delay = self.cell.get().sasl.failed_delay_ms.unsigned_abs();
+                self.env.sleep(Duration::from_millis(delay.into())).await;
+            }
+            stream.write_all(&answer).await?;
+            stream.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Encodes the answer with its length field. `None` for requests that are not supported here.
+    fn answer_to(&self, frame: Bytes, login: &mut PorterLogin) -> Option<Vec<u8>> {
+        let mut code = Decoder::new(frame.clone());
+        let key = ApiKey::from_i16(code.i16("RequestApiKey").ok()?)?;
+        let version = code.i16("RequestApiVersion").ok()?;
+        let body = &mut Decoder::new(frame);
+        let id =
+            RequestHeader::decode(body, key.request_header_version(version)).ok()?.correlation_id;
+        let wants_login = self.secret.is_some() && !login.session.is_done();
+        match key {
+            ApiKey::ApiVersions if ApiVersionsRequest::VERSIONS.contains(&version) => {
+                encode(key, version, id, &versions(wants_login))
+            }
+            ApiKey::ApiVersions => {
+                let error_code = ErrorCode::UnsupportedVersion.code();
+                encode(key, 0, id, &ApiVersionsResponse { error_code, ..versions(wants_login) })
+            }
+            ApiKey::SaslHandshake if wants_login && version == 1 => {
+                let asked = SaslHandshakeRequest::decode(body, version).ok()?;
+                let offered = self.cell.get().sasl_mechanisms(&self.listener);
+                login.has_failed = !login.session.choose(&offered, &asked.mechanism, false);
+                let error_code =
+                    if login.has_failed { ErrorCode::UnsupportedSaslMechanism.code() } else { 0 };
+                let mechanisms = offered.into_iter().map(Str::from).collect();
+                encode(key, version, id, &SaslHandshakeResponse { error_code, mechanisms })
+            }
+            ApiKey::SaslAuthenticate if wants_login => {
+                let asked = SaslAuthenticateRequest::decode(body, version).ok()?;
+                encode(key, version, id, &self.authenticate(&asked.auth_bytes, login)?)
+            }
+            ApiKey::DescribeCluster if !wants_login => {
+                let waiting = DescribeClusterResponse {
+                    error_code: WAITING.code(),
+                    endpoint_type: CONTROLLERS,
+                    controller_id: -1,
+                    ..DescribeClusterResponse::default()
+                };
+                encode(key, version, id, &waiting)
+            }
+            _ => None,
+        }
+    }
+
+    fn authenticate(
+        &self,
+        message: &[u8],
+        login: &mut PorterLogin,
+    ) -> Option<SaslAuthenticateResponse> {
+        let (config, keyring) = (&*self.cell.get(), self.cell.keyring());
+        let realm = LoginRealm {
+            env: &self.env,
+            config,
+            keyring,
+            image: None,
+            secret: self.secret.clone()?,
+        };
+        let mut response = SaslAuthenticateResponse::default();
+        match login.session.step(&realm, message) {
+            Ok(SaslStep::Continue(message) | SaslStep::Done { message, .. }) => {
+                response.auth_bytes = message.into()
+            }
+            Err(refusal) => {
+                self.warn(&format!("its login failed: {refusal}"));
+                login.has_failed = true;
+                response.error_code = ErrorCode::SaslAuthenticationFailed.code();
+            }
+        }
+        Some(response)
     }
 }
 
-async fn read(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Result<Bytes> {
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let length = usize::try_from(stream.read_i32().await?).unwrap_or(usize::MAX);
     if length > REQUEST_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());
@@ -90,47 +239,21 @@ async fn read(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> io::Result<By
     Ok(frame.freeze())
 }
 
-/// Encodes the answer with its length field. `None` for requests that are not supported here.
-fn answer_to(frame: Bytes) -> Option<Vec<u8>> {
-    let mut code = Decoder::new(frame.clone());
-    let key = ApiKey::from_i16(code.i16("RequestApiKey").ok()?)?;
-    let version = code.i16("RequestApiVersion").ok()?;
-    let header =
-        RequestHeader::decode(&mut Decoder::new(frame), key.request_header_version(version))
-            .ok()?;
-    let correlation_id = header.correlation_id;
-    match key {
-        ApiKey::ApiVersions if ApiVersionsRequest::VERSIONS.contains(&version) => {
-            encode(key, version, correlation_id, &versions())
-        }
-        ApiKey::ApiVersions => {
-            let error_code = ErrorCode::UnsupportedVersion.code();
-            encode(key, 0, correlation_id, &ApiVersionsResponse { error_code, ..versions() })
-        }
-        ApiKey::DescribeCluster => {
-            let waiting = DescribeClusterResponse {
-                error_code: WAITING.code(),
-                endpoint_type: CONTROLLERS,
-                controller_id: -1,
-                ..DescribeClusterResponse::default()
-            };
-            encode(key, version, correlation_id, &waiting)
-        }
-        _ => None,
-    }
-}
-
-fn versions() -> ApiVersionsResponse {
+fn versions(wants_login: bool) -> ApiVersionsResponse {
     let served = |key: ApiKey, versions: std::ops::RangeInclusive<i16>| ApiVersion {
         api_key: key.code(),
         min_version: *versions.start(),
         max_version: *versions.end(),
         ..ApiVersion::default()
     };
-    let api_keys = vec![
+    let mut api_keys = vec![
         served(ApiKey::ApiVersions, ApiVersionsRequest::VERSIONS),
         served(ApiKey::DescribeCluster, DescribeClusterRequest::VERSIONS),
     ];
+    if wants_login {
+        api_keys.push(served(ApiKey::SaslHandshake, 1..=1));
+        api_keys.push(served(ApiKey::SaslAuthenticate, SaslAuthenticateRequest::VERSIONS));
+    }
     ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use ottla_config::{NodeListener, SecurityProtocol};
+use ottla_config::NodeListener;
 use ottla_env::{Env, Listener as _};
 
 /// Largest number of addresses for one host name.
@@ -67,7 +67,7 @@ pub(crate) async fn bind<E: Env>(
         name: listener.name.clone(),
         address: tried.bound[0].local_addr()?,
         is_controller: listener.is_controller,
-        wants_login: listener.protocol == SecurityProtocol::SaslPlaintext,
+        wants_login: listener.protocol.has_login(),
         sockets: tried.bound,
     })
 }

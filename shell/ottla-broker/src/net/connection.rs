@@ -152,6 +152,7 @@ impl<E: Env> ClientConnection<E> {
     /// Serves requests until the client leaves, sends something invalid, or the node stops.
     pub(crate) async fn run(mut self) -> ConnectionEnd {
         let end = self.serve_all().await;
+        self.socket.close();
         // The broker may have died. The controller checks that, so that nobody waits for the broker's session to
         // expire.
         if let Some((broker_id, broker_epoch)) = self.heartbeat_of {

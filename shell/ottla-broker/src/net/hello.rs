@@ -1,5 +1,5 @@
 //! Detects clients that speak HTTP or TLS by their first bytes: browsers, health checks, proxies, and Kafka clients
-//! with TLS enabled. The log then names the mistake. Otherwise a person would see only closed connections.
+//! with the wrong protocol. The log then names the mistake. Otherwise a person would see only closed connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,11 +13,13 @@ const REPORTED_FOR: Duration = Duration::from_secs(600);
 /// Largest number of clients that are remembered for this.
 const REPORTED_MAX: usize = 1024;
 
-/// The protocol of a client that does not speak Kafka's.
+/// The protocol of a client that does not speak the listener's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hello {
     Http,
     Tls,
+    /// Anything else on a listener with TLS.
+    Plaintext,
 }
 
 impl Hello {
@@ -33,7 +35,8 @@ impl Hello {
         }
     }
 
-    /// The answer in the client's protocol. TLS clients get none.
+    /// The answer in the client's protocol. Kafka clients get none: Java takes a TLS alert for the length of a huge
+    /// answer (KAFKA-4090).
     pub(crate) fn answer(self) -> &'static [u8] {
         match self {
             Hello::Http => {
@@ -41,7 +44,7 @@ impl Hello {
                   Connection: close\r\n\r\n\
                   This port belongs to a Kafka broker, which does not speak HTTP.\n"
             }
-            Hello::Tls => b"",
+            Hello::Tls | Hello::Plaintext => b"",
         }
     }
 }
@@ -51,6 +54,7 @@ impl std::fmt::Display for Hello {
         f.write_str(match self {
             Hello::Http => "the client speaks HTTP",
             Hello::Tls => "the client speaks TLS",
+            Hello::Plaintext => "the client does not speak TLS",
         })
     }
 }
@@ -74,7 +78,12 @@ impl Strangers {
             Hello::Tls => tracing::warn!(
                 %client,
                 "a client speaks TLS on the Kafka port {port}, which has no TLS; set security.protocol=PLAINTEXT in \
-                 that client"
+                 that client, or SASL_PLAINTEXT if it logs in"
+            ),
+            Hello::Plaintext => tracing::warn!(
+                %client,
+                "a client speaks without TLS on the Kafka port {port}, which has TLS; set security.protocol=SSL in \
+                 that client, or SASL_SSL if it logs in"
             ),
         }
     }

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, Stream as _, Task};
+use ottla_protocol::Str;
+use ottla_tls::{ServerTls, TlsSession};
 
 use super::bound::BoundListener;
 use super::budget::Budget;
@@ -19,10 +21,11 @@ use super::hello::Strangers;
 use super::intake::FrameError;
 use super::pool::BufferPool;
 use super::socket::Socket;
+use super::tls::{self, HandshakeEnd};
 use crate::api::context::RequestContext;
 use crate::api::principal::Principal;
 use crate::node::Node;
-use crate::phase::{NodePhase, PhaseWatch, reached};
+use crate::phase::{NodePhase, PhaseSender, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
 
 const BACK_OFF_MIN: Duration = Duration::from_millis(10);
@@ -37,6 +40,24 @@ pub(crate) struct Doorway<E: Env> {
     pub(crate) pool: Arc<BufferPool>,
     pub(crate) phase: PhaseWatch,
     pub(crate) strangers: Strangers,
+}
+
+impl<E: Env> Doorway<E> {
+    pub(crate) fn new(
+        node: &Arc<Node<E>>,
+        gate: Arc<Gate>,
+        budget: Arc<Budget>,
+        phase: &PhaseSender,
+    ) -> Arc<Doorway<E>> {
+        Arc::new(Doorway {
+            node: Arc::clone(node),
+            gate,
+            budget,
+            pool: Arc::default(),
+            phase: phase.subscribe(),
+            strangers: Strangers::default(),
+        })
+    }
 }
 
 /// Name and kind of a listener.
@@ -141,10 +162,70 @@ fn admit<E: Env>(
         is_controller: kind.is_controller,
         principal: Principal::anonymous(),
     };
-    let socket = Socket::new(stream, Arc::clone(&doorway.pool), Arc::clone(&doorway.budget));
+    let newcomer = AcceptedClient { stream, context, wants_login: kind.wants_login, permit };
+    match doorway.node.config.keyring().tls(&kind.name) {
+        Some(tls) => {
+            drop(doorway.node.env.spawn("handshake", encrypt(Arc::clone(doorway), tls, newcomer)))
+        }
+        None => start(doorway, newcomer, None),
+    }
+}
+
+/// A connection before its first request.
+struct AcceptedClient<E: Env> {
+    stream: E::Stream,
+    context: RequestContext,
+    wants_login: bool,
+    permit: ConnectionPermit,
+}
+
+/// Makes the TLS handshake, then starts to serve the client.
+async fn encrypt<E: Env>(
+    doorway: Arc<Doorway<E>>,
+    tls: Arc<ServerTls>,
+    mut client: AcceptedClient<E>,
+) {
+    let (env, mut phase) = (&doorway.node.env, doorway.phase.clone());
+    let outcome = tokio::select! {
+        biased;
+        () = reached(&mut phase, NodePhase::Draining) => return,
+        // With SASL the login names the user, and the certificate is only checked.
+        outcome = tls::handshake(env, &tls, &mut client.stream, !client.wants_login) => outcome,
+    };
+    let (peer, port) = (client.context.peer, client.context.local.port());
+    match outcome {
+        Ok((session, user)) => {
+            if let Some(user) = user {
+                tracing::debug!(%peer, user, "client has shown a certificate");
+                client.context.principal = Principal::user(Str::from(user));
+            }
+            return start(&doorway, client, Some(Box::new(session)));
+        }
+        Err(HandshakeEnd::Left) => return,
+        Err(HandshakeEnd::Foreign(hello)) => {
+            doorway.strangers.tell(hello, peer.ip(), port, env.now())
+        }
+        Err(HandshakeEnd::Refused(reason)) => {
+            let listener = &*client.context.listener;
+            tracing::info!(%peer, listener, "TLS handshake with a client failed: {reason}");
+        }
+    }
+    tls::linger(env, client.stream).await;
+}
+
+/// Starts the task that serves a client's requests.
+fn start<E: Env>(
+    doorway: &Arc<Doorway<E>>,
+    client: AcceptedClient<E>,
+    session: Option<Box<TlsSession>>,
+) {
+    let AcceptedClient { stream, context, wants_login, permit } = client;
+    let (peer, local) = (context.peer, context.local);
+    let socket =
+        Socket::new(stream, session, Arc::clone(&doorway.pool), Arc::clone(&doorway.budget));
     let node = Arc::clone(&doorway.node);
     let limits = limits(&node);
-    let login = kind.wants_login.then(|| SaslSession::new(Arc::clone(&kind.name)));
+    let login = wants_login.then(|| SaslSession::new(Arc::clone(&context.listener)));
     let phase = doorway.phase.clone();
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
     let doorway_of_task = Arc::clone(doorway);
@@ -183,8 +264,8 @@ fn log_end(peer: SocketAddr, end: ConnectionEnd) {
         ConnectionEnd::NotLoggedIn(api) => tracing::info!(
             %peer,
             api = api.name(),
-            "connection closed: the client did not log in; set security.protocol=SASL_PLAINTEXT and sasl.mechanism \
-             in its configuration"
+            "connection closed: the client did not log in; set security.protocol=SASL_PLAINTEXT or SASL_SSL, and \
+             sasl.mechanism, in its configuration"
         ),
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,

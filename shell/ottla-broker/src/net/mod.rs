@@ -8,6 +8,7 @@ pub(crate) mod pool;
 
 pub(crate) mod intake;
 mod outgoing;
+mod tls;
 mod socket;
 
 mod connection;

@@ -4,15 +4,18 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
+use bytes::BytesMut;
 use ottla_env::Stream;
-use tokio::io::AsyncReadExt;
+use ottla_tls::TlsSession;
+use tokio::io::{AsyncReadExt, ReadBuf};
 
 use super::budget::Budget;
 use super::intake::{FrameError, Intake, RequestFrame};
 use super::outgoing::{NextWrite, Outgoing};
 use super::pool::BufferPool;
+use super::tls::{self, WithoutWaiting};
 
 /// Bytes of later requests that are received while a request is being served.
 const AHEAD_MAX: usize = 64 * 1024;
@@ -20,6 +23,8 @@ const AHEAD_MAX: usize = 64 * 1024;
 /// Receives requests and sends answers.
 pub(crate) struct Socket<S: Stream> {
     stream: S,
+    /// `None` on a listener without TLS.
+    session: Option<Box<TlsSession>>,
     intake: Intake,
     pub(crate) outgoing: Outgoing<S::File>,
     /// The client closed its side of the connection.
@@ -53,9 +58,14 @@ impl From<FrameError> for SocketError {
 }
 
 impl<S: Stream> Socket<S> {
-    pub(crate) fn new(stream: S, pool: Arc<BufferPool>, budget: Arc<Budget>) -> Socket<S> {
+    pub(crate) fn new(
+        stream: S,
+        session: Option<Box<TlsSession>>,
+        pool: Arc<BufferPool>,
+        budget: Arc<Budget>,
+    ) -> Socket<S> {
         let intake = Intake::new(pool, budget);
-        Socket { stream, intake, outgoing: Outgoing::default(), ended: false }
+        Socket { stream, session, intake, outgoing: Outgoing::default(), ended: false }
     }
 
     /// The next request, if it has arrived completely.
@@ -63,7 +73,11 @@ impl<S: Stream> Socket<S> {
         let frame = self.intake.next_frame(limit);
         if let Err(FrameError::Foreign(hello)) = &frame {
             // Nothing was sent on this connection before, so the short answer fits into the socket's buffer.
-            let _gone = self.stream.try_write_vectored(&[io::IoSlice::new(hello.answer())]);
+            let answer = [io::IoSlice::new(hello.answer())];
+            let _gone = match &mut self.session {
+                Some(session) => session.send(&answer, &mut WithoutWaiting(&self.stream)),
+                None => self.stream.try_write_vectored(&answer),
+            };
         }
         frame
     }
@@ -89,6 +103,13 @@ impl<S: Stream> Socket<S> {
             return Ok(Moved { received: 0, sent });
         }
         self.intake.release_memory();
+        // The socket does not report bytes that the session has taken from it.
+        if self.session.as_ref().is_some_and(|session| session.has_received())
+            && may_receive
+            && !self.ended
+        {
+            return Ok(Moved { received: self.receive(frame_max).await?, sent });
+        }
         tokio::select! {
             biased;
             ready = self.stream.writable(), if !self.outgoing.is_empty() => {
@@ -137,7 +158,10 @@ impl<S: Stream> Socket<S> {
         if self.outgoing.is_empty() {
             return Ok(0);
         }
-        let Socket { stream, outgoing, .. } = self;
+        let Socket { stream, outgoing, session, .. } = self;
+        if let Some(session) = session {
+            return outgoing.flush(|next| tls::send(session, stream, next));
+        }
         outgoing.flush(|next| match next {
             NextWrite::Slices(slices, false) => stream.try_write_vectored(slices),
             NextWrite::Slices(slices, true) => stream.try_write_vectored_more(slices),
@@ -147,13 +171,25 @@ impl<S: Stream> Socket<S> {
         })
     }
 
+    /// Ends TLS in good order. Without that, clients report a truncated stream.
+    pub(crate) fn close(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.close(&mut WithoutWaiting(&self.stream));
+        }
+    }
+
     /// Reads the bytes that have arrived. Waits if the node's budget has no memory for them.
     async fn receive(&mut self, frame_max: usize) -> Result<usize, SocketError> {
         let room = self.intake.buffer(frame_max).await?;
-        let mut read = pin!(self.stream.read_buf(room));
-        let received = poll_fn(|cx| match read.as_mut().poll(cx) {
-            Poll::Ready(received) => Poll::Ready(received.map(Some)),
-            Poll::Pending => Poll::Ready(Ok(None)),
+        let received = poll_fn(|cx| {
+            let read = match &mut self.session {
+                None => pin!(self.stream.read_buf(room)).poll(cx),
+                Some(session) => decrypt(session, &mut self.stream, room, cx),
+            };
+            Poll::Ready(match read {
+                Poll::Ready(received) => received.map(Some),
+                Poll::Pending => Ok(None),
+            })
         });
         match received.await {
             Ok(Some(0)) => {
@@ -167,5 +203,27 @@ impl<S: Stream> Socket<S> {
             }
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// Decrypts the bytes that have arrived into the free space of `room`. `Pending` only means that there are none yet: the
+/// caller has to wait for the socket itself.
+fn decrypt<S: Stream>(
+    session: &mut TlsSession,
+    stream: &mut S,
+    room: &mut BytesMut,
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<usize>> {
+    let read = |bytes: &mut [u8]| {
+        let mut bytes = ReadBuf::new(bytes);
+        match Pin::new(stream).poll_read(cx, &mut bytes) {
+            Poll::Ready(read) => read.map(|()| bytes.filled().len()),
+            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    };
+    let free = (room.capacity() - room.len()).max(1);
+    match session.receive(free, read, |bytes| room.extend_from_slice(bytes)) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+        received => Poll::Ready(received),
     }
 }

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use ottla_config::BrokerConfig;
 use ottla_env::{Env, MonoTime};
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_sasl::LoginRefusal;
 use ottla_sasl::plain::PlainLogin;
-use ottla_sasl::scram::{Challenge, ClientFirst, ScramMechanism, SecretBytes};
+use ottla_sasl::scram::{Challenge, ClientFirst, ScramKeys, ScramMechanism, SecretBytes};
 
-use crate::node::Node;
+use super::keyring::{Keyring, PeerRole};
 use crate::users::{self, PLAIN};
 
 /// Random bytes of the server's nonce.
@@ -27,6 +28,31 @@ pub(crate) struct SaslSession {
     user: Option<Str>,
     /// Requests after this time close the connection, unless the client has logged in again.
     ends_at: Option<MonoTime>,
+}
+
+/// The places in which a node looks for users.
+pub(crate) struct LoginRealm<'a, E> {
+    pub(crate) env: &'a E,
+    pub(crate) config: &'a BrokerConfig,
+    pub(crate) keyring: &'a Keyring,
+    /// `None` while the node belongs to no cluster.
+    pub(crate) image: Option<&'a MetadataImage>,
+    /// Gives an unknown user the same salt each time.
+    pub(crate) secret: SecretBytes,
+}
+
+impl<E> LoginRealm<'_, E> {
+    /// An unknown user gets keys that no password fits, so that nobody can find out who exists.
+    fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
+        let stored = self.image.and_then(|image| users::scram_credential(image, mechanism, user));
+        match (self.keyring.own_user(listener, mechanism, user), stored) {
+            // Controllers must elect a leader whatever their metadata says: it may be missing or old.
+            (Some((PeerRole::Controller, keys)), _) | (_, Some(keys)) | (Some((_, keys)), None) => {
+                keys
+            }
+            (None, None) => ScramKeys::decoy(mechanism, &self.secret, user),
+        }
+    }
 }
 
 enum SaslState {
@@ -104,20 +130,17 @@ impl SaslSession {
     /// If the login has failed. The session is useless then.
     pub(crate) fn step<E: Env>(
         &mut self,
-        node: &Node<E>,
+        realm: &LoginRealm<'_, E>,
         message: &[u8],
     ) -> Result<SaslStep, LoginRefusal> {
-        let config = node.config.get();
         match std::mem::replace(&mut self.state, SaslState::Begun) {
             SaslState::Chosen(chosen) => match chosen.scram {
-                None => self.plain(node, &config, message),
+                None => self.plain(realm, message),
                 Some(mechanism) => {
                     let first = ClientFirst::parse(mechanism, message)?;
                     let mut random = [0; NONCE_BYTES];
-                    node.env.fill_random(&mut random);
-                    let secret = SecretBytes(node.identity.directory_id.0.to_vec());
-                    let (image, user) = (node.metadata.image(), first.user.clone());
-                    let known = users::scram_credential(&image, mechanism, &user, &secret);
+                    realm.env.fill_random(&mut random);
+                    let known = realm.scram_keys(&self.listener, mechanism, &first.user);
                     let challenge = first.challenge(known, &SecretBytes(random.to_vec()).text());
                     let answer = challenge.message.clone().into_bytes();
                     self.state = SaslState::Challenged(chosen, Box::new(challenge));
@@ -127,7 +150,7 @@ impl SaslSession {
             SaslState::Challenged(_, challenge) => {
                 let user = challenge.user().to_owned();
                 let answer = challenge.check(message)?;
-                self.finish(node, &config, &user, answer.into_bytes())
+                self.finish(realm, &user, answer.into_bytes())
             }
             SaslState::Begun | SaslState::Done => {
                 Err(LoginRefusal::Malformed("the client has not chosen a mechanism"))
@@ -137,21 +160,19 @@ impl SaslSession {
 
     fn plain<E: Env>(
         &mut self,
-        node: &Node<E>,
-        config: &BrokerConfig,
+        realm: &LoginRealm<'_, E>,
         message: &[u8],
     ) -> Result<SaslStep, LoginRefusal> {
         let login = PlainLogin::parse(message)?;
         // A change of the configuration is checked before it is stored, so this has users.
-        let users = users::plain_users(config, &self.listener).ok();
+        let users = users::plain_users(realm.config, &self.listener).ok();
         login.check(users.as_ref().and_then(|users| users.password(login.user)))?;
-        self.finish(node, config, login.user, Vec::new())
+        self.finish(realm, login.user, Vec::new())
     }
 
     fn finish<E: Env>(
         &mut self,
-        node: &Node<E>,
-        config: &BrokerConfig,
+        realm: &LoginRealm<'_, E>,
         user: &str,
         message: Vec<u8>,
     ) -> Result<SaslStep, LoginRefusal> {
@@ -159,9 +180,9 @@ impl SaslSession {
         if self.user.as_ref().is_some_and(|former| *former != user) {
             return Err(LoginRefusal::OtherIdentity);
         }
-        let session = u64::try_from(config.sasl.max_reauth_ms).ok().filter(|ms| *ms > 0);
+        let session = u64::try_from(realm.config.sasl.max_reauth_ms).ok().filter(|ms| *ms > 0);
         let session = session.map(Duration::from_millis);
-        self.ends_at = session.map(|session| node.env.now() + session);
+        self.ends_at = session.map(|session| realm.env.now() + session);
         self.user = Some(user.clone());
         self.state = SaslState::Done;
         Ok(SaslStep::Done { message, user, session })

@@ -37,6 +37,8 @@ mod intruders;
 
 mod roles;
 
+mod secured;
+
 mod storm;
 
 mod takeover;

@@ -24,4 +24,5 @@ mod producers;
 mod quorum;
 mod replication;
 mod start;
+mod tls;
 mod transactions;

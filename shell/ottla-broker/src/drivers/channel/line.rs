@@ -9,6 +9,7 @@ use ottla_env::Env;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit, oneshot, watch};
 
 use crate::drivers::raft::QuorumView;
+use crate::security::keyring::{Keyring, PeerRole};
 
 /// Time limit to connect to the controller.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -83,6 +84,7 @@ impl<E: Env> ControllerConnection<E> {
     pub(super) async fn connection(
         &self,
         env: &E,
+        keyring: &Arc<Keyring>,
         address: &str,
         options: &ClientOptions,
         mut view: watch::Receiver<QuorumView>,
@@ -90,7 +92,7 @@ impl<E: Env> ControllerConnection<E> {
         let mut held = Arc::clone(&self.held).lock_owned().await;
         if let Some(connection) = &*held
             && connection.address() == address
-            && !connection.is_failed()
+            && !connection.is_spent()
         {
             return Ok(Arc::clone(connection));
         }
@@ -100,10 +102,12 @@ impl<E: Env> ControllerConnection<E> {
         let (sender, receiver) = oneshot::channel();
         let opening = {
             let (env, address) = (env.clone(), address.clone());
+            let keyring = Arc::clone(keyring);
             async move {
+                let opened = keyring.connect(&env, PeerRole::Controller, &address, &options);
                 let connection = tokio::select! {
                     biased;
-                    connection = Connection::open(&env, &address, &options) => connection.map(Arc::new),
+                    connection = opened => connection.map(Arc::new),
                     // Do not wait for a node that lost the leadership.
                     () = leader_moved(&mut view, &address) => Err(controller_moved(&address)),
                 };

@@ -17,6 +17,7 @@ use super::members::FetchSchedule;
 use super::session::{FetcherTerms, FollowerSession};
 use super::trouble::FetchTrouble;
 use crate::partition::registry::HostedPartition;
+use crate::security::keyring::PeerRole;
 
 /// ListOffsets timestamps that ask for the end and the start of a log.
 const LATEST: i64 = -1;
@@ -143,7 +144,7 @@ impl<E: Env> LeaderConnection<E> {
         fetchers: &Fetchers<E>,
         leader: i32,
     ) -> Result<Arc<Connection<E>>, Error> {
-        if let Some(connection) = self.connection.as_ref().filter(|known| !known.is_failed()) {
+        if let Some(connection) = self.connection.as_ref().filter(|known| !known.is_spent()) {
             return Ok(Arc::clone(connection));
         }
         self.close();
@@ -154,7 +155,9 @@ impl<E: Env> LeaderConnection<E> {
             return Err(Error::Invalid(what));
         };
         let options = fetchers.client_options();
-        let connection = Arc::new(Connection::open(&fetchers.env, &address, &options).await?);
+        let keyring = fetchers.config.keyring();
+        let opened = keyring.connect(&fetchers.env, PeerRole::Broker, &address, &options);
+        let connection = Arc::new(opened.await?);
         self.connection = Some(Arc::clone(&connection));
         Ok(connection)
     }

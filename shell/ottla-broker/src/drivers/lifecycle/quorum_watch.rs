@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientOptions, Connection};
+use ottla_client::ClientOptions;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_protocol::messages::DescribeClusterRequest;
 
 use super::LifecycleDriver;
+use crate::security::keyring::PeerRole;
 
 /// Time for an election before the first warning.
 const FIRST_PAUSE: Duration = Duration::from_secs(3);
@@ -81,7 +82,9 @@ async fn find_other_cluster<E: Env>(
             request_timeout: ANSWER_MAX,
             ..ClientOptions::default()
         };
-        let Ok(connection) = Connection::open(&driver.env, address, &options).await else {
+        let opened =
+            driver.config.keyring().connect(&driver.env, PeerRole::Controller, address, &options);
+        let Ok(connection) = opened.await else {
             continue;
         };
         let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };

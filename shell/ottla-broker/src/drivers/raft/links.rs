@@ -2,6 +2,7 @@
 //! be delayed, and must not delay the response to a later vote.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{ClientOptions, Connection, Error};
@@ -13,18 +14,20 @@ use parking_lot::Mutex;
 use super::endpoints::host_and_port;
 use super::{RaftDriver, outgoing};
 use crate::drivers::probe::{ProbeResult, probe};
+use crate::security::keyring::{Keyring, PeerRole};
 
 /// Idle connections to keep for each address.
 const IDLE_MAX: usize = 2;
 
 pub(super) struct Links<E: Env> {
     options: ClientOptions,
+    keyring: Arc<Keyring>,
     idle: Mutex<BTreeMap<String, Vec<Connection<E>>>>,
 }
 
 impl<E: Env> Links<E> {
     /// `limit` applies to each connection attempt and to each request.
-    pub(super) fn new(node_id: i32, limit: Duration) -> Self {
+    pub(super) fn new(node_id: i32, limit: Duration, keyring: Arc<Keyring>) -> Self {
         let options = ClientOptions {
             client_id: format!("raft-client-{node_id}"),
             topics_by_id: true,
@@ -32,7 +35,7 @@ impl<E: Env> Links<E> {
             request_timeout: limit,
             ..ClientOptions::default()
         };
-        Self { options, idle: Mutex::default() }
+        Self { options, keyring, idle: Mutex::default() }
     }
 
     /// Takes an idle connection or opens a new one. Return it with [`Links::give_back`].
@@ -43,8 +46,8 @@ impl<E: Env> Links<E> {
     ) -> Result<Connection<E>, ottla_client::Error> {
         let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match idle {
-            Some(connection) if !connection.is_failed() => Ok(connection),
-            _ => Connection::open(env, address, &self.options).await,
+            Some(connection) if !connection.is_spent() => Ok(connection),
+            _ => self.keyring.connect(env, PeerRole::Controller, address, &self.options).await,
         }
     }
 

@@ -28,6 +28,7 @@ use crate::drivers::NodeHandles;
 use crate::drivers::warning_pause::WarningPause;
 use crate::identity::NodeIdentity;
 use crate::log::{DataDir, LogError, OpenError, ReadError};
+use crate::security::keyring::Keyring;
 
 /// Longest wait for records that a fetch asks the leader for. Kafka's followers use the same.
 const FETCH_WAIT_MAX_MS: i64 = 500;
@@ -151,7 +152,8 @@ pub(super) async fn open<E: Env>(
         committed,
         seed: env.random_u64(),
     };
-    let driver = driver(env, data_dir, node, (log, folder), start);
+    let keyring = Arc::clone(handles.config.keyring());
+    let driver = driver(env, data_dir, node, (log, folder), start, keyring);
     // A quorum of one elects its leader here, as it waits for no other voter.
     while driver.do_next().await {}
     Ok(driver)
@@ -164,6 +166,7 @@ fn driver<E: Env>(
     node: NodeIdentity,
     (log, folder): (MetadataLog<E>, PathBuf),
     start: RaftStart,
+    keyring: Arc<Keyring>,
 ) -> Arc<RaftDriver<E>> {
     let mut actions = Vec::new();
     let now_ms = i64::try_from(env.now().as_millis()).unwrap_or(i64::MAX);
@@ -172,7 +175,7 @@ fn driver<E: Env>(
     let raft = Raft::new(now_ms, start, &mut actions);
     let view = first_view(&raft, &listener);
     let driver = Arc::new_cyclic(|this| RaftDriver {
-        links: Links::new(node.node_id, Duration::from_millis(limit)),
+        links: Links::new(node.node_id, Duration::from_millis(limit), keyring),
         env,
         data_dir,
         node,

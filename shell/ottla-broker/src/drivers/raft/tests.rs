@@ -26,7 +26,8 @@ pub(super) async fn quorum_of_one_with(env: &SimEnv, flush: FlushMode) -> Arc<Ra
         cluster_id: Arc::from(data_dirs.main().cluster_id()),
         directory_id: data_dirs.main().directory_id(),
     };
-    let config = ConfigCell::new(config);
+    let keyring = crate::security::keyring::Keyring::open(env, &config).unwrap();
+    let config = ConfigCell::new(config, keyring);
     let handles = NodeHandles { env: env.clone(), identity, config, data_dirs };
     RaftDriver::open(&handles, &[], true).await.expect("a quorum of one needs no other voter")
 }

@@ -10,12 +10,13 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_sasl::LoginRefusal;
+use ottla_sasl::scram::SecretBytes;
 
 use super::{ClientConnection, ConnectionEnd, ConnectionLimits};
 use crate::api::answer::{self, EncodedResponse, RequestError};
 use crate::api::principal::Principal;
 use crate::api::{api_versions, body, dispatch};
-use crate::security::sasl::{ChosenMechanism, SaslSession, SaslStep};
+use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
 const LOGIN_MAX: Duration = Duration::from_secs(30);
@@ -189,7 +190,15 @@ impl<E: Env> ClientConnection<E> {
         let ClientConnection { node, context, login, limits, .. } = self;
         let login = login.as_mut().expect("the caller has checked it");
         let mechanism = login.session.chosen().map_or("none", ChosenMechanism::name);
-        match login.session.step(node, message) {
+        let (config, image) = (node.config.get(), node.metadata.image());
+        let realm = LoginRealm {
+            env: &node.env,
+            config: &config,
+            keyring: node.config.keyring(),
+            image: Some(&image),
+            secret: SecretBytes(node.identity.directory_id.0.to_vec()),
+        };
+        match login.session.step(&realm, message) {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),
             Ok(SaslStep::Done { message, user, session }) => {
                 context.principal = Principal::user(user);

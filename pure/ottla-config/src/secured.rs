@@ -1,0 +1,95 @@
+//! Security settings of one listener, and the listeners of other nodes that this node connects to. They need only the
+//! layers, because a joining node connects before it has a complete configuration.
+
+use crate::layers::Layers;
+use crate::listener::SecurityProtocol;
+use crate::value::Password;
+use crate::{list, resolve};
+
+/// A listener of other nodes. This node need not have it: a broker has no controller listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerListener {
+    /// In upper case.
+    pub name: String,
+    pub protocol: SecurityProtocol,
+    /// The key that names the mechanism of this node's login.
+    pub mechanism_key: &'static str,
+}
+
+impl PeerListener {
+    /// The listener by which brokers reach each other.
+    pub fn of_brokers(layers: &Layers) -> PeerListener {
+        let mechanism_key = "sasl.mechanism.inter.broker.protocol";
+        if let Some(name) = words(layers, "inter.broker.listener.name").pop() {
+            return PeerListener { protocol: protocol_of(layers, &name), name, mechanism_key };
+        }
+        let protocol = words(layers, "security.inter.broker.protocol").pop();
+        let protocol = protocol
+            .and_then(|word| SecurityProtocol::parse(&word))
+            .unwrap_or(SecurityProtocol::Plaintext);
+        let (listeners, controllers) =
+            (words(layers, "listeners"), words(layers, "controller.listener.names"));
+        let mut names =
+            listeners.iter().filter_map(|entry| Some(entry.split_once("://")?.0.to_owned()));
+        let name =
+            names.find(|name| protocol_of(layers, name) == protocol && !controllers.contains(name));
+        PeerListener {
+            name: name.unwrap_or_else(|| protocol.name().to_owned()),
+            protocol,
+            mechanism_key,
+        }
+    }
+
+    /// The listener by which all nodes reach the controllers.
+    pub fn of_controllers(layers: &Layers) -> PeerListener {
+        let first = words(layers, "controller.listener.names").into_iter().next();
+        let name = first.unwrap_or_else(|| "CONTROLLER".to_owned());
+        let mechanism_key = "sasl.mechanism.controller.protocol";
+        PeerListener { protocol: protocol_of(layers, &name), name, mechanism_key }
+    }
+}
+
+/// The value of an `ssl.*` key for a listener: its own, or else the node's. As in Kafka, a listener with SASL takes
+/// `ssl.client.auth` only with its prefix (KIP-684).
+pub fn tls_text(
+    layers: &Layers,
+    listener: &str,
+    protocol: SecurityProtocol,
+    key: &str,
+) -> Option<String> {
+    let own = format!("{}{key}", listener_prefix(listener));
+    if key == "ssl.client.auth" && protocol.has_login() {
+        return layers.set_value(&own).map(str::to_owned);
+    }
+    resolve::broker_text(layers, &own)
+}
+
+/// Java's login configuration for a mechanism of a listener. The most precise key counts.
+pub fn sasl_login(layers: &Layers, listener: &str, mechanism: &str) -> Option<Password> {
+    let prefix = listener_prefix(listener);
+    let own = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
+    let of_listener = format!("{prefix}sasl.jaas.config");
+    let text = layers.set_value(&own).map(str::to_owned);
+    text.or_else(|| resolve::broker_text(layers, &of_listener)).map(Password::new)
+}
+
+/// Prefix of the keys for one listener.
+pub fn listener_prefix(listener: &str) -> String {
+    format!("listener.name.{}.", listener.to_ascii_lowercase())
+}
+
+fn protocol_of(layers: &Layers, listener: &str) -> SecurityProtocol {
+    let map = words(layers, "listener.security.protocol.map");
+    let entry = map
+        .iter()
+        .filter_map(|entry| entry.split_once(':'))
+        .rfind(|(name, _)| name.trim() == listener);
+    let protocol = entry.map_or(listener, |(_, protocol)| protocol.trim());
+    SecurityProtocol::parse(protocol).unwrap_or(SecurityProtocol::Plaintext)
+}
+
+/// The elements of a key's list, in upper case.
+fn words(layers: &Layers, key: &str) -> Vec<String> {
+    let text = resolve::broker_text(layers, key).unwrap_or_default();
+    list::elements(&text).into_iter().map(str::to_ascii_uppercase).collect()
+}

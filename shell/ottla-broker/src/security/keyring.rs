@@ -1,0 +1,272 @@
+//! The certificates of this node's listeners, and its TLS and login towards other nodes. Changed files and settings
+//! hold for new connections. Open connections keep the keys of their handshake.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, LoginMechanism};
+use ottla_config::secured::PeerListener;
+use ottla_config::{BrokerConfig, Layers, NodeListener, SecurityProtocol};
+use ottla_env::{Env, MonoTime};
+use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism, SecretBytes};
+use ottla_tls::{ServerTls, TlsSettings};
+use parking_lot::Mutex;
+
+use super::sources::{self, PeerSource};
+
+/// The same warning is logged again after this time.
+const WARNED_FOR: Duration = Duration::from_secs(600);
+/// Most warnings that are remembered for this. Further ones are dropped.
+const WARNINGS_MAX: usize = 256;
+/// Length of the salts that Kafka's tools make.
+const SALT_BYTES: usize = 25;
+
+/// The keys of a node. The protocols of its listeners never change while it runs.
+pub(crate) struct Keyring {
+    /// The listeners with TLS.
+    listeners: Vec<NodeListener>,
+    /// By [`PeerRole`].
+    peers: [PeerListener; 2],
+    /// Whether the configuration names peers of that role. A single node starts without a login of its own.
+    needs_peer: [bool; 2],
+    keys: Mutex<Arc<NodeKeys>>,
+    /// Held during a refresh, so that older settings never replace newer ones.
+    refreshing: tokio::sync::Mutex<()>,
+    warned: Mutex<BTreeMap<String, MonoTime>>,
+}
+
+/// The listener of another node that a connection goes to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PeerRole {
+    Broker,
+    Controller,
+}
+
+/// Each part has the source that it was made from.
+#[derive(Clone)]
+struct NodeKeys {
+    listeners: BTreeMap<String, (TlsSettings, Arc<ServerTls>)>,
+    peers: [Result<(PeerSource, ClientSecurity), String>; 2],
+    users: [Option<OwnUser>; 2],
+}
+
+/// This node's own SCRAM user.
+#[derive(Clone)]
+struct OwnUser {
+    login: ottla_client::Login,
+    mechanism: ScramMechanism,
+    keys: ScramKeys,
+}
+
+impl Keyring {
+    /// Reads the stores. Waits for the disk if there are any.
+    ///
+    /// # Errors
+    /// One text for each listener whose settings or stores are wrong.
+    pub(crate) fn open<E: Env>(
+        env: &E,
+        config: &BrokerConfig,
+    ) -> Result<Arc<Keyring>, Vec<String>> {
+        let keys = NodeKeys {
+            listeners: BTreeMap::new(),
+            peers: [Err(String::new()), Err(String::new())],
+            users: [None, None],
+        };
+        let keyring = Keyring {
+            listeners: config
+                .served_listeners()
+                .filter(|one| one.protocol.has_tls())
+                .cloned()
+                .collect(),
+            peers: [
+                PeerListener::of_brokers(&config.layers),
+                PeerListener::of_controllers(&config.layers),
+            ],
+            needs_peer: [config.has_peers() && config.is_broker(), config.has_peers()],
+            keys: Mutex::new(Arc::new(keys)),
+            refreshing: tokio::sync::Mutex::new(()),
+            warned: Mutex::default(),
+        };
+        let faults = keyring.load(env, &config.layers);
+        if faults.is_empty() { Ok(Arc::new(keyring)) } else { Err(faults) }
+    }
+
+    /// Whether there is anything to refresh.
+    pub(crate) fn is_used(&self) -> bool {
+        !self.listeners.is_empty()
+            || self.peers.iter().any(|peer| peer.protocol != SecurityProtocol::Plaintext)
+    }
+
+    /// Takes in changed files and settings. A listener whose new ones are wrong keeps the old ones.
+    pub(crate) async fn refresh<E: Env>(
+        self: &Arc<Self>,
+        env: &E,
+        layers: impl FnOnce() -> Layers,
+    ) {
+        if !self.is_used() {
+            return;
+        }
+        let _alone = self.refreshing.lock().await;
+        let (keyring, env_of_work, layers) = (Arc::clone(self), env.clone(), layers());
+        let faults = env.run_blocking(move || keyring.load(&env_of_work, &layers)).await;
+        for fault in faults.unwrap_or_default() {
+            self.warn(
+                env,
+                format!("changed security settings are refused, and the old ones stay: {fault}"),
+            );
+        }
+    }
+
+    /// The current TLS of a listener. `None` if its protocol has none.
+    pub(crate) fn tls(&self, listener: &str) -> Option<Arc<ServerTls>> {
+        self.keys.lock().listeners.get(listener).map(|(_, tls)| Arc::clone(tls))
+    }
+
+    /// The keys of `user`, if this node itself logs in as that user, by this mechanism and on this listener.
+    pub(crate) fn own_user(
+        &self,
+        listener: &str,
+        mechanism: ScramMechanism,
+        user: &str,
+    ) -> Option<(PeerRole, ScramKeys)> {
+        let keys = self.keys.lock();
+        [PeerRole::Controller, PeerRole::Broker].into_iter().find_map(|role| {
+            let own = keys.users[role as usize].as_ref()?;
+            let fits = self.peers[role as usize].name == listener
+                && own.mechanism == mechanism
+                && own.login.user == user;
+            fits.then(|| (role, own.keys.clone()))
+        })
+    }
+
+    /// Connects to another node. Logs a refused certificate or login, because callers only try again.
+    pub(crate) async fn connect<E: Env>(
+        &self,
+        env: &E,
+        role: PeerRole,
+        address: &str,
+        options: &ClientOptions,
+    ) -> Result<Connection<E>, Error> {
+        let keys = Arc::clone(&self.keys.lock());
+        let opened = match &keys.peers[role as usize] {
+            Ok((_, security)) => Connection::open_with(env, address, options, security).await,
+            Err(fault) => Err(Error::Invalid(fault.clone())),
+        };
+        if let Err(error @ (Error::Invalid(_) | Error::Answer { .. })) = &opened {
+            let listener = &self.peers[role as usize].name;
+            self.warn(
+                env,
+                format!("cannot connect to listener {listener} of the node at {address}: {error}"),
+            );
+        }
+        opened
+    }
+
+    /// Logs a warning, unless it was logged in the last [`WARNED_FOR`].
+    pub(crate) fn warn<E: Env>(&self, env: &E, text: String) {
+        let (mut warned, now) = (self.warned.lock(), env.now());
+        warned.retain(|_, at| now < *at + WARNED_FOR);
+        if warned.len() < WARNINGS_MAX && !warned.contains_key(&text) {
+            tracing::warn!("{text}");
+            warned.insert(text, now);
+        }
+    }
+
+    /// Replaces the parts whose source has changed. Returns the faults of those that stay as they were.
+    fn load<E: Env>(&self, env: &E, layers: &Layers) -> Vec<String> {
+        let mut keys = NodeKeys::clone(&self.keys.lock());
+        let mut faults = BTreeMap::new();
+        for listener in &self.listeners {
+            if let Err(fault) = keys.load_listener(env, layers, listener) {
+                faults.insert(&listener.name, fault);
+            }
+        }
+        for (at, peer) in self.peers.iter().enumerate() {
+            // The node shows one certificate in both directions.
+            if faults.contains_key(&peer.name) {
+                continue;
+            }
+            keys.load_user(env, layers, peer, at);
+            match keys.load_peer(env, layers, peer, at) {
+                Ok(()) => {}
+                Err(fault) if keys.peers[at].is_err() && !self.needs_peer[at] => {
+                    keys.peers[at] = Err(fault)
+                }
+                Err(fault) => drop(faults.insert(&peer.name, fault)),
+            }
+        }
+        for (name, (_, tls)) in &keys.listeners {
+            if tls.expires_at_ms() < env.wall_ms() {
+                self.warn(env, format!("the certificate of listener {name} has expired; renew it"));
+            }
+        }
+        *self.keys.lock() = Arc::new(keys);
+        faults.iter().map(|(name, fault)| format!("listener {name}: {fault}")).collect()
+    }
+}
+
+impl NodeKeys {
+    fn load_listener<E: Env>(
+        &mut self,
+        env: &E,
+        layers: &Layers,
+        listener: &NodeListener,
+    ) -> Result<(), String> {
+        let name = &listener.name;
+        let settings = sources::tls_settings(env.disk(), layers, name, listener.protocol)?;
+        let tls = match self.listeners.get(name) {
+            Some((old, _)) if *old == settings => return Ok(()),
+            Some((_, old)) => old.renewed(&settings)?,
+            None => ServerTls::new(&settings)?,
+        };
+        for warning in tls.warnings() {
+            tracing::warn!("listener {name}: {warning}");
+        }
+        if self.listeners.insert(name.clone(), (settings, Arc::new(tls))).is_some() {
+            tracing::info!(
+                "listener {name} uses its changed certificates and TLS settings for new connections"
+            );
+        }
+        Ok(())
+    }
+
+    fn load_peer<E: Env>(
+        &mut self,
+        env: &E,
+        layers: &Layers,
+        peer: &PeerListener,
+        at: usize,
+    ) -> Result<(), String> {
+        let source = PeerSource::read(env.disk(), layers, peer)?;
+        if !self.peers[at].as_ref().is_ok_and(|(old, _)| *old == source) {
+            let security = source.open()?;
+            self.peers[at] = Ok((source, security));
+        }
+        Ok(())
+    }
+
+    /// [`NodeKeys::load_peer`] reports the faults of the login.
+    fn load_user<E: Env>(&mut self, env: &E, layers: &Layers, peer: &PeerListener, at: usize) {
+        let login = sources::own_login(layers, peer).ok().filter(|_| peer.protocol.has_login());
+        if login.as_ref() == self.users[at].as_ref().map(|own| &own.login) {
+            return;
+        }
+        self.users[at] = login.and_then(|login| {
+            let mechanism = match login.mechanism {
+                LoginMechanism::Plain => return None,
+                LoginMechanism::Scram256 => ScramMechanism::Sha256,
+                LoginMechanism::Scram512 => ScramMechanism::Sha512,
+            };
+            let mut salt = SecretBytes(vec![0; SALT_BYTES]);
+            env.fill_random(&mut salt.0);
+            let keys = ScramKeys::of_password(
+                mechanism,
+                &login.password,
+                salt.text().as_bytes(),
+                ITERATIONS,
+            );
+            Some(OwnUser { login, mechanism, keys })
+        });
+    }
+}

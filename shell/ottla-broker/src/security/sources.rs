@@ -1,0 +1,80 @@
+//! Reads the settings and files behind a node's certificates and its own logins. All calls may wait for the disk.
+
+use std::path::Path;
+
+use ottla_client::{ClientSecurity, Login, LoginMechanism};
+use ottla_config::secured::{self, PeerListener};
+use ottla_config::{Layers, SecurityProtocol, resolve};
+use ottla_env::Disk;
+use ottla_sasl::jaas;
+use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
+
+/// TLS and login with which a node of these settings connects to brokers.
+///
+/// # Errors
+/// If a setting is missing, or a store cannot be opened.
+pub fn security_towards_brokers(
+    disk: &impl Disk,
+    layers: &Layers,
+) -> Result<ClientSecurity, String> {
+    PeerSource::read(disk, layers, &PeerListener::of_brokers(layers))?.open()
+}
+
+/// The settings for connections to one listener of other nodes.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct PeerSource {
+    tls: Option<TlsSettings>,
+    login: Option<Login>,
+}
+
+impl PeerSource {
+    pub(super) fn read(
+        disk: &impl Disk,
+        layers: &Layers,
+        peer: &PeerListener,
+    ) -> Result<PeerSource, String> {
+        let tls =
+            peer.protocol.has_tls().then(|| tls_settings(disk, layers, &peer.name, peer.protocol));
+        let file = |path: &Path| disk.read_file(path, STORE_BYTES_MAX);
+        Ok(PeerSource {
+            tls: tls.transpose()?.map(|settings| settings.or_system_roots(file)),
+            login: peer.protocol.has_login().then(|| own_login(layers, peer)).transpose()?,
+        })
+    }
+
+    pub(super) fn open(&self) -> Result<ClientSecurity, String> {
+        let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
+        Ok(ClientSecurity::new(tls, self.login.clone()))
+    }
+}
+
+pub(super) fn tls_settings(
+    disk: &impl Disk,
+    layers: &Layers,
+    listener: &str,
+    protocol: SecurityProtocol,
+) -> Result<TlsSettings, String> {
+    let value = |key: &str| secured::tls_text(layers, listener, protocol, key);
+    TlsSettings::read(value, |path| disk.read_file(path, STORE_BYTES_MAX))
+}
+
+/// The user as which this node logs in to others.
+pub(super) fn own_login(layers: &Layers, peer: &PeerListener) -> Result<Login, String> {
+    let name = resolve::broker_text(layers, peer.mechanism_key).unwrap_or_default();
+    let name = name.trim().to_ascii_lowercase();
+    let mechanism = LoginMechanism::by_name(&name).ok_or_else(|| {
+        format!(
+            "nodes log in to each other here; set {} to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+            peer.mechanism_key
+        )
+    })?;
+    let key = format!("{}{name}.sasl.jaas.config", secured::listener_prefix(&peer.name));
+    let missing =
+        || format!("nodes log in to each other here; set {key} with a username and a password");
+    let text = secured::sasl_login(layers, &peer.name, &name).ok_or_else(missing)?;
+    let module = jaas::module(text.reveal()).map_err(|fault| format!("{key}: {fault}"))?;
+    let option = |name| {
+        module.option(name).filter(|text| !text.is_empty()).map(str::to_owned).ok_or_else(missing)
+    };
+    Ok(Login { mechanism, user: option("username")?, password: option("password")? })
+}

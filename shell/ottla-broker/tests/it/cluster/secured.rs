@@ -1,0 +1,125 @@
+//! Clusters that have TLS and logins on all of their listeners.
+
+use std::time::Duration;
+
+use ottla_client::{
+    Client, ClientOptions, Lane, Login, LoginMechanism, ProducerRecord, Target, TransactionOptions,
+    TransactionWriter,
+};
+use ottla_env::Env;
+use ottla_env::sim::SimEnv;
+
+use super::{Cluster, create_request};
+use crate::tls::{security, store, values};
+use crate::world::Node;
+
+const JAAS: &str = "a.Module required username=\"node\" password=\"p\" user_node=\"p\";";
+
+/// Brokers log in to brokers by PLAIN, and all nodes to controllers by `mechanism`.
+fn settings(mechanism: &'static str) -> Vec<(&'static str, &'static str)> {
+    let node: &str = store("node.pem").leak();
+    let (key, chain) = node.split_at(node.find("-----BEGIN CERT").unwrap());
+    vec![
+        ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL"),
+        ("security.inter.broker.protocol", "SASL_SSL"),
+        ("ssl.keystore.key", key),
+        ("ssl.keystore.certificate.chain", chain),
+        ("ssl.truststore.certificates", store("ca.crt").leak()),
+        ("ssl.endpoint.identification.algorithm", ""),
+        ("listener.name.controller.ssl.client.auth", "required"),
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256"),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        ("sasl.mechanism.controller.protocol", mechanism),
+        ("sasl.jaas.config", JAAS),
+        ("transaction.state.log.num.partitions", "1"),
+        ("min.insync.replicas", "2"),
+    ]
+}
+
+async fn client(
+    cluster: &Cluster,
+    node: &Node<SimEnv>,
+    mechanism: LoginMechanism,
+) -> ottla_client::Result<Client<SimEnv>> {
+    let mut security = security("ca.crt", "");
+    security.login = Some(Login { mechanism, user: "node".into(), password: "p".into() });
+    Client::connect_with(
+        cluster.client.clone(),
+        ClientOptions::new(&node.address.to_string()),
+        security,
+    )
+    .await
+}
+
+/// Needs every kind of connection: forwarding, replication, the check of a transaction, and its markers.
+async fn commit_everywhere(client: Client<SimEnv>, rounds: usize) {
+    let request = create_request("t", 3, 3);
+    let created = client.call(Target::Any, Lane(0), &request, Duration::ZERO).await.unwrap();
+    assert_eq!(created.topics[0].error_code, 0);
+    let mut writer =
+        TransactionWriter::open(client.clone(), TransactionOptions::new("w")).await.unwrap();
+    for _ in 0..rounds {
+        let transaction = writer.begin().await.unwrap();
+        for partition in 0..3 {
+            let record =
+                ProducerRecord { partition: Some(partition), ..ProducerRecord::new("t", "v") };
+            drop(transaction.send(record).await.unwrap());
+        }
+        transaction.commit().await.unwrap();
+        client.env().sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(values(client, rounds).await, vec!["v"; rounds]);
+}
+
+/// Goal: empty controllers log in to each other by SCRAM, before there is a cluster that could store a user.
+#[test]
+fn a_cluster_is_founded_over_tls_and_scram() {
+    Cluster { is_founded: true, ..Cluster::combined(1).without_id() }.run(async |cluster| {
+        let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
+        let mut settings = settings("SCRAM-SHA-256");
+        settings.push(("controller.quorum.bootstrap.servers", &servers));
+        let nodes = cluster.start_with(&settings).await;
+        commit_everywhere(client(cluster, &nodes[1], LoginMechanism::Plain).await.unwrap(), 2)
+            .await;
+        let elsewhere = client(cluster, &nodes[1], LoginMechanism::Scram256).await;
+        assert!(elsewhere.is_err(), "the controllers' user counts only on their listener");
+    });
+}
+
+#[test]
+fn brokers_work_with_a_separate_controller_while_sessions_end() {
+    Cluster::new(2, &["controller", "broker", "broker", "broker"]).run(async |cluster| {
+        let mut settings = settings("PLAIN");
+        settings.push(("connections.max.reauth.ms", "5000"));
+        let nodes = cluster.start_with(&settings).await;
+        commit_everywhere(client(cluster, &nodes[1], LoginMechanism::Plain).await.unwrap(), 6)
+            .await;
+    });
+}
+
+#[test]
+fn a_node_without_the_right_login_stays_out() {
+    Cluster::new(3, &["controller", "broker"]).without_id().run(async |cluster| {
+        let usual = settings("SCRAM-SHA-256");
+        let _controller = cluster.try_start(0, &usual).await.unwrap();
+        for (key, value, fault) in [
+            ("sasl.jaas.config", &*JAAS.replace("\"p\"", "\"q\""), "none answered"),
+            (
+                "sasl.jaas.config",
+                "a.Module required user_a=\"b\";",
+                "with a username and a password",
+            ),
+            (
+                "sasl.mechanism.controller.protocol",
+                "GSSAPI",
+                "set sasl.mechanism.controller.protocol",
+            ),
+            ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512", "name one of its mechanisms"),
+        ] {
+            let own = [(key, value), ("initial.broker.registration.timeout.ms", "1000")];
+            let error = cluster.try_start(1, &[&usual[..], &own].concat()).await.err().unwrap();
+            assert!(error.to_string().contains(fault), "{error}");
+        }
+        cluster.try_start(1, &usual).await.unwrap();
+    });
+}
