@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::commands::Format;
+use crate::commands::cert::CertCommand;
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::consume::Consume;
 use crate::commands::group::GroupCommand;
@@ -50,6 +51,9 @@ pub(crate) enum Command {
     /// Measure how fast a cluster takes and returns records.
     #[command(subcommand)]
     Perf(PerfCommand),
+    /// Make certificates for development, and check certificates.
+    #[command(subcommand)]
+    Cert(CertCommand),
     /// Explain, list and check settings.
     #[command(subcommand)]
     Config(ConfigCommand),

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use ottla_client::{Client, ClientOptions};
+use ottla_client::{Client, ClientOptions, ClientSecurity};
 use ottla_env::os::OsEnv;
 
 use crate::exit::Exit;
@@ -23,6 +23,7 @@ mod template;
 mod text_input;
 
 pub(crate) mod cluster;
+pub(crate) mod cert;
 pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod perf;
@@ -53,7 +54,7 @@ pub(crate) struct ClusterFlags {
     /// Give up after this many seconds without success.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, env = "OTTLA_TIMEOUT")]
     pub(crate) timeout: u64,
-    /// File with the user to log in as: a client.properties, as Kafka's tools take it.
+    /// File with TLS settings and the user to log in as: a client.properties, as Kafka's tools take it.
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG")]
     pub(crate) command_config: Option<PathBuf>,
 }
@@ -80,10 +81,6 @@ impl ClusterFlags {
         F: FnOnce(Client<OsEnv>) -> Fut,
         Fut: Future<Output = CommandResult>,
     {
-        let login = match self.command_config.as_deref().map(login::read).transpose() {
-            Ok(login) => login.flatten(),
-            Err(failure) => return failure.report(),
-        };
         let options = ClientOptions {
             api_timeout: Duration::from_secs(self.timeout),
             request_timeout: Duration::from_secs(self.timeout.clamp(1, 30)),
@@ -91,12 +88,13 @@ impl ClusterFlags {
             ..ClientOptions::new(&self.bootstrap)
         };
         Self::run_unconnected(|env| async move {
-            let client = match login {
-                Some(login) => Client::connect_as(env, options, login).await?,
-                None => Client::connect(env, options).await?,
-            };
-            work(client).await
+            work(Client::connect_with(env, options, self.security()?).await?).await
         })
+    }
+
+    /// TLS and login from `--command-config`.
+    fn security(&self) -> CommandResult<ClientSecurity> {
+        self.command_config.as_deref().map_or_else(|| Ok(ClientSecurity::default()), login::read)
     }
 
     /// Runs `work`, which connects to the cluster itself.

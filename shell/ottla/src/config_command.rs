@@ -110,12 +110,19 @@ fn check(loaded: &Loaded) -> Exit {
     let lines = lines.chain(loaded.warnings.iter().cloned());
     let text: String = lines.map(|line| format!("{line}\n")).collect();
     print(&text);
-    match BrokerConfig::build(loaded.layers.clone()) {
-        Ok(_) => {
+    let checked = ottla_env::os::run(Some(1), async |env| {
+        ottla_broker::check_security(&env, &BrokerConfig::build(loaded.layers.clone())?)
+    });
+    match checked {
+        Err(error) => {
+            complain(&format!("cannot start threads: {error}"));
+            Exit::Failed
+        }
+        Ok(Ok(())) => {
             print(&format!("a node would start (unknown keys: {unknown})\n"));
             Exit::Done
         }
-        Err(errors) => {
+        Ok(Err(errors)) => {
             errors.iter().for_each(|error| complain(&error.to_string()));
             complain(&format!("a node would not start (errors: {})", errors.len()));
             Exit::Failed

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ottla_client::{Admin, Client, ClientOptions};
 use ottla_config::parse::properties;
+use ottla_config::secured::PeerListener;
 use ottla_config::{BrokerConfig, Layers, Setting, data_dir};
 use ottla_env::os::{self, OsEnv};
 use ottla_env::{Disk, Env, Stream};
@@ -123,8 +124,9 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
 /// Asks the cluster, and returns the text of the file.
 async fn ask(env: OsEnv, address: &str, given: &Layers) -> Result<String, String> {
     let options = ClientOptions { api_timeout: ASK_MAX, ..ClientOptions::new(address) };
-    let client = Client::connect(env.clone(), options).await.map_err(|error| error.to_string())?;
-    let admin = Admin::new(client);
+    let security = ottla_broker::security_towards_brokers(env.disk(), given)?;
+    let client = Client::connect_with(env.clone(), options, security).await;
+    let admin = Admin::new(client.map_err(|error| error.to_string())?);
     let cluster = admin.describe_brokers().await.map_err(|error| error.to_string())?;
     let quorum = admin.describe_quorum().await.map_err(|error| error.to_string())?;
     let voters: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.id).collect();
@@ -151,7 +153,8 @@ async fn ask(env: OsEnv, address: &str, given: &Layers) -> Result<String, String
     );
     if !given.is_set("listeners") {
         let own = own_address(&env, address).await?;
-        text.push_str(&format!("listeners=PLAINTEXT://{own}\n"));
+        let name = PeerListener::of_brokers(given).name;
+        text.push_str(&format!("listeners={name}://{own}\n"));
     }
     Ok(text)
 }

@@ -10,6 +10,7 @@ mod output;
 mod commands;
 
 mod cli;
+mod exposure;
 mod join;
 mod loading;
 mod logging;
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
+        Some(Command::Cert(command)) => commands::cert::run(command),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));

@@ -12,6 +12,7 @@ use ottla_env::os::{self, OsEnv, ShutdownSignals};
 
 use crate::cli::ServerFlags;
 use crate::exit::Exit;
+use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging;
@@ -133,7 +134,8 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
         tracing::warn!(%error, "cannot rename joining.properties to joined.properties; the next start tries again");
     }
     announce(&banner(&broker, &config, (env.now() - started).as_millis()));
-    for warning in &loaded.warnings {
+    for warning in loaded.warnings.iter().chain(&exposure::warnings(&config, broker.local_addrs()))
+    {
         tracing::warn!("{warning}");
     }
     let failed = tokio::select! {

@@ -24,6 +24,18 @@ pub struct OsDisk;
 #[derive(Debug)]
 pub struct OsLock(#[allow(dead_code)] fs::File);
 
+impl OsDisk {
+    /// Writes a new file that only its owner may read.
+    ///
+    /// # Errors
+    /// Those of open(2) and write(2); `AlreadyExists` if there is such a file.
+    pub fn create_private_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut file =
+            fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        io::Write::write_all(&mut file, bytes)
+    }
+}
+
 impl Disk for OsDisk {
     type File = OsFile;
     type Lock = OsLock;

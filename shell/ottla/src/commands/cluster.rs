@@ -48,18 +48,12 @@ pub(crate) struct StatusFlags {
 pub(crate) fn run(command: ClusterCommand) -> Exit {
     match command {
         ClusterCommand::Start(flags) => start::run(&flags),
-        ClusterCommand::Status(flags) => {
-            let bootstrap = flags.connection.bootstrap;
-            ClusterFlags::run_unconnected(|env| async move {
-                status::status(&env, &bootstrap, flags.output).await
-            })
-        }
-        ClusterCommand::Health(flags) => {
-            let bootstrap = flags.connection.bootstrap;
-            ClusterFlags::run_unconnected(|env| async move {
-                health::health(&env, &bootstrap, flags.output).await
-            })
-        }
+        ClusterCommand::Status(flags) => ClusterFlags::run_unconnected(|env| async move {
+            status::status(&env, &flags.connection, flags.output).await
+        }),
+        ClusterCommand::Health(flags) => ClusterFlags::run_unconnected(|env| async move {
+            health::health(&env, &flags.connection, flags.output).await
+        }),
         ClusterCommand::Rebalance(flags) => {
             let connection = flags.connection.clone();
             connection

@@ -1,19 +1,21 @@
-//! `--command-config FILE`: the user as which a command logs in, from a `client.properties` as Kafka's tools take it.
+//! `--command-config FILE`: TLS and login of a command, from a `client.properties` as Kafka's tools take it.
 
 use std::path::Path;
 
-use ottla_client::{Login, LoginMechanism};
+use ottla_client::{ClientSecurity, Login, LoginMechanism};
 use ottla_config::{SecurityProtocol, parse};
 use ottla_env::{Disk as _, os};
 use ottla_sasl::jaas;
+use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 use super::Failure;
+use crate::output;
 
 /// Largest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads the file. `None` if it asks for no login.
-pub(super) fn read(path: &Path) -> Result<Option<Login>, Failure> {
+/// Reads the file, and the stores that it names.
+pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     let name = path.display().to_string();
     let bytes = os::OsDisk.read_file(path, FILE_BYTES_MAX);
     let bytes = bytes.map_err(|error| Failure::Input(format!("cannot read {name}: {error}")))?;
@@ -25,19 +27,36 @@ pub(super) fn read(path: &Path) -> Result<Option<Login>, Failure> {
     let value = |key: &str| {
         settings.iter().rev().find(|one| one.key == key).map(|one| one.value.trim().to_owned())
     };
-    login(value).map_err(|fault| Failure::Input(format!("{name}: {fault}")))
+    let security = security(value).map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
+    for key in settings.iter().map(|one| &one.key).filter(|key| key.starts_with("ssl.")) {
+        let why = match security.tls {
+            None => "security.protocol is not SSL or SASL_SSL",
+            Some(_) if TlsSettings::knows(key) => continue,
+            Some(_) => "ottla takes Java's ssl.keystore.* and ssl.truststore.* keys",
+        };
+        output::complain(&format!("warning: {name}: {key} has no effect: {why}"));
+    }
+    for warning in security.tls.iter().flat_map(ClientTls::warnings) {
+        output::complain(&format!("warning: {name}: {warning}"));
+    }
+    Ok(security)
 }
 
-fn login(value: impl Fn(&str) -> Option<String>) -> Result<Option<Login>, String> {
-    let protocol = value("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
-    match SecurityProtocol::parse(&protocol) {
-        Some(SecurityProtocol::Plaintext) => return Ok(None),
-        Some(SecurityProtocol::SaslPlaintext) => {}
-        Some(SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) => {
-            return Err(format!("security.protocol={protocol}: this version does not support TLS"));
-        }
-        None => return Err(format!("security.protocol={protocol} is unknown; use SASL_PLAINTEXT")),
-    }
+fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, String> {
+    let name = value("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let protocol = SecurityProtocol::parse(&name).ok_or_else(|| {
+        format!(
+            "security.protocol={name} is unknown; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+        )
+    })?;
+    let file = |path: &Path| os::OsDisk.read_file(path, STORE_BYTES_MAX);
+    let tls = || ClientTls::new(&TlsSettings::read(&value, file)?.or_system_roots(file));
+    let tls = protocol.has_tls().then(tls).transpose()?;
+    let login = protocol.has_login().then(|| login(&value)).transpose()?;
+    Ok(ClientSecurity::new(tls, login))
+}
+
+fn login(value: impl Fn(&str) -> Option<String>) -> Result<Login, String> {
     let mechanism = value("sasl.mechanism").unwrap_or_default();
     let mechanism = LoginMechanism::by_name(&mechanism).ok_or_else(|| {
         format!("set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not to {mechanism:?}")
@@ -48,7 +67,7 @@ fn login(value: impl Fn(&str) -> Option<String>) -> Result<Option<Login>, String
         let found = module.option(name).map(str::to_owned);
         found.ok_or_else(|| format!("sasl.jaas.config has no {name}"))
     };
-    Ok(Some(Login { mechanism, user: option("username")?, password: option("password")? }))
+    Ok(Login { mechanism, user: option("username")?, password: option("password")? })
 }
 
 #[cfg(test)]
@@ -57,7 +76,9 @@ mod tests {
 
     fn of(text: &str) -> Result<Option<Login>, String> {
         let settings = parse::file("client.properties", text).unwrap();
-        login(|key| settings.iter().find(|one| one.key == key).map(|one| one.value.clone()))
+        let value =
+            |key: &str| settings.iter().find(|one| one.key == key).map(|one| one.value.clone());
+        security(value).map(|security| security.login)
     }
 
     #[test]
@@ -78,7 +99,7 @@ mod tests {
     #[test]
     fn a_mistake_is_named() {
         for (text, fault) in [
-            ("security.protocol=SASL_SSL", "does not support TLS"),
+            ("security.protocol=SSL\nssl.truststore.certificates=x", "is not PEM"),
             ("security.protocol=TLS", "is unknown"),
             ("security.protocol=SASL_PLAINTEXT", "set sasl.mechanism"),
             (

@@ -11,4 +11,5 @@ mod node;
 mod perf;
 mod released;
 mod server;
+mod tls;
 mod transactions;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{BrokerListing, Quorum, Reassignment};
 use ottla_client::cluster::Cluster;
-use ottla_client::{ClientOptions, Connection, Error, TopicPartition};
+use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, TopicPartition};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
@@ -81,22 +81,33 @@ enum NodeReport {
 struct AskRound {
     env: OsEnv,
     options: ClientOptions,
+    security: ClientSecurity,
     cluster_reporters: AtomicUsize,
     reports: mpsc::Sender<NodeReport>,
 }
 
 /// Asks the cluster at these addresses.
-pub(super) async fn ask_cluster(env: &OsEnv, bootstrap: &str) -> CommandResult<ClusterAnswers> {
+pub(super) async fn ask_cluster(
+    env: &OsEnv,
+    bootstrap: &str,
+    security: &ClientSecurity,
+) -> CommandResult<ClusterAnswers> {
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions {
         connect_timeout: ASK_MAX,
         request_timeout: ASK_MAX,
         ..ClientOptions::new(bootstrap)
     };
-    let (first, cluster_id, brokers) = first_answer(env, &options, deadline).await?;
+    let (first, cluster_id, brokers) = first_answer(env, &options, security, deadline).await?;
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
-    let round = Arc::new(AskRound { env: env.clone(), options, cluster_reporters, reports });
+    let round = Arc::new(AskRound {
+        env: env.clone(),
+        options,
+        security: security.clone(),
+        cluster_reporters,
+        reports,
+    });
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
     drop(env.spawn("ask", report_cluster(Arc::clone(&round), first)));
     for broker in &brokers {
@@ -122,7 +133,7 @@ pub(super) async fn ask_cluster(env: &OsEnv, bootstrap: &str) -> CommandResult<C
     let best = reporter.and_then(|address| topics.remove_entry(&address));
     if let Some((address, cluster)) = best.or_else(|| topics.pop_first()) {
         answers.topics = cluster;
-        answers.min_insync = min_insync(env, &address, &answers).await;
+        answers.min_insync = min_insync(env, security, &address, &answers).await;
     }
     Ok(answers)
 }
@@ -131,15 +142,16 @@ pub(super) async fn ask_cluster(env: &OsEnv, bootstrap: &str) -> CommandResult<C
 async fn first_answer(
     env: &OsEnv,
     options: &ClientOptions,
+    security: &ClientSecurity,
     deadline: MonoTime,
 ) -> CommandResult<(Connection<OsEnv>, String, Vec<BrokerListing>)> {
     let (answers, mut answered) = mpsc::channel(REPORTS_MAX);
     for address in &options.bootstrap {
         let (env, options, address) = (env.clone(), options.clone(), address.clone());
-        let answers = answers.clone();
+        let (answers, security) = (answers.clone(), security.clone());
         drop(env.clone().spawn("ask", async move {
             let answer = async {
-                let connection = Connection::open(&env, &address, &options).await?;
+                let connection = Connection::open_with(&env, &address, &options, &security).await?;
                 let (cluster_id, brokers) = questions::cluster(&connection).await?;
                 Ok((connection, cluster_id, brokers))
             };
@@ -208,7 +220,8 @@ fn contact(error: &Error) -> Contact {
 
 /// Asks a node about itself, and the first few nodes also about the whole cluster.
 async fn ask_node(round: Arc<AskRound>, id: i32, address: String) {
-    let connection = match Connection::open(&round.env, &address, &round.options).await {
+    let opened = Connection::open_with(&round.env, &address, &round.options, &round.security);
+    let connection = match opened.await {
         Ok(connection) => connection,
         Err(error) => {
             let own = NodeAnswers { contact: Some(contact(&error)), ..NodeAnswers::default() };
@@ -255,7 +268,12 @@ async fn report_cluster(round: Arc<AskRound>, connection: Connection<OsEnv>) {
 
 /// Asks only about topics that may have too few replicas in sync: those with a replica that is out of sync or on a node
 /// that does not answer. The result is empty if the question fails.
-async fn min_insync(env: &OsEnv, address: &str, answers: &ClusterAnswers) -> BTreeMap<Str, usize> {
+async fn min_insync(
+    env: &OsEnv,
+    security: &ClientSecurity,
+    address: &str,
+    answers: &ClusterAnswers,
+) -> BTreeMap<Str, usize> {
     let is_away = |id: &i32| {
         let contact = answers.nodes.get(id).and_then(|own| own.contact.as_ref());
         contact != Some(&Contact::Answers)
@@ -277,7 +295,7 @@ async fn min_insync(env: &OsEnv, address: &str, answers: &ClusterAnswers) -> BTr
     };
     // A connection of its own: on the shared one, an earlier question may still wait for the controller.
     let asked = env.timeout(MIN_INSYNC_MAX, async {
-        let connection = Connection::open(env, address, &options).await?;
+        let connection = Connection::open_with(env, address, &options, security).await?;
         questions::min_insync(&connection, &topics).await
     });
     asked.await.ok().and_then(Result::ok).unwrap_or_default()

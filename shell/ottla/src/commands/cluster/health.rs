@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::ask::{Contact, LogDir};
 use super::view::{self, BrokerStatus, ClusterStatus, NodeStatus};
-use super::{CommandResult, Format, ask, table};
+use super::{ClusterFlags, CommandResult, Format, ask, table};
 use crate::exit::Exit;
 use crate::output;
 
@@ -24,8 +24,8 @@ struct Problem {
     places: Vec<String>,
 }
 
-pub(super) async fn health(env: &OsEnv, bootstrap: &str, format: Format) -> CommandResult {
-    let view = view::view(ask::ask_cluster(env, bootstrap).await?);
+pub(super) async fn health(env: &OsEnv, flags: &ClusterFlags, format: Format) -> CommandResult {
+    let view = view::view(ask::ask_cluster(env, &flags.bootstrap, &flags.security()?).await?);
     let (problems, notes) = (problems(&view), notes(&view));
     output::print(&match format {
         Format::Text => text(&problems, &notes),

@@ -62,7 +62,8 @@ pub(super) async fn propose(
 /// latter also by themselves.
 async fn closed(admin: &Admin<OsEnv>) -> CommandResult<(BTreeSet<i32>, BTreeSet<i32>)> {
     let client = admin.client();
-    let answers = ask::ask_cluster(client.env(), &client.options().bootstrap.join(",")).await?;
+    let bootstrap = client.options().bootstrap.join(",");
+    let answers = ask::ask_cluster(client.env(), &bootstrap, client.security()).await?;
     let (mut closed, mut silent) = (BTreeSet::new(), BTreeSet::new());
     for broker in &answers.brokers {
         let own = answers.nodes.get(&broker.id);

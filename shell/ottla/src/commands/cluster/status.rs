@@ -4,12 +4,12 @@ use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
 
 use super::view::{self, ClusterStatus};
-use super::{CommandResult, Format, ask, table};
+use super::{ClusterFlags, CommandResult, Format, ask, table};
 use crate::exit::Exit;
 use crate::output;
 
-pub(super) async fn status(env: &OsEnv, bootstrap: &str, format: Format) -> CommandResult {
-    let view = view::view(ask::ask_cluster(env, bootstrap).await?);
+pub(super) async fn status(env: &OsEnv, flags: &ClusterFlags, format: Format) -> CommandResult {
+    let view = view::view(ask::ask_cluster(env, &flags.bootstrap, &flags.security()?).await?);
     output::print(&match format {
         Format::Text => text(&view),
         Format::Json => format!("{:#}\n", json(&view)),
