@@ -23,6 +23,9 @@ const PYTHON: &str = "test -x .venv/bin/python -a .venv/done -nt requirements.tx
 const JAVA: &str = "test target/libs -nt pom.xml || \
     { mvn -q -B dependency:copy-dependencies -DoutputDirectory=target/libs -DincludeScope=runtime && \
       touch target/libs; }";
+/// For scripts that use the clients of other rows.
+const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
+    { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }";
 
 /// This program takes minutes, so it runs only by name or with `--long`.
 pub(crate) const CHURN: &str = "churn";
@@ -118,10 +121,15 @@ pub(crate) const CLIENTS: [ConformanceClient; 15] = [
     ConformanceClient {
         name: "logins",
         folder: ".",
-        // Installed for the other clients.
-        install: "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
-            { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }",
+        install: OTHER_CLIENTS,
         run: "./login.py",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: "tls",
+        folder: ".",
+        install: OTHER_CLIENTS,
+        run: "./tls.py",
         nodes: 1,
     },
     ConformanceClient {
