@@ -370,3 +370,28 @@ async fn left_out<E: Env>(place: Place<E>) {
 fn a_consumer_does_not_wait_for_a_partition_that_it_left_out() {
     everywhere!(left_out);
 }
+
+/// The first answer fills the connection's queue while the other requests have arrived. No further byte wakes it.
+async fn pipelined_behind_a_large_answer<E: Env>(place: Place<E>) {
+    let node = place.start(&[]).await;
+    node.create_topic("t", &[]).await;
+    let mut client = node.connect().await;
+    let records = batch(BatchOptions::default(), &[&"v".repeat(300_000)]);
+    client.call(9, &produce_request("t", records)).await;
+    let mut asked = Vec::new();
+    for _ in 0..20 {
+        asked.push(client.post(12, &request("t", 0)).await);
+    }
+    let answers = async {
+        for id in asked {
+            assert_eq!(one(&client.answer::<FetchRequest>(12, id).await).error_code, 0);
+        }
+    };
+    place.env.timeout(crate::world::PATIENCE, answers).await.unwrap();
+    node.broker.shutdown().await;
+}
+
+#[test]
+fn requests_behind_a_large_answer_are_served() {
+    everywhere!(pipelined_behind_a_large_answer);
+}

@@ -15,11 +15,16 @@ use crate::phase::{NodePhase, reached};
 impl<E: Env> ClientConnection<E> {
     /// Commits appended records and acknowledges those that are committed, then waits until the connection can continue.
     pub(super) async fn acknowledge_and_wait(&mut self) -> Result<(), ConnectionEnd> {
+        let was_full = !self.has_room();
         self.commit().await;
         self.acknowledge()?;
         // Sent before the wait, which then begins at once. Otherwise each burst of answers would take two rounds.
         let sent = self.socket.send().map_err(ConnectionEnd::Io)?;
         self.note(Moved { received: 0, sent });
+        // Requests that the limits have held back have arrived before, so the socket will not report them.
+        if was_full && self.may_serve() && self.socket.is_mid_frame() {
+            return Ok(());
+        }
         let draining = *self.phase.borrow() > NodePhase::Serving;
         if self.unacknowledged.is_empty() && self.socket.outgoing.is_empty() {
             if self.socket.ended {
