@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
@@ -33,6 +34,8 @@ pub struct MemberHeartbeat {
     /// Id for a member that has none. From version 1 on clients choose their ids.
     pub new_member_id: Str,
     pub times: ConsumerGroupTimes,
+    /// Regular expressions match only the topics that this client may describe. `None` if it may describe all.
+    pub requester: Option<Box<Requester>>,
     pub request: ConsumerGroupHeartbeatRequest,
 }
 

@@ -10,7 +10,8 @@ use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
@@ -21,6 +22,7 @@ use crate::image::{MetadataImage, ReplayError};
 use crate::record::MetadataRecord;
 
 mod account;
+mod acls;
 mod alter_partition;
 mod assign_dirs;
 mod assignment;
@@ -120,6 +122,8 @@ pub enum ControllerCommand {
     AlterConfigs(AlterConfigsRequest),
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
+    CreateAcls(CreateAclsRequest),
+    DeleteAcls(DeleteAclsRequest),
     AllocateProducerIds {
         broker_id: i32,
         broker_epoch: i64,
@@ -149,6 +153,8 @@ pub enum ControllerReply {
     AlterConfigs(AlterConfigsResponse),
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
     ProducerIds(ProducerIdBlock),
     Refused(Refusal),
 }
@@ -287,6 +293,8 @@ impl Controller {
             ControllerCommand::AlterUserScramCredentials(request) => {
                 scram_users::alter(image, &request)
             }
+            ControllerCommand::CreateAcls(request) => acls::create(image, soft, &request),
+            ControllerCommand::DeleteAcls(request) => acls::delete(image, soft, &request),
             ControllerCommand::AllocateProducerIds { broker_id, broker_epoch } => {
                 producer_ids::allocate(image, broker_id, broker_epoch)
             }

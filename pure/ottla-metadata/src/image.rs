@@ -22,7 +22,8 @@ mod scram;
 mod tokens;
 mod topics;
 
-pub use acls::{Acl, Acls};
+pub use acls::{Acl, AclSelector, Acls};
+pub(crate) use acls::{AclSubject, HostPattern};
 pub use brokers::{BrokerRegistration, Brokers, ListenerEndpoint, SupportedRange};
 pub use configs::{ConfigResource, Configs, Overrides, ResourceType};
 pub use controllers::{ControllerRegistration, Controllers};
@@ -97,6 +98,11 @@ impl MetadataImage {
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {}
         }
         Ok(())
+    }
+
+    /// False for the empty image that a node has until it has read the metadata log.
+    pub fn is_loaded(&self) -> bool {
+        self.next_offset > 0
     }
 
     /// Whether a broker gets no new replicas: all its log directories are cordoned, or its setting says so

@@ -3,6 +3,8 @@
 //! - [`MetadataRecord`]: one record of `__cluster_metadata` in Kafka's framing.
 //! - [`image::MetadataImage`]: the state after all records so far. Clones share memory. Only records
 //!   change it.
+//! - [`authorizer::Authorizer`]: decides by the ACLs of an image whether a client may do something.
+//! - [`rights::of`]: the operations that each API needs.
 //! - [`snapshot::records`]: converts an image into the records of a snapshot.
 //! - [`balance::propose`]: proposes moves of replicas that balance the cluster.
 //! - [`controller::Controller`]: the replicated state machine. It takes a command and returns records and
@@ -19,6 +21,10 @@ pub mod record;
 pub mod topic_name;
 
 pub mod image;
+
+pub mod authorizer;
+
+pub mod rights;
 
 pub mod snapshot;
 

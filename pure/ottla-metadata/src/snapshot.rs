@@ -5,9 +5,9 @@ use ottla_protocol::messages::client_quota_record::EntityData;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use ottla_protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use ottla_protocol::messages::{
-    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, DelegationTokenRecord,
-    FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord,
-    RegisterControllerRecord, TopicRecord, UserScramCredentialRecord,
+    ClientQuotaRecord, ConfigRecord, DelegationTokenRecord, FeatureLevelRecord, PartitionRecord,
+    ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord, TopicRecord,
+    UserScramCredentialRecord,
 };
 
 use crate::image::{
@@ -175,20 +175,7 @@ fn quotas(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
 }
 
 fn security(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
-    records.extend(image.acls.iter().map(|(id, acl)| {
-        AccessControlEntryRecord {
-            id: *id,
-            resource_type: acl.resource_type,
-            resource_name: acl.resource_name.clone(),
-            pattern_type: acl.pattern_type,
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-            ..Default::default()
-        }
-        .into()
-    }));
+    records.extend(image.acls.iter().map(|(id, acl)| acl.to_record(*id).into()));
     records.extend(image.scram.iter().map(|((name, mechanism), credential)| {
         UserScramCredentialRecord {
             name: name.clone(),

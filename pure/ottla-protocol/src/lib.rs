@@ -13,6 +13,7 @@ mod encoder;
 #[rustfmt::skip]
 mod api_key;
 mod error_code;
+pub mod acl;
 mod message;
 /// Every message and record, generated from `schema/` by `cargo xtask codegen`.
 #[path = "generated/mod.rs"]

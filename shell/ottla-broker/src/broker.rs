@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, NodeListener};
 use ottla_env::{Env, Task};
+use ottla_metadata::authorizer::Authorizer;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 
@@ -400,6 +401,7 @@ async fn create_parts<E: Env>(
         Coordinators::new(&handles, &partitions, &metadata, &channel);
     let NodeHandles { env, identity, config, data_dirs } = handles;
     Ok(Arc::new(Node {
+        authorizer: Authorizer::of(&config.get()),
         env,
         identity,
         config,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_metadata::authorizer::Authorizer;
 
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
@@ -33,6 +34,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) sessions: Arc<FetchSessions>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
     pub(crate) refusals: Refusals,
+    /// `None` if this node enforces no ACLs.
+    pub(crate) authorizer: Option<Authorizer>,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,
     /// Applies the metadata to the replicas of this node.

@@ -7,16 +7,16 @@ keys! {
     /// TLS, principals, tokens and authorization.
     SecurityConfig in Broker;
     fields {
-        /// The authorizer class. This version enforces no ACLs, so a node with an authorizer does not start.
+        /// `org.apache.kafka.metadata.authorizer.StandardAuthorizer` makes the node enforce ACLs. If empty, all is allowed.
         authorizer_class_name: String = "", Check::NonNull, "authorizer.class.name", ReadOnly, Low;
+        /// Whether all users have access to a resource without any ACL.
+        allow_everyone_if_no_acl_found: bool = "false", Check::Any, "allow.everyone.if.no.acl.found", ReadOnly, Low;
+        /// Principals that no ACL restricts, separated by semicolons: `User:admin;User:node`.
+        super_users: String = "", Check::Any, "super.users", ReadOnly, Low;
     }
     shared {
     }
     accepted {
-        /// Whether all users have access to a resource without any ACL.
-        Boolean "allow.everyone.if.no.acl.found" = "false", Check::Any, ReadOnly, Low => NO_SECURITY;
-        /// Principals that no ACL restricts, separated by semicolons.
-        String "super.users" = "", Check::Any, ReadOnly, Low => NO_SECURITY;
         /// A Java class that makes a principal out of a connection.
         Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
             Check::Any, PerBroker, Medium => NO_JVM;

@@ -1,5 +1,6 @@
 //! Rules that involve several keys.
 
+mod authorizer;
 mod quorum;
 
 use super::{BrokerConfig, ConfigError};
@@ -20,6 +21,7 @@ impl BrokerConfig {
         let mut errors = Vec::new();
         self.ordered_limits(&mut errors);
         self.names_and_directories(&mut errors);
+        self.authorizer_rules(&mut errors);
         self.quorum_rules(&mut errors);
         self.supported_security(&mut errors);
         self.inter_broker(&mut errors);
@@ -160,14 +162,6 @@ impl BrokerConfig {
                     self.reject("listeners", message, errors);
                 }
             }
-        }
-        let authorizer = &self.security.authorizer_class_name;
-        if !authorizer.is_empty() {
-            let message = format!(
-                "{authorizer} is set, but this version enforces no ACLs; \
-                 remove the key to start without authorization"
-            );
-            self.reject("authorizer.class.name", message, errors);
         }
     }
 

@@ -118,9 +118,11 @@ fn invalid_listeners_are_rejected() {
 fn invalid_settings_prevent_a_start() {
     let expectations = [
         (
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "enforces no ACLs",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:ann;bob",
+            "write User:bob",
         ),
+        ("authorizer.class.name=com.example.Ldap", "StandardAuthorizer"),
         ("log.dirs=/a,/b,/a", "/a is listed twice"),
         ("node.id=1\nbroker.id=2", "must be the same as node.id"),
         ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "must not be above"),

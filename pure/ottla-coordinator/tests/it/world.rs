@@ -198,6 +198,7 @@ impl World {
                 client: client(),
                 new_member_id: Str::from(format!("new-{}", token.0)),
                 times: self.settings.consumer_times,
+                requester: None,
                 request,
             },
         });

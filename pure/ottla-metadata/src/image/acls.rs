@@ -1,12 +1,23 @@
-//! Access control entries. Authorization is elsewhere.
+//! The ACLs of the cluster, by id and by the resources that they apply to.
+
+use std::sync::Arc;
 
 use ottla_protocol::messages::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
 
 use crate::shared_map::SharedMap;
 
+mod filter;
+mod host;
+mod index;
+mod name_map;
+
+pub use filter::AclSelector;
+pub(crate) use host::HostPattern;
+pub(crate) use index::{AclIndex, AclSubject};
+
 /// One entry with Kafka's numeric codes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
     pub resource_type: i8,
     pub resource_name: Str,
@@ -17,9 +28,27 @@ pub struct Acl {
     pub permission_type: i8,
 }
 
+impl Acl {
+    /// The record that adds this entry.
+    pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
+        AccessControlEntryRecord {
+            id,
+            resource_type: self.resource_type,
+            resource_name: self.resource_name.clone(),
+            pattern_type: self.pattern_type,
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation: self.operation,
+            permission_type: self.permission_type,
+            ..Default::default()
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Acls {
     by_id: SharedMap<Uuid, Acl>,
+    index: Arc<AclIndex>,
 }
 
 impl Acls {
@@ -31,7 +60,20 @@ impl Acls {
         self.by_id.is_empty()
     }
 
+    pub(crate) fn has_id(&self, id: Uuid) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    pub(crate) fn contains(&self, acl: &Acl) -> bool {
+        self.index.similar(acl).any(|id| self.by_id.get(&id) == Some(acl))
+    }
+
+    pub(crate) fn index(&self) -> &AclIndex {
+        &self.index
+    }
+
     pub(super) fn add(&mut self, record: &AccessControlEntryRecord) {
+        self.remove(record.id);
         let acl = Acl {
             resource_type: record.resource_type,
             resource_name: record.resource_name.detach(),
@@ -41,10 +83,13 @@ impl Acls {
             operation: record.operation,
             permission_type: record.permission_type,
         };
+        Arc::make_mut(&mut self.index).add(record.id, &acl);
         self.by_id.insert(record.id, acl);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) {
-        self.by_id.remove(&id);
+        if let Some(acl) = self.by_id.remove(&id) {
+            Arc::make_mut(&mut self.index).remove(id, &acl);
+        }
     }
 }

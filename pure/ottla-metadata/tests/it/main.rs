@@ -2,4 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod acls;
 mod kafkas_log;
+mod rights;

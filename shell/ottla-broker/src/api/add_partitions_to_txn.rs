@@ -24,7 +24,7 @@ use crate::drivers::transactions::membership::{all_known, by_partition};
 use crate::node::Node;
 
 /// First version for brokers.
-const BROKER_VERSION: i16 = 4;
+pub(super) const BROKER_VERSION: i16 = 4;
 /// First version that knows PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
 /// Clients use the older protocol, brokers add partitions for clients of the newer one.
@@ -139,7 +139,7 @@ fn by_topic(topics: &[AddPartitionsToTxnTopic]) -> TransactionPartitions {
     partitions
 }
 
-fn results(
+pub(super) fn results(
     topics: &[AddPartitionsToTxnTopic],
     outcome: impl Fn(&Str, i32) -> ErrorCode,
 ) -> Vec<AddPartitionsToTxnTopicResult> {

@@ -8,8 +8,9 @@ use ottla_coordinator::{
 };
 use ottla_env::Env;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
+use super::access::RequestAccess;
 use super::context::RequestContext;
 use crate::node::Node;
 
@@ -44,7 +45,9 @@ pub(crate) async fn handle<E: Env>(
     node.env.fill_random(&mut random);
     let new_member_id = Str::from(Uuid::from_random(random).to_string());
     let (group_id, version) = (request.group_id.clone(), context.version);
-    let beat = MemberHeartbeat { version, client, new_member_id, times, request };
+    let access = RequestAccess::of(node, context, ApiKey::ConsumerGroupHeartbeat);
+    let requester = access.map(|access| Box::new(access.requester));
+    let beat = MemberHeartbeat { version, client, new_member_id, times, requester, request };
     let command = |token| ShardCommand::ConsumerGroupHeartbeat { token, image, beat };
     match node.groups.ask(&group_id, command).await {
         Ok(GroupReply::ConsumerGroupHeartbeat(response)) => response,

@@ -21,7 +21,7 @@ pub(crate) struct RequestContext {
     pub(crate) listener: Arc<str>,
     /// The listener is named in `controller.listener.names`.
     pub(crate) is_controller: bool,
-    /// The client's identity. Only a broker that forwards a request names another one than `ANONYMOUS`.
+    /// The client's identity. It is `ANONYMOUS` without a login.
     pub(crate) principal: Principal,
 }
 

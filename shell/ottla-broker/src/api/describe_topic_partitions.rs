@@ -8,13 +8,15 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::image::{PartitionRegistration, TopicImage};
 use ottla_metadata::topic_name;
+use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::messages::describe_topic_partitions_request::{self, TopicRequest};
 use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ApiKey, ErrorCode, Str};
 
+use super::access::RequestAccess;
 use super::context::RequestContext;
 use super::operations;
 use super::view::ListenerView;
@@ -29,12 +31,14 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let image = node.metadata.image();
-    page(ListenerView { image: &image, listener: &context.listener }, &request)
+    let access = RequestAccess::of(node, context, ApiKey::DescribeTopicPartitions);
+    page(ListenerView { image: &image, listener: &context.listener }, &request, access.as_deref())
 }
 
 fn page(
     view: ListenerView<'_>,
     request: &DescribeTopicPartitionsRequest,
+    access: Option<&RequestAccess>,
 ) -> DescribeTopicPartitionsResponse {
     let image = view.image;
     if request.cursor.as_ref().is_some_and(|cursor| !is_valid(cursor, request)) {
@@ -53,13 +57,21 @@ fn page(
     let first_of = |name: &str| if name == from { first_index } else { 0 };
     if request.topics.is_empty() {
         for topic in image.topics.iter_from(from) {
-            if !page.add(topic, first_of(&topic.name)) {
+            let is_visible =
+                access.is_none_or(|access| access.allows(AclResourceType::Topic, &topic.name));
+            if is_visible && !page.add(topic, first_of(&topic.name)) {
                 break;
             }
         }
     } else {
         let names: BTreeSet<&Str> = request.topics.iter().map(|topic| &topic.name).collect();
         for name in names.into_iter().filter(|name| name.as_str() >= from) {
+            if let Some(Err(error)) =
+                access.map(|access| access.check(AclResourceType::Topic, name))
+            {
+                page.topics.push(failed(name, error));
+                continue;
+            }
             let more = match image.topics.get(name) {
                 Some(topic) => page.add(topic, first_of(name)),
                 None => page.add_missing(name),
@@ -87,13 +99,17 @@ fn is_valid(
 
 /// Returns INVALID_REQUEST for every topic.
 fn invalid(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: ErrorCode::InvalidRequest.code(),
-        name: Some(topic.name.clone()),
+    let topics = request.topics.iter().map(|topic| failed(&topic.name, ErrorCode::InvalidRequest));
+    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn failed(name: &Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
+        error_code: error.code(),
+        name: Some(name.clone()),
         topic_authorized_operations: operations::NOT_ASKED,
         ..Default::default()
-    });
-    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+    }
 }
 
 struct ResponsePage<'a> {

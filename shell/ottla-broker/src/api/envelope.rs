@@ -12,6 +12,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
 
+use super::access::RequestAccess;
 use super::answer::{self, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
@@ -39,6 +40,10 @@ async fn serve_inner<E: Env>(
     outer: &RequestContext,
     envelope: EnvelopeRequest,
 ) -> Result<Bytes, ErrorCode> {
+    // Only a broker may speak for a client.
+    if let Some(access) = RequestAccess::of(node, outer, ApiKey::Envelope) {
+        access.check_cluster()?;
+    }
     let principal = envelope.request_principal.and_then(Principal::from_bytes);
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let host = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;

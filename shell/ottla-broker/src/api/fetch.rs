@@ -20,9 +20,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::{Disk, Env, File, MonoTime};
+use ottla_metadata::rights::RightCase;
+use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
 
+use super::access::RequestAccess;
 use super::answer::{self, EncodedResponse, PartedAnswer, RequestError, ResponsePart};
 use super::body;
 use super::context::RequestContext;
@@ -55,7 +59,8 @@ pub(crate) async fn serve<E: Env>(
         return metadata_log(node, context, &request, phase).await;
     }
     let now = node.env.now();
-    let reader = FetchTerms::of(&request, context.version, &node.config.get());
+    let access = RequestAccess::of(node, context, ApiKey::Fetch);
+    let reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
     let limits = FetchWait::of(&request, reader.max_bytes, now);
     let turn = node.sessions.turn(request::session_request(request, context.version), now);
     let mut turn = match turn {
@@ -86,16 +91,41 @@ async fn metadata_log<E: Env>(
     request: &FetchRequest,
     phase: &mut PhaseWatch,
 ) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
-    let response = tokio::select! {
-        biased;
-        response = node.raft.fetch(request, context.version) => response,
-        () = reached(phase, NodePhase::Draining) => FetchResponse {
-            error_code: ErrorCode::BrokerNotAvailable.code(),
-            ..FetchResponse::default()
+    let access = RequestAccess::of(node, context, ApiKey::Fetch);
+    let checked = access.map(|access| access.check_case(RightCase::OnController, CLUSTER_NAME));
+    let response = match checked {
+        Some(Err(error)) => denied(request, context.version, error),
+        _ => tokio::select! {
+            biased;
+            response = node.raft.fetch(request, context.version) => response,
+            () = reached(phase, NodePhase::Draining) => FetchResponse {
+                error_code: ErrorCode::BrokerNotAvailable.code(),
+                ..FetchResponse::default()
+            },
         },
     };
     let EncodedResponse { chunks, length } = answer::encode(ApiKey::Fetch, context, &response)?;
     Ok(PartedAnswer { parts: chunks.into_iter().map(ResponsePart::Bytes).collect(), length })
+}
+
+/// As in Kafka, the versions with names of topics repeat the error in each partition.
+fn denied(request: &FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
+    let error_code = error.code();
+    let topics = request.topics.iter().filter(|_| version < request::BY_ID).map(|topic| {
+        let partitions = topic.partitions.iter().map(|asked| PartitionData {
+            partition_index: asked.partition,
+            error_code,
+            high_watermark: -1,
+            records: Some(Bytes::new()),
+            ..Default::default()
+        });
+        FetchableTopicResponse {
+            topic: topic.topic.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    FetchResponse { error_code, responses: topics.collect(), ..Default::default() }
 }
 
 /// Deadline of a waiting fetch, and the bytes it waits for.

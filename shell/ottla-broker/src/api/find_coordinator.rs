@@ -17,8 +17,8 @@ use super::nodes::{self, NodeAddress};
 use crate::node::Node;
 
 /// First version whose requests can have many keys.
-const BATCHED_VERSION: i16 = 4;
-const GROUP: i8 = 0;
+pub(super) const BATCHED_VERSION: i16 = 4;
+pub(super) const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 pub(crate) async fn handle<E: Env>(

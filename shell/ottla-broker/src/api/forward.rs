@@ -18,6 +18,7 @@ use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Message};
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
+use super::guard::{self, Guarded};
 use super::table::{CallFuture, ControllerCall};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
@@ -78,7 +79,7 @@ async fn from_active_controller<E: Env>(
 }
 
 /// Has the controller's machine decide a request on this node. With `unreachable` the answer is that error.
-pub(crate) async fn decide<R: ControllerRequest, E: Env>(
+pub(super) async fn decide<R: ControllerRequest + Guarded, E: Env>(
     node: &Arc<Node<E>>,
     context: &RequestContext,
     body: Bytes,
@@ -88,7 +89,10 @@ pub(crate) async fn decide<R: ControllerRequest, E: Env>(
     let heartbeat_of = request.heartbeat_of();
     let response = match unreachable {
         Some(code) => request.refused(&Refusal::bare(code), context.version),
-        None => node.controller.answer(request, context.version).await,
+        None => {
+            let handle = |request| node.controller.answer(request, context.version);
+            guard::serve(node, context, request, handle).await
+        }
     };
     let outcome = R::outcome(&response);
     Ok(ControllerAnswer {

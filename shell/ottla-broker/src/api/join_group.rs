@@ -16,7 +16,7 @@ use super::context::RequestContext;
 use crate::node::Node;
 
 /// First version in which the protocol name of an answer may be null.
-const NULL_PROTOCOL_VERSION: i16 = 7;
+pub(super) const NULL_PROTOCOL_VERSION: i16 = 7;
 
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,

@@ -12,14 +12,17 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::controller::{NewInternalTopic, Refusal};
 use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_metadata::rights::RightCase;
 use ottla_metadata::topic_name;
+use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
-use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
+use super::access::RequestAccess;
 use super::context::RequestContext;
 use super::view::ListenerView;
 use super::{nodes, operations};
@@ -62,28 +65,39 @@ pub(crate) async fn handle<E: Env>(
         let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
         topics.into_iter().filter(|topic| !by_id || !topic.topic_id.is_zero()).collect::<Vec<_>>()
     });
+    let access = RequestAccess::of(node, context, ApiKey::Metadata);
+    let access = access.as_deref();
     let mut refusals = BTreeMap::new();
     // Requests before v4 cannot turn auto-creation off.
     if let Some(topics) = &asked
         && (version < 4 || request.allow_auto_topic_creation)
         && node.config.get().topic.auto_create_topics_enable
     {
-        refusals = create_missing(node, topics).await;
+        refusals = create_missing(node, topics, access).await;
     }
     let image = node.metadata.image();
     let view = ListenerView { image: &image, listener: &context.listener };
     let client = MetadataClient { view, version };
     let mut topics: Vec<MetadataResponseTopic> = match &asked {
-        None => image.topics.iter().map(|topic| found(client, topic)).collect(),
+        None => {
+            let is_visible = |name: &str| {
+                access.is_none_or(|access| access.allows(AclResourceType::Topic, name))
+            };
+            let visible = image.topics.iter().filter(|topic| is_visible(&topic.name));
+            visible.map(|topic| found(client, topic)).collect()
+        }
         Some(asked) => {
             let mut seen = BTreeSet::new();
             let once = asked.iter().filter(|topic| seen.insert((&topic.name, topic.topic_id)));
-            once.map(|topic| look_up(client, topic, &refusals)).collect()
+            once.map(|topic| unless_denied(access, topic, look_up(client, topic, &refusals)))
+                .collect()
         }
     };
     if request.include_topic_authorized_operations {
-        // Missing topics get them too. Otherwise clients without permission could learn which topics exist.
-        let named = topics.iter_mut().filter(|topic| topic.name.is_some());
+        // As in Kafka, missing topics get them too.
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        let named =
+            topics.iter_mut().filter(|topic| topic.name.is_some() && topic.error_code != denied);
         named.for_each(|topic| topic.topic_authorized_operations = operations::TOPIC);
     }
     let mut response = answer(node, context, &image, topics);
@@ -137,17 +151,43 @@ fn invalid(asked: &[MetadataRequestTopic]) -> MetadataResponse {
 async fn create_missing<E: Env>(
     node: &Node<E>,
     asked: &[MetadataRequestTopic],
+    access: Option<&RequestAccess>,
 ) -> BTreeMap<Str, Refusal> {
     let image = node.metadata.image();
     let by_name = asked.iter().filter(|topic| topic.topic_id.is_zero());
     let names = by_name.filter_map(|topic| topic.name.as_ref());
-    let missing: Vec<Str> = names.filter(|name| !image.topics.contains(name)).cloned().collect();
+    let mut missing: Vec<Str> =
+        names.filter(|name| !image.topics.contains(name)).cloned().collect();
+    let mut refusals = BTreeMap::new();
+    if let Some(access) = access {
+        missing.retain(|name| access.allows(AclResourceType::Topic, name));
+        missing.retain(|name| {
+            let denied = access.check_case(RightCase::AutoCreation, name).err();
+            refusals.extend(denied.map(|error| (name.clone(), Refusal::bare(error))));
+            denied.is_none()
+        });
+    }
     if missing.is_empty() {
-        return BTreeMap::new();
+        return refusals;
     }
     let wanted = missing.iter().map(|name| auto_topic(node, name)).collect();
     let answers = node.channel.ensure_topics(wanted).await;
-    missing.into_iter().zip(answers).filter_map(|(name, a)| Some((name, a.err()?))).collect()
+    refusals
+        .extend(missing.into_iter().zip(answers).filter_map(|(name, a)| Some((name, a.err()?))));
+    refusals
+}
+
+/// Replaces the answer about a topic that the client may not describe. The client gets back only the name or the id
+/// that it sent, and cannot tell whether a name exists.
+fn unless_denied(
+    access: Option<&RequestAccess>,
+    asked: &MetadataRequestTopic,
+    answer: MetadataResponseTopic,
+) -> MetadataResponseTopic {
+    let (Some(access), Some(name)) = (access, &answer.name) else { return answer };
+    let Err(error) = access.check(AclResourceType::Topic, name) else { return answer };
+    let name = answer.name.filter(|_| asked.topic_id.is_zero());
+    MetadataResponseTopic { is_internal: false, ..missing(error, name, asked.topic_id) }
 }
 
 /// The settings of an auto-created topic.
@@ -178,6 +218,7 @@ fn look_up(
     }
     let refusal = refusals.get(name);
     let code = match refusal.map(|refusal| refusal.code) {
+        Some(code @ ErrorCode::TopicAuthorizationFailed) => code,
         _ if topic_name::validate(name).is_err() => ErrorCode::InvalidTopicException,
         // A temporary error: the client asks again after LEADER_NOT_AVAILABLE.
         Some(code) if code.is_retriable() => ErrorCode::LeaderNotAvailable,

@@ -1,5 +1,5 @@
 //! The APIs of Kafka's protocol. Each API has a file with its handler. `table.rs` lists them all. No handler calls
-//! another handler.
+//! another handler. `guard.rs` checks the rights of the client first.
 
 pub(crate) mod answer;
 pub(crate) mod body;
@@ -9,6 +9,7 @@ pub(crate) mod nodes;
 mod operations;
 mod view;
 mod named_topic;
+mod access;
 
 mod metadata;
 mod alter_configs;
@@ -79,6 +80,12 @@ mod describe_quorum;
 mod add_raft_voter;
 mod remove_raft_voter;
 mod update_raft_voter;
+
+mod create_acls;
+mod delete_acls;
+mod describe_acls;
+
+mod guard;
 
 pub(crate) mod table;
 

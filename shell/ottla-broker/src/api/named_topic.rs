@@ -29,7 +29,12 @@ impl<'a> From<&'a InterestKey> for NamedTopic<'a> {
     }
 }
 
-impl NamedTopic<'_> {
+impl<'a> NamedTopic<'a> {
+    /// `by_id` says which of the two fields the request's version has.
+    pub(super) fn new(by_id: bool, name: &'a Str, id: Uuid) -> Self {
+        if by_id { NamedTopic::Id(id) } else { NamedTopic::Name(name) }
+    }
+
     /// The topic, wherever its replicas are. Otherwise UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID.
     pub(super) fn in_cluster(self, image: &MetadataImage) -> Result<&Arc<TopicImage>, ErrorCode> {
         match self {

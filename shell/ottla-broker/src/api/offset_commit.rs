@@ -21,7 +21,7 @@ use super::named_topic::NamedTopic;
 use crate::node::Node;
 
 /// First version that names topics by id.
-const TOPIC_ID_VERSION: i16 = 10;
+pub(super) const TOPIC_ID_VERSION: i16 = 10;
 
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,
@@ -58,7 +58,7 @@ fn split(
     mut asked: OffsetCommitRequestTopic,
 ) -> (OffsetCommitResponseTopic, Option<OffsetCommitRequestTopic>) {
     let by_id = version >= TOPIC_ID_VERSION;
-    let named = if by_id { NamedTopic::Id(asked.topic_id) } else { NamedTopic::Name(&asked.name) };
+    let named = NamedTopic::new(by_id, &asked.name, asked.topic_id);
     let known = named.in_cluster(image);
     let unknown = known.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
     let exists = |index: i32| known.is_ok_and(|topic| topic.partitions.get(&index).is_some());

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -18,8 +19,9 @@ use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
+use super::access::RequestAccess;
 use super::context::RequestContext;
 use crate::node::Node;
 
@@ -35,11 +37,13 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
+    let access = RequestAccess::of(node, context, ApiKey::OffsetFetch);
+    let access = access.as_deref();
     let require_stable = request.require_stable;
     if context.version >= BATCHED_VERSION {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
-            groups.push(fetch(node, context.version, require_stable, group).await);
+            groups.push(fetch(node, access, context.version, require_stable, group).await);
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }
@@ -48,7 +52,7 @@ pub(crate) async fn handle<E: Env>(
         topics: request.topics.clone().map(|topics| topics.into_iter().map(widened).collect()),
         ..Default::default()
     };
-    let answer = fetch(node, context.version, require_stable, group).await;
+    let answer = fetch(node, access, context.version, require_stable, group).await;
     single(context.version, request.topics.unwrap_or_default(), answer)
 }
 
@@ -62,6 +66,7 @@ fn widened(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
 
 async fn fetch<E: Env>(
     node: &Arc<Node<E>>,
+    access: Option<&RequestAccess>,
     version: i16,
     require_stable: bool,
     mut group: OffsetFetchRequestGroup,
@@ -69,6 +74,9 @@ async fn fetch<E: Env>(
     let image = node.metadata.image();
     let by_id = version >= TOPIC_ID_VERSION;
     let group_id = group.group_id.clone();
+    if let Some(Err(error)) = access.map(|access| access.check(AclResourceType::Group, &group_id)) {
+        return failed(group_id, error);
+    }
     let wants_all = group.topics.is_none();
     let unknown = match &mut group.topics {
         Some(topics) => complete(&image, by_id, topics),
@@ -80,6 +88,9 @@ async fn fetch<E: Env>(
         Ok(_) => return failed(group_id, ErrorCode::UnknownServerError),
         Err(error) => return failed(group_id, fetch_error(error)),
     };
+    if let Some(access) = access {
+        hide_denied(access, wants_all, &mut answer.topics);
+    }
     if by_id && wants_all {
         // Deleted topics are left out: the answer could not name them, because they have no id.
         answer.topics.retain_mut(|topic| match image.topics.get(&topic.name) {
@@ -92,6 +103,26 @@ async fn fetch<E: Env>(
     }
     answer.topics.extend(unknown);
     answer
+}
+
+/// Leaves out the topics that the client may not see. If it has named them, they get an error instead of offsets.
+fn hide_denied(
+    access: &RequestAccess,
+    wants_all: bool,
+    topics: &mut Vec<OffsetFetchResponseTopics>,
+) {
+    if wants_all {
+        return topics.retain(|topic| access.allows(AclResourceType::Topic, &topic.name));
+    }
+    for topic in topics {
+        let Err(error) = access.check(AclResourceType::Topic, &topic.name) else { continue };
+        for partition in &mut topic.partitions {
+            *partition = OffsetFetchResponsePartitions {
+                error_code: error.code(),
+                ..no_offset(partition.partition_index)
+            };
+        }
+    }
 }
 
 /// Adds the missing names and ids to the topics. Removes topics with unknown ids, and returns their part of the answer.

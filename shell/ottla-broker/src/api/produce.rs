@@ -10,11 +10,13 @@
 //! - v8+ (KIP-467): answers have error messages. v10+ (KIP-951): NOT_LEADER_OR_FOLLOWER comes with the leader. v13
 //!   (KIP-516): topics are named by id.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::{Env, MonoTime, Panicked, contained};
+use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -24,6 +26,7 @@ use ottla_protocol::records::{BatchError, BatchHeader};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use tokio::sync::Notify;
 
+use super::access::RequestAccess;
 use super::answer::{Envelope, RequestError};
 use super::body;
 use super::context::RequestContext;
@@ -122,20 +125,42 @@ impl<E: Env> Append<E> {
         self.transactional_id.is_some()
     }
 
-    /// Has the transaction coordinator confirm the partitions of the transaction.
+    /// Has the transaction coordinator confirm the partitions of the transaction. It never hears of denied topics,
+    /// and is not asked if the transactional id is denied.
     pub(crate) async fn confirm(&mut self, node: &Node<E>, context: &RequestContext) {
-        if let Some(id) = &self.transactional_id {
-            let topics = self.topics.as_slice();
-            self.confirmed = Some(transaction::confirm(node, context, id, topics).await);
+        let Some(id) = &self.transactional_id else { return };
+        let mut topics = Cow::from(self.topics.as_slice());
+        if let Some(access) = RequestAccess::of(node, context, ApiKey::Produce) {
+            let partitions = topics.iter().flat_map(|topic| &topic.partition_data);
+            // As in Kafka, an id without transactional batches needs no right.
+            if !partitions.filter_map(|data| data.records.as_ref()).any(batch::is_transactional) {
+                self.transactional_id = None;
+                return;
+            }
+            if access.check(AclResourceType::TransactionalId, id).is_err() {
+                return;
+            }
+            let by_id = context.version >= BY_ID;
+            topics.to_mut().retain(|topic| {
+                let named = NamedTopic::new(by_id, &topic.name, topic.topic_id);
+                let known = named.in_cluster(&access.image);
+                known.is_ok_and(|topic| access.allows(AclResourceType::Topic, &topic.name))
+            });
         }
+        self.confirmed = Some(transaction::confirm(node, context, id, &topics).await);
     }
 
     /// Appends until all partitions are done or the log is full. The caller then has the log written.
     pub(crate) fn step(&mut self, node: &Node<E>, context: &RequestContext) -> AppendStep {
         let now_ms = node.env.wall_ms();
+        let access = RequestAccess::of(node, context, ApiKey::Produce);
         while self.current.is_some() || self.next_topic() {
             let (response, partitions) = self.current.as_mut().expect("there is a topic");
-            let topic = find_topic(node, response, context.version);
+            let mut topic = find_topic(node, response, context.version);
+            if let Some(access) = &access {
+                let is_id_denied = self.transactional_id.is_some() && self.confirmed.is_none();
+                topic = check_rights(access, response, is_id_denied).and(topic);
+            }
             let mut next = self.waiting.take().or_else(|| partitions.next());
             while let Some(data) = next {
                 let batch = ProducedBatch::new(response, &data);
@@ -273,6 +298,18 @@ fn find_topic<E: Env>(
         Err(_) => response.name.detach(),
     };
     found
+}
+
+/// Checks that the client may write to a topic, before any of its records is read.
+fn check_rights(
+    access: &RequestAccess,
+    topic: &TopicProduceResponse,
+    is_id_denied: bool,
+) -> Result<(), ErrorCode> {
+    if is_id_denied {
+        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    access.check_topic(NamedTopic::new(access.version >= BY_ID, &topic.name, topic.topic_id))
 }
 
 /// A partition's records were not appended.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_metadata::rights;
 use ottla_protocol::{ApiKey, ErrorCode, Request as _, messages};
 
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
@@ -84,7 +85,8 @@ macro_rules! plain {
             route: Route::Plain(|node, context, body| {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
-                    let response = super::$module::handle(node, context, request).await;
+                    let handle = |request| super::$module::handle(node, context, request);
+                    let response = super::guard::serve(node, context, request, handle).await;
                     answer::encode(messages::$request::KEY, context, &response)
                 })
             }),
@@ -103,7 +105,8 @@ macro_rules! quorum {
             route: Route::Controller(|node, context, body, _unreachable| {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
-                    let response = super::$module::handle(node, context, request).await;
+                    let handle = |request| super::$module::handle(node, context, request);
+                    let response = super::guard::serve(node, context, request, handle).await;
                     Ok(answer::encode(messages::$request::KEY, context, &response)?.into())
                 })
             }),
@@ -204,6 +207,9 @@ impl<E: Env> Table<E> {
         quorum!(RemoveRaftVoterRequest, 0..=0, remove_raft_voter),
         plain!(UpdateRaftVoterRequest, 0..=0, update_raft_voter, On::Controllers),
         decided!(AlterUserScramCredentialsRequest, 0..=0, On::Both),
+        plain!(DescribeAclsRequest, 1..=3, describe_acls, On::Both),
+        decided!(CreateAclsRequest, 1..=3, On::Both),
+        decided!(DeleteAclsRequest, 1..=3, On::Both),
         decided!(ElectLeadersRequest, 0..=2, On::Both),
         decided!(AlterPartitionReassignmentsRequest, 0..=1, On::Both),
         decided!(ListPartitionReassignmentsRequest, 0..=0, On::Both),
@@ -229,7 +235,17 @@ impl<E: Env> Table<E> {
 
 /// All APIs. The order has no meaning.
 pub(crate) fn rows<E: Env>() -> &'static [ApiRow<E>] {
-    Table::<E>::ROWS
+    const { with_rights(Table::<E>::ROWS) }
+}
+
+/// Stops the compilation if an API is missing in the table of rights.
+const fn with_rights<E: Env>(rows: &[ApiRow<E>]) -> &[ApiRow<E>] {
+    let mut at = 0;
+    while at < rows.len() {
+        assert!(rights::of(rows[at].key).is_some(), "an API has no row in the table of rights");
+        at += 1;
+    }
+    rows
 }
 
 /// The row of an API, if this kind of listener serves it.

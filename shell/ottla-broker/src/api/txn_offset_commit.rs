@@ -33,7 +33,7 @@ use crate::log::TransactionRule;
 use crate::node::Node;
 
 /// First version that names topics by id.
-const TOPIC_ID_VERSION: i16 = 6;
+pub(super) const TOPIC_ID_VERSION: i16 = 6;
 
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,
@@ -88,7 +88,7 @@ fn name(
     by_id: bool,
     asked: &TxnOffsetCommitRequestTopic,
 ) -> Result<OffsetCommitRequestTopic, ErrorCode> {
-    let named = if by_id { NamedTopic::Id(asked.topic_id) } else { NamedTopic::Name(&asked.name) };
+    let named = NamedTopic::new(by_id, &asked.name, asked.topic_id);
     let known = named.in_cluster(image)?;
     let exists =
         asked.partitions.iter().filter(|p| known.partitions.get(&p.partition_index).is_some());

@@ -23,5 +23,6 @@ mod produce;
 mod producers;
 mod quorum;
 mod replication;
+mod rights;
 mod start;
 mod transactions;

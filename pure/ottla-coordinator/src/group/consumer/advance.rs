@@ -1,6 +1,7 @@
 //! Brings a group up to date when a member joins or changes: the group's subscription, its epoch, the target assignment,
 //! and the member's next partitions.
 
+use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::MetadataImage;
 
 use super::assign::preferred_assignor;
@@ -19,6 +20,8 @@ pub(super) struct MemberUpdate<'a> {
     pub(super) member: &'a ConsumerMember,
     /// Partitions that the client says it has. `None` if the request does not say so.
     pub(super) reported: Option<&'a TopicPartitions>,
+    /// Limits the topics that regular expressions match.
+    pub(super) requester: Option<&'a Requester>,
 }
 
 impl GroupDraft {
@@ -33,8 +36,11 @@ impl GroupDraft {
     ) -> Result<ConsumerMember, GroupRefusal> {
         let has_changed = self.store_subscription(step, image, update)?;
         let (names_due, patterns_due) = groups.begin_topic_check(&self.group_id, image, step.now);
-        if patterns_due {
-            self.refresh_patterns(image, step.now);
+        if patterns_due && update.member.classic.is_none() {
+            self.refresh_patterns(image, step.now, update.requester);
+        } else if patterns_due && self.group.patterns().next().is_some() {
+            // JoinGroup does not bring the client's rights, so the next heartbeat matches the expressions.
+            groups.forget_topic_check(&self.group_id);
         }
         if names_due || has_changed {
             self.advance_epoch(image, has_changed);
@@ -57,7 +63,7 @@ impl GroupDraft {
         let offered = &step.settings.consumer_assignors;
         let assignor = preferred_assignor(&self.group, offered);
         self.put(ConsumerChange::Subscription(Box::new(member.clone())));
-        self.follow_pattern(image, step.now, before, member)?;
+        self.follow_pattern(image, step.now, before, member, update.requester)?;
         let same = |before: &ConsumerMember| {
             before.topics == member.topics && before.pattern == member.pattern
         };

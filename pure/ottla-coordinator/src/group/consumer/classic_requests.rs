@@ -64,8 +64,12 @@ pub(crate) fn join(
         .ok_or(ErrorCode::InconsistentGroupProtocol)?;
     let member = updated(before.as_ref(), &member_id, join, &subscription, protocols);
     let reported = embedded::reported(&subscription, &image);
-    let update =
-        MemberUpdate { before: before.as_ref(), member: &member, reported: Some(&reported) };
+    let update = MemberUpdate {
+        before: before.as_ref(),
+        member: &member,
+        reported: Some(&reported),
+        requester: None,
+    };
     // SyncGroup sends a member back to JoinGroup until it has the newest target, so it cannot wait for one.
     let interval_ms = 0;
     let advanced = draft.advance(groups, step, &image, interval_ms, &update);

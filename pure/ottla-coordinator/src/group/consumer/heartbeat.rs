@@ -68,8 +68,12 @@ fn stay(
         let topics = topics.iter().map(|t| (t.topic_id, t.partitions.iter().copied().collect()));
         topics.collect::<TopicPartitions>()
     });
-    let update =
-        MemberUpdate { before: before.as_ref(), member: &member, reported: reported.as_ref() };
+    let update = MemberUpdate {
+        before: before.as_ref(),
+        member: &member,
+        reported: reported.as_ref(),
+        requester: beat.requester.as_deref(),
+    };
     let next = draft.advance(groups, step, image, times.assignment_interval_ms, &update)?;
     let session_ms = times.session_timeout_ms;
     draft::wait(step, &draft.group_id, &next.member_id, MemberWait::Session, session_ms);

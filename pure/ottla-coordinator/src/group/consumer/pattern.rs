@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::draft::{GroupRefusal, refuse};
@@ -21,10 +23,19 @@ pub(super) fn compile(pattern: &str) -> Result<NamePattern, GroupRefusal> {
 }
 
 /// The topics that match. An expression that cannot be compiled matches none: it comes from a record of another broker.
-pub(super) fn matching(image: &MetadataImage, pattern: &str) -> BTreeSet<Str> {
+pub(super) fn matching(
+    image: &MetadataImage,
+    pattern: &str,
+    requester: Option<&Requester>,
+) -> BTreeSet<Str> {
     let Ok(compiled) = compile(pattern) else { return BTreeSet::new() };
     let topics = image.topics.iter().filter(|topic| compiled.matches(&topic.name));
-    topics.map(|topic| topic.name.clone()).collect()
+    let is_visible = |name: &Str| {
+        requester.is_none_or(|client| {
+            client.may(image, AclOperation::Describe, AclResourceType::Topic, name)
+        })
+    };
+    topics.map(|topic| topic.name.clone()).filter(is_visible).collect()
 }
 
 #[cfg(test)]

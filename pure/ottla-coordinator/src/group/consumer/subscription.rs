@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::{Str, Uuid};
 
@@ -23,12 +24,13 @@ impl GroupDraft {
         now: Now,
         before: Option<&ConsumerMember>,
         member: &ConsumerMember,
+        requester: Option<&Requester>,
     ) -> Result<(), GroupRefusal> {
         if let Some(new) = &member.pattern
             && self.group.pattern(new).is_none()
         {
             pattern::compile(new)?;
-            let topics = pattern::matching(image, new);
+            let topics = pattern::matching(image, new, requester);
             self.put_pattern(image, now, new.clone(), topics);
         }
         let former = before.and_then(|before| before.pattern.as_ref());
@@ -47,11 +49,16 @@ impl GroupDraft {
     }
 
     /// Looks the topics of all expressions up again.
-    pub(super) fn refresh_patterns(&mut self, image: &MetadataImage, now: Now) {
+    pub(super) fn refresh_patterns(
+        &mut self,
+        image: &MetadataImage,
+        now: Now,
+        requester: Option<&Requester>,
+    ) {
         let patterns: Vec<Str> =
             self.group.patterns().map(|(pattern, _)| pattern.clone()).collect();
         for pattern in patterns {
-            let topics = pattern::matching(image, &pattern);
+            let topics = pattern::matching(image, &pattern, requester);
             if self.group.pattern(&pattern).is_some_and(|resolved| resolved.topics != topics) {
                 self.put_pattern(image, now, pattern, topics);
             }

@@ -10,6 +10,7 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_replica::leader::FollowerFetch;
 
 use super::{FileOf, leaders, request, sent_offsets};
+use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::log::{FileRun, Offsets, ReadOptions, Sendable, Slices};
@@ -27,6 +28,8 @@ pub(super) struct FetchTerms {
     /// Consumers may read from this follower, so it shall know at once which records are committed.
     pub(super) informs_follower: bool,
     client: FetchingClient,
+    /// `None` if the client may read everything.
+    access: Option<Box<RequestAccess>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +41,12 @@ enum FetchingClient {
 }
 
 impl FetchTerms {
-    pub(super) fn of(request: &FetchRequest, version: i16, config: &BrokerConfig) -> FetchTerms {
+    pub(super) fn of(
+        request: &FetchRequest,
+        version: i16,
+        config: &BrokerConfig,
+        access: Option<Box<RequestAccess>>,
+    ) -> FetchTerms {
         let max_bytes = request.max_bytes.min(config.listener.fetch_max_bytes);
         let by_rack = config.replication.replica_selector == ReplicaSelector::RackAware;
         let client = match request::replica(request, version) {
@@ -55,6 +63,7 @@ impl FetchTerms {
             wants_leaders: version >= leaders::WITH_NODES,
             informs_follower: by_rack && matches!(client, FetchingClient::Follower { .. }),
             client,
+            access,
         }
     }
 
@@ -193,8 +202,13 @@ async fn read_one<E: Env>(
             if reader.wants_leaders {
                 fetched.current_leader = leaders::leader_of(node, key, error);
             }
-            // As in Kafka, the list is empty for partitions that do not exist, and null for other errors.
-            if matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) {
+            // As in Kafka, the list is empty for partitions that do not exist or are denied, and null for other errors.
+            if matches!(
+                error,
+                ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::TopicAuthorizationFailed
+            ) {
                 fetched.aborted = Some(Vec::new());
             }
             fetched
@@ -241,6 +255,13 @@ fn look<E: Env>(
     interest: &Interest,
     fetched: &mut FetchedPartition<FileOf<E>>,
 ) -> Result<Option<Visible<E>>, ErrorCode> {
+    // Checked for each answer, because a fetch session outlives changes of the ACLs.
+    if let Some(access) = &reader.access {
+        match reader.client {
+            FetchingClient::Follower { .. } => access.check_cluster()?,
+            FetchingClient::Consumer { .. } => access.check_topic(key.into())?,
+        }
+    }
     let partition = NamedTopic::from(key).partition(node, key.partition)?;
     // In Fetch every negative epoch stands for no epoch. Other APIs accept only -1.
     partition.check_leader_epoch(interest.current_leader_epoch.max(-1))?;

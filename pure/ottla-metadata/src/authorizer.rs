@@ -1,0 +1,137 @@
+//! `Authorizer`: decides whether a client may perform an operation, by the rules of Kafka's `StandardAuthorizer`. The
+//! first rule that applies decides:
+//!
+//! 1. A super user may do everything.
+//! 2. Before the metadata is loaded, nobody else may do anything.
+//! 3. An ACL denies it.
+//! 4. An ACL allows it.
+//! 5. The resource has no ACL for any client: `allow.everyone.if.no.acl.found` decides.
+//! 6. It is denied.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ottla_config::BrokerConfig;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use smallvec::SmallVec;
+
+use crate::image::{AclSubject, MetadataImage};
+
+/// Message of SECURITY_DISABLED.
+pub const NO_AUTHORIZER: &str =
+    "No Authorizer is configured; set authorizer.class.name on every node.";
+
+/// The settings of a node that enforces ACLs.
+#[derive(Debug, Clone)]
+pub struct Authorizer {
+    super_users: BTreeSet<Box<[u8]>>,
+    allows_without_acl: bool,
+}
+
+impl Authorizer {
+    /// `None` if the node enforces no ACLs.
+    pub fn of(config: &BrokerConfig) -> Option<Authorizer> {
+        let allows_without_acl = config.security.allow_everyone_if_no_acl_found;
+        config.has_authorizer().then(|| Authorizer::new(config.super_users(), allows_without_acl))
+    }
+
+    pub fn new<'a>(
+        super_users: impl IntoIterator<Item = &'a str>,
+        allows_without_acl: bool,
+    ) -> Self {
+        let super_users = super_users.into_iter().map(|user| user.as_bytes().into()).collect();
+        Authorizer { super_users, allows_without_acl }
+    }
+
+    /// The client with the principal `kind:name` that connects from `host`.
+    pub fn requester(&self, kind: &str, name: &str, host: IpAddr) -> Requester {
+        let mut principal = SmallVec::from_slice(kind.as_bytes());
+        principal.push(b':');
+        principal.extend_from_slice(name.as_bytes());
+        Requester {
+            is_super_user: self.super_users.contains(&principal[..]),
+            allows_without_acl: self.allows_without_acl,
+            principal,
+            host: host.to_canonical(),
+        }
+    }
+}
+
+/// A client whose rights can be looked up in an image.
+#[derive(Debug, Clone)]
+pub struct Requester {
+    principal: SmallVec<[u8; 64]>,
+    host: IpAddr,
+    is_super_user: bool,
+    allows_without_acl: bool,
+}
+
+impl Requester {
+    /// With its type: `User:ann`.
+    pub fn principal(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.principal)
+    }
+
+    pub fn host(&self) -> IpAddr {
+        self.host
+    }
+
+    pub fn is_super_user(&self) -> bool {
+        self.is_super_user
+    }
+
+    pub fn may(
+        &self,
+        image: &MetadataImage,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> bool {
+        self.granted(image, resource_type, name) & operation.bit() != 0
+    }
+
+    /// The operations that the client may perform on a resource, as bits (KIP-430).
+    pub fn operations(
+        &self,
+        image: &MetadataImage,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> i32 {
+        self.granted(image, resource_type, name) & resource_type.operations()
+    }
+
+    /// Includes operations that answers do not list for the type, such as DELETE on the cluster.
+    fn granted(&self, image: &MetadataImage, resource_type: AclResourceType, name: &str) -> i32 {
+        let all = !0;
+        if self.is_super_user {
+            return all;
+        }
+        match image.acls.index().operations(self.subject(), resource_type, name.as_bytes()) {
+            _ if !image.is_loaded() => 0,
+            Some(granted) => granted,
+            None if self.allows_without_acl => all,
+            None => 0,
+        }
+    }
+
+    /// Whether the client may perform the operation on at least one name. The resource need not exist (KIP-679).
+    pub fn may_on_some(
+        &self,
+        image: &MetadataImage,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+    ) -> bool {
+        if self.is_super_user || !image.is_loaded() {
+            return self.is_super_user;
+        }
+        let (index, subject) = (image.acls.index(), self.subject());
+        let all_have_acls = index.operations_under(subject, resource_type, &[]).is_some();
+        (self.allows_without_acl && !all_have_acls)
+            || index.allows_some(subject, resource_type, operation)
+    }
+
+    fn subject(&self) -> AclSubject<'_> {
+        AclSubject { principal: &self.principal, host: self.host }
+    }
+}

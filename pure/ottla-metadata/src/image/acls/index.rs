@@ -1,0 +1,192 @@
+//! Finds the ACLs of a resource and a client: by name, then by principal, then by host. A search allocates no memory.
+//! The first change after a clone copies one pointer for each name.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ottla_protocol::Uuid;
+use ottla_protocol::acl::{
+    ALL_USERS, AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD,
+};
+
+use super::name_map::NameMap;
+use super::{Acl, HostPattern};
+
+/// For each resource type, the ACLs for whole names and those for prefixes. The wildcard is the empty prefix.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct AclIndex {
+    literal: [RulesByName; TYPES],
+    prefixed: [RulesByName; TYPES],
+    /// The number of prefixes of each length. A search tries only these lengths.
+    prefix_lengths: [BTreeMap<usize, usize>; TYPES],
+}
+
+/// The client whose rights are looked up.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AclSubject<'a> {
+    /// With its type: `User:ann`.
+    pub(crate) principal: &'a [u8],
+    pub(crate) host: IpAddr,
+}
+
+impl AclIndex {
+    /// The operations that the client may perform, as bits. `None` if the resource has no ACL for any client.
+    pub(crate) fn operations(
+        &self,
+        subject: AclSubject<'_>,
+        resource_type: AclResourceType,
+        name: &[u8],
+    ) -> Option<i32> {
+        let literal = self.literal[resource_type as usize].get(name);
+        let patterns = literal.into_iter().chain(self.prefixes(resource_type, name));
+        granted(patterns, subject)
+    }
+
+    /// The same for the names that begin with `prefix` and have no ACLs of their own.
+    pub(crate) fn operations_under(
+        &self,
+        subject: AclSubject<'_>,
+        resource_type: AclResourceType,
+        prefix: &[u8],
+    ) -> Option<i32> {
+        granted(self.prefixes(resource_type, prefix), subject)
+    }
+
+    /// Whether the ACLs allow the operation on at least one name. Looks at every pattern of the type.
+    pub(crate) fn allows_some(
+        &self,
+        subject: AclSubject<'_>,
+        resource_type: AclResourceType,
+        operation: AclOperation,
+    ) -> bool {
+        let has = |bits: Option<i32>| bits.is_some_and(|bits| bits & operation.bit() != 0);
+        let allows = |(_, rules): &(_, &Arc<RulesByPrincipal>)| has(granted([*rules], subject));
+        let mut prefixes = self.prefixed[resource_type as usize].iter().filter(allows);
+        let mut names = self.literal[resource_type as usize].iter().filter(allows);
+        prefixes.any(|(prefix, _)| has(self.operations_under(subject, resource_type, prefix)))
+            || names.any(|(name, _)| has(self.operations(subject, resource_type, name)))
+    }
+
+    /// The rules of all prefixes of `name`.
+    fn prefixes<'a>(
+        &'a self,
+        resource_type: AclResourceType,
+        name: &'a [u8],
+    ) -> impl Iterator<Item = &'a Arc<RulesByPrincipal>> {
+        let prefixed = &self.prefixed[resource_type as usize];
+        let lengths = self.prefix_lengths[resource_type as usize].keys();
+        lengths.map_while(|length| name.get(..*length)).filter_map(|prefix| prefixed.get(prefix))
+    }
+
+    /// Ids of the ACLs with the same pattern, principal and host.
+    pub(super) fn similar(&self, acl: &Acl) -> impl Iterator<Item = Uuid> {
+        let rules = place_of(acl).and_then(|(is_prefix, at, name)| {
+            let names = if is_prefix { &self.prefixed[at] } else { &self.literal[at] };
+            names.get(name)?.get(acl.principal.as_bytes())
+        });
+        let host = HostPattern::parse(&acl.host);
+        rules.into_iter().flat_map(move |rules| of_host(rules, host)).map(|rule| rule.id)
+    }
+
+    pub(super) fn add(&mut self, id: Uuid, acl: &Acl) {
+        let rule = AclRule::of(id, acl);
+        self.change(acl, |rules| rules.insert(rules.partition_point(|other| *other < rule), rule));
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid, acl: &Acl) {
+        self.change(acl, |rules| rules.retain(|rule| rule.id != id));
+    }
+
+    /// Changes the rules of a pattern and a principal. Leaves no empty entry: it would count as a resource with ACLs.
+    fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut Vec<AclRule>)) {
+        let Some((is_prefix, at, name)) = place_of(acl) else { return };
+        let names = if is_prefix { &mut self.prefixed[at] } else { &mut self.literal[at] };
+        let count_before = names.len();
+        let mut principals = names.remove(name).map(Arc::unwrap_or_clone).unwrap_or_default();
+        let mut rules = principals.remove(acl.principal.as_bytes()).unwrap_or_default();
+        change(&mut rules);
+        if !rules.is_empty() {
+            principals.insert(acl.principal.as_bytes().into(), rules);
+        }
+        if !principals.is_empty() {
+            names.insert(name.into(), Arc::new(principals));
+        }
+        if is_prefix {
+            let lengths = &mut self.prefix_lengths[at];
+            let count = lengths.remove(&name.len()).unwrap_or(0) + names.len() - count_before;
+            lengths.extend((count > 0).then_some((name.len(), count)));
+        }
+    }
+}
+
+/// One more than the highest code of a resource type.
+const TYPES: usize = AclResourceType::VALUES[AclResourceType::VALUES.len() - 1] as usize + 1;
+
+type RulesByName = NameMap<Arc<RulesByPrincipal>>;
+/// The rules of a principal are sorted.
+type RulesByPrincipal = NameMap<Vec<AclRule>>;
+
+/// The host of one ACL, and the operations that it allows or denies, as bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct AclRule {
+    host: HostPattern,
+    id: Uuid,
+    allowed: i32,
+    denied: i32,
+}
+
+impl AclRule {
+    fn of(id: Uuid, acl: &Acl) -> AclRule {
+        use AclOperation::*;
+        let (named, implied) = match AclOperation::from_code(acl.operation) {
+            Some(All) => (!0, 0),
+            Some(named @ (Read | Write | Delete | Alter)) => (named.bit(), Describe.bit()),
+            Some(AlterConfigs) => (AlterConfigs.bit(), DescribeConfigs.bit()),
+            Some(named) => (named.bit(), 0),
+            None => (0, 0),
+        };
+        // A denial implies nothing.
+        let allows = acl.permission_type == AclPermission::Allow.code();
+        let (allowed, denied) = if allows { (named | implied, 0) } else { (0, named) };
+        AclRule { host: HostPattern::parse(&acl.host), id, allowed, denied }
+    }
+}
+
+/// Whether an ACL is for a prefix, the index of its resource type, and its key. `None` if a code is unknown.
+fn place_of(acl: &Acl) -> Option<(bool, usize, &[u8])> {
+    let at = AclResourceType::from_code(acl.resource_type)? as usize;
+    let is_prefix = AclPatternType::from_code(acl.pattern_type)? == AclPatternType::Prefixed;
+    if !is_prefix && acl.resource_name == WILDCARD {
+        return Some((true, at, &[]));
+    }
+    Some((is_prefix, at, acl.resource_name.as_bytes()))
+}
+
+/// The operations that one of the patterns allows and none denies. `None` without patterns.
+fn granted<'a>(
+    patterns: impl IntoIterator<Item = &'a Arc<RulesByPrincipal>>,
+    subject: AclSubject<'_>,
+) -> Option<i32> {
+    let (mut allowed, mut denied, mut is_found) = (0, 0, false);
+    for pattern in patterns {
+        is_found = true;
+        for principal in [subject.principal, ALL_USERS.as_bytes()] {
+            let Some(rules) = pattern.get(principal) else { continue };
+            let is_wide =
+                |rule: &&AclRule| matches!(rule.host, HostPattern::All | HostPattern::Network(..));
+            let wide =
+                rules.iter().take_while(is_wide).filter(|rule| rule.host.matches(subject.host));
+            for rule in wide.chain(of_host(rules, HostPattern::Address(subject.host))) {
+                allowed |= rule.allowed;
+                denied |= rule.denied;
+            }
+        }
+    }
+    is_found.then_some(allowed & !denied)
+}
+
+fn of_host(rules: &[AclRule], host: HostPattern) -> impl Iterator<Item = &AclRule> {
+    let first = rules.partition_point(|rule| rule.host < host);
+    rules[first..].iter().take_while(move |rule| rule.host == host)
+}

@@ -1,0 +1,167 @@
+//! `RequestAccess`: the rights of the client of one request. Callers name the resource; the operation and the error
+//! come from the API's row in the table of rights.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla_env::Env;
+use ottla_metadata::authorizer::{Authorizer, Requester};
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::rights::{self, Right, RightCase};
+use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME, WILDCARD};
+use ottla_protocol::{ApiKey, ErrorCode, Str};
+
+use super::context::RequestContext;
+use super::named_topic::NamedTopic;
+use super::operations::NOT_ASKED;
+use crate::node::Node;
+
+/// Checks one request against the ACLs that were in force when it arrived. Methods named `check` log a denial.
+pub(super) struct RequestAccess {
+    pub(super) requester: Requester,
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) version: i16,
+    pub(super) is_controller: bool,
+    key: ApiKey,
+    denials: AtomicUsize,
+}
+
+impl RequestAccess {
+    /// `None` if the client may do everything: the node has no authorizer, or the client is a super user.
+    #[inline]
+    pub(super) fn of<E: Env>(
+        node: &Node<E>,
+        context: &RequestContext,
+        key: ApiKey,
+    ) -> Option<Box<Self>> {
+        Self::under(node.authorizer.as_ref()?, node, context, key)
+    }
+
+    #[inline(never)]
+    fn under<E: Env>(
+        authorizer: &Authorizer,
+        node: &Node<E>,
+        context: &RequestContext,
+        key: ApiKey,
+    ) -> Option<Box<Self>> {
+        let &RequestContext { ref principal, peer, version, is_controller, .. } = context;
+        let requester = authorizer.requester(&principal.kind, &principal.name, peer.ip());
+        if requester.is_super_user() {
+            return None;
+        }
+        let (image, denials) = (node.metadata.image(), AtomicUsize::new(0));
+        Some(Box::new(Self { requester, image, version, is_controller, key, denials }))
+    }
+
+    /// Checks the row's first right on this type of resource.
+    pub(super) fn check(
+        &self,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
+        self.require(self.right(|right| right.resource_type == resource_type)?, name)
+    }
+
+    /// Checks the row's first right for this case.
+    pub(super) fn check_case(&self, case: RightCase, name: &str) -> Result<(), ErrorCode> {
+        self.require(self.right(|right| right.case == Some(case))?, name)
+    }
+
+    pub(super) fn check_cluster(&self) -> Result<(), ErrorCode> {
+        self.check(AclResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// An unknown id is an error here: the handler might have a newer image and find the topic.
+    pub(super) fn check_topic(&self, topic: NamedTopic<'_>) -> Result<(), ErrorCode> {
+        let name = match topic {
+            NamedTopic::Name(name) => name,
+            NamedTopic::Id(_) => &topic.in_cluster(&self.image)?.name,
+        };
+        self.check(AclResourceType::Topic, name)
+    }
+
+    /// Checks that the client has the right on at least one resource of the type.
+    pub(super) fn check_some(&self, resource_type: AclResourceType) -> Result<(), ErrorCode> {
+        let right = self.right(|right| right.resource_type == resource_type)?;
+        let is_allowed = self.has_on_cluster(right)
+            || self.requester.may_on_some(&self.image, right.operation, resource_type);
+        if is_allowed { Ok(()) } else { Err(self.deny(right, WILDCARD)) }
+    }
+
+    /// Like [`Self::check`], for a resource that the client did not name.
+    pub(super) fn allows(&self, resource_type: AclResourceType, name: &str) -> bool {
+        let right = self.right(|right| right.resource_type == resource_type);
+        right.is_ok_and(|right| self.has(right, name))
+    }
+
+    /// Like [`Self::check_case`], for a detail that the client did not ask for.
+    pub(super) fn allows_case(&self, case: RightCase, name: &str) -> bool {
+        self.right(|right| right.case == Some(case)).is_ok_and(|right| self.has(right, name))
+    }
+
+    /// Reduces the authorized operations in an answer to those of this client.
+    pub(super) fn limit(&self, operations: &mut i32, resource_type: AclResourceType, name: &str) {
+        if *operations != NOT_ASKED {
+            *operations = self.requester.operations(&self.image, resource_type, name);
+            let describes = *operations & AclOperation::Describe.bit() != 0;
+            if resource_type == AclResourceType::Cluster && !describes {
+                *operations = 0;
+            }
+        }
+    }
+
+    /// A right that the row lacks is a bug, and denies.
+    fn right(&self, fits: impl Fn(&&Right) -> bool) -> Result<&'static Right, ErrorCode> {
+        let row = rights::of(self.key).unwrap_or_default();
+        row.iter().find(fits).ok_or(ErrorCode::UnknownServerError)
+    }
+
+    fn require(&self, right: &Right, name: &str) -> Result<(), ErrorCode> {
+        if self.has(right, name) { Ok(()) } else { Err(self.deny(right, name)) }
+    }
+
+    fn has(&self, right: &Right, name: &str) -> bool {
+        self.requester.may(&self.image, right.operation, right.resource_type, name)
+            || self.has_on_cluster(right)
+    }
+
+    fn has_on_cluster(&self, right: &Right) -> bool {
+        right.or_cluster.is_some_and(|operation| {
+            self.requester.may(&self.image, operation, AclResourceType::Cluster, CLUSTER_NAME)
+        })
+    }
+
+    fn deny(&self, right: &Right, name: &str) -> ErrorCode {
+        if self.denials.fetch_add(1, Ordering::Relaxed) < LOGGED_DENIALS_MAX {
+            let cause = match self.image.is_loaded() {
+                true => "the ACLs do not allow it",
+                false => "the ACLs are not loaded yet; nodes must be listed in super.users",
+            };
+            tracing::info!(
+                principal = &*self.requester.principal(),
+                host = %self.requester.host(),
+                api = self.key.name(),
+                resource = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)],
+                "denied {} on {}: {cause}",
+                right.operation,
+                right.resource_type,
+            );
+        }
+        right.error
+    }
+}
+
+/// Limits for the log lines that one request causes.
+const LOGGED_DENIALS_MAX: usize = 10;
+const LOGGED_NAME_BYTES_MAX: usize = 255;
+
+/// Kafka's message for a denial.
+pub(super) fn message(error: ErrorCode) -> Option<Str> {
+    Some(Str::from_static(match error {
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        _ => return None,
+    }))
+}

@@ -1,0 +1,79 @@
+//! Enforces the table of rights around the handlers. A handler gets only the part of a request that its client is
+//! allowed; the guard answers the rest, and removes from the answer all that the client may not see.
+//!
+//! Produce, Fetch, Metadata, DescribeTopicPartitions, OffsetFetch and Envelope check rights in their handlers.
+
+use ottla_env::Env;
+use ottla_protocol::{ErrorCode, Request};
+
+use super::access::RequestAccess;
+use super::context::RequestContext;
+use crate::node::Node;
+
+mod cluster;
+mod configs;
+mod groups;
+mod offsets;
+mod partitions;
+mod topics;
+mod transactions;
+
+/// The checks of one API. The rows of `table.rs` do not compile without them.
+pub(super) trait Guarded: Request {
+    /// Removes the denied entries from the request.
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response>;
+
+    /// Adds the answer to the denied entries, and hides other resources that the client may not see.
+    fn complete(_response: &mut Self::Response, _denied: Self::Response, _access: &RequestAccess) {}
+}
+
+/// The part of a request that goes to its handler.
+pub(super) enum Admitted<A> {
+    All,
+    /// All but the entries in this answer.
+    Without(A),
+    /// Nothing: this is the whole answer.
+    Refused(A),
+}
+
+impl<A> Admitted<A> {
+    /// Admits all or nothing.
+    fn whole(checked: Result<(), ErrorCode>, refusal: impl FnOnce(ErrorCode) -> A) -> Self {
+        checked.map_or_else(|error| Admitted::Refused(refusal(error)), |()| Admitted::All)
+    }
+}
+
+/// Has `handle` answer the allowed part of a request.
+pub(super) async fn serve<R: Guarded, E: Env, F: Future<Output = R::Response>>(
+    node: &Node<E>,
+    context: &RequestContext,
+    mut request: R,
+    handle: impl FnOnce(R) -> F,
+) -> R::Response {
+    let access = RequestAccess::of(node, context, R::KEY);
+    let denied = match access.as_ref().map(|access| request.admit(access)) {
+        None | Some(Admitted::All) => None,
+        Some(Admitted::Without(denied)) => Some(denied),
+        Some(Admitted::Refused(response)) => return response,
+    };
+    let mut response = handle(request).await;
+    if let Some(access) = access {
+        R::complete(&mut response, denied.unwrap_or_default(), &access);
+    }
+    response
+}
+
+/// Removes the entries that fail the check, and returns their answers.
+fn take_denied<T, A>(
+    entries: &mut Vec<T>,
+    check: impl Fn(&T) -> Result<(), ErrorCode>,
+    answer: impl Fn(&T, ErrorCode) -> A,
+) -> Vec<A> {
+    let mut denied = Vec::new();
+    entries.retain(|entry| {
+        let error = check(entry).err();
+        denied.extend(error.map(|error| answer(entry, error)));
+        error.is_none()
+    });
+    denied
+}

@@ -1,0 +1,150 @@
+//! Guards of the APIs that need a right on the cluster, or none.
+
+use ottla_metadata::controller::Refusal;
+use ottla_protocol::acl::AclResourceType::Cluster;
+use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionReassignmentsRequest,
+    AlterPartitionRequest, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+    AlterUserScramCredentialsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+    DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndQuorumEpochRequest,
+    FetchSnapshotRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest,
+    RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+};
+
+use super::{Admitted, Guarded};
+use crate::api::access::{RequestAccess, message};
+use crate::drivers::controller::ControllerRequest;
+
+/// Requests that the controller's machine decides. They have an answer for every refusal.
+macro_rules! decided {
+    ($($request:ident),*) => {$(
+        impl Guarded for $request {
+            fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+                Admitted::whole(access.check_cluster(), |code| {
+                    let refusal = Refusal { code, message: message(code) };
+                    ControllerRequest::refused(self, &refusal, access.version)
+                })
+            }
+        }
+    )*};
+}
+
+decided!(
+    AllocateProducerIdsRequest,
+    AlterPartitionReassignmentsRequest,
+    AlterPartitionRequest,
+    AlterUserScramCredentialsRequest,
+    AssignReplicasToDirsRequest,
+    BrokerHeartbeatRequest,
+    BrokerRegistrationRequest,
+    ControllerRegistrationRequest,
+    CreateAclsRequest,
+    DeleteAclsRequest,
+    ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
+    UnregisterBrokerRequest,
+    UnregisterControllerRequest,
+    UpdateFeaturesRequest
+);
+
+/// A request whose answer has one error code, and perhaps a field for its message.
+macro_rules! one_error {
+    ($request:ident $(, $message:ident)?) => {
+        impl Guarded for $request {
+            fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+                Admitted::whole(access.check_cluster(), |error| Self::Response {
+                    error_code: error.code(),
+                    $($message: message(error),)?
+                    ..Default::default()
+                })
+            }
+        }
+    };
+}
+
+one_error!(BeginQuorumEpochRequest);
+one_error!(DescribeLogDirsRequest);
+one_error!(EndQuorumEpochRequest);
+one_error!(FetchSnapshotRequest);
+one_error!(ListConfigResourcesRequest);
+one_error!(UpdateRaftVoterRequest);
+one_error!(VoteRequest);
+one_error!(AddRaftVoterRequest, error_message);
+one_error!(DescribeAclsRequest, error_message);
+one_error!(DescribeQuorumRequest, error_message);
+one_error!(RemoveRaftVoterRequest, error_message);
+
+impl Guarded for DescribeClusterRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let checked = if access.is_controller { access.check_cluster() } else { Ok(()) };
+        Admitted::whole(checked, |error| DescribeClusterResponse {
+            error_code: error.code(),
+            error_message: message(error),
+            ..Default::default()
+        })
+    }
+
+    fn complete(response: &mut Self::Response, _: Self::Response, access: &RequestAccess) {
+        access.limit(&mut response.cluster_authorized_operations, Cluster, CLUSTER_NAME);
+    }
+}
+
+impl Guarded for AlterReplicaLogDirsRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let Err(error) = access.check_cluster() else { return Admitted::All };
+        let partition = |index: &i32| AlterReplicaLogDirPartitionResult {
+            partition_index: *index,
+            error_code: error.code(),
+            ..Default::default()
+        };
+        let topics = self.dirs.iter().flat_map(|dir| &dir.topics);
+        let results = topics.map(|topic| AlterReplicaLogDirTopicResult {
+            topic_name: topic.name.clone(),
+            partitions: topic.partitions.iter().map(partition).collect(),
+            ..Default::default()
+        });
+        Admitted::Refused(AlterReplicaLogDirsResponse {
+            results: results.collect(),
+            ..Default::default()
+        })
+    }
+}
+
+impl Guarded for DescribeUserScramCredentialsRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let Err(error) = access.check_cluster() else { return Admitted::All };
+        let results = self.users.iter().flatten().map(|user| DescribeUserScramCredentialsResult {
+            user: user.name.clone(),
+            error_code: error.code(),
+            error_message: message(error),
+            ..Default::default()
+        });
+        Admitted::Refused(Self::Response {
+            error_code: error.code(),
+            error_message: message(error),
+            results: results.collect(),
+            ..Default::default()
+        })
+    }
+}
+
+impl Guarded for SaslHandshakeRequest {
+    fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::All
+    }
+}
+
+impl Guarded for SaslAuthenticateRequest {
+    fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::All
+    }
+}
