@@ -4,6 +4,7 @@ use ottla_env::Env;
 
 use crate::client::Client;
 
+mod acls;
 mod cluster;
 mod configs;
 mod groups;
@@ -14,9 +15,11 @@ mod topics;
 mod transactions;
 mod users;
 
+pub use acls::{AclBinding, AclFilter, AclNames};
 pub use cluster::{BrokerListing, ClusterDescription, Quorum, QuorumReplica};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 pub use groups::{GroupDescription, GroupListing, GroupMember};
+pub use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 pub use producers::{ActiveProducer, HangingTransaction};
 pub use replicas::{Election, Fates, Reassignment};
 pub use topics::NewTopic;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::commands::Format;
+use crate::commands::acl::AclCommand;
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::consume::Consume;
 use crate::commands::group::GroupCommand;
@@ -41,6 +42,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     Txn(TxnCommand),
+    /// List, add and delete the ACLs that give users their rights.
+    #[command(subcommand, alias = "acls")]
+    Acl(AclCommand),
     /// List, create and delete the users who may log in.
     #[command(subcommand, alias = "users")]
     User(UserCommand),

@@ -22,6 +22,7 @@ mod table;
 mod template;
 mod text_input;
 
+pub(crate) mod acl;
 pub(crate) mod cluster;
 pub(crate) mod consume;
 pub(crate) mod group;

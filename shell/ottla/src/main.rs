@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         Some(Command::Consume(flags)) => commands::consume::run(flags),
         Some(Command::Group(command)) => commands::group::run(command),
         Some(Command::Txn(command)) => commands::txn::run(command),
+        Some(Command::Acl(command)) => commands::acl::run(command),
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),

@@ -77,6 +77,7 @@ fn exit_of(error: &Error) -> Exit {
             | ErrorCode::GroupIdNotFound
             | ErrorCode::TransactionalIdNotFound => Exit::NotFound,
             ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
             | ErrorCode::SaslAuthenticationFailed => Exit::Denied,

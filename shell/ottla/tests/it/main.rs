@@ -3,6 +3,7 @@
 // Tests from outside use the operating system's clock and sockets directly.
 #![allow(clippy::unwrap_used, clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod acls;
 mod cluster;
 mod commands;
 mod config;

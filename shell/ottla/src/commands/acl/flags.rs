@@ -1,0 +1,193 @@
+//! Turns the flags of `ottla acl` into ACLs and filters. Rejects ACLs that a cluster would store but never apply.
+
+use std::net::IpAddr;
+
+use clap::{ArgGroup, Args};
+use ottla_client::admin::{AclBinding, AclFilter, AclNames};
+use ottla_protocol::Str;
+use ottla_protocol::acl::AclOperation::{self, All, Create, Describe, Read, Write};
+use ottla_protocol::acl::AclResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use ottla_protocol::acl::{AclPatternType, AclPermission, CLUSTER_NAME, WILDCARD};
+
+#[derive(Debug, Args)]
+pub(super) struct AclGrant {
+    /// A name like ann, a principal like User:ann, or '*' for all users.
+    #[arg(value_parser = principal)]
+    user: Str,
+    #[command(flatten)]
+    resources: AclResources,
+    /// Operations, separated by commas: read, write, create, delete, alter, describe, describe-configs,
+    /// alter-configs, cluster-action, idempotent-write, all.
+    #[arg(long, value_delimiter = ',', value_parser = operation)]
+    operation: Vec<AclOperation>,
+    /// The rights of a producer: write, describe and create on topics; write and describe on transactional ids.
+    #[arg(long, requires = "topic")]
+    producer: bool,
+    /// The rights of a consumer: read and describe on topics; read on groups.
+    #[arg(long, requires = "topic")]
+    consumer: bool,
+    /// Only for clients with this IP address, or in a network like 10.0.0.0/8.
+    #[arg(long, default_value = WILDCARD, value_parser = host)]
+    host: Str,
+}
+
+impl AclGrant {
+    /// The error tells the user which flag to change.
+    pub(super) fn acls(&self, permission: AclPermission) -> Result<Vec<AclBinding>, String> {
+        let mut acls = Vec::new();
+        for (resource_type, pattern_type, name) in self.resources.patterns() {
+            if resource_type == Topic
+                && name.contains('*')
+                && (name != WILDCARD || self.resources.prefixed)
+            {
+                return Err(format!(
+                    "no topic matches {name:?}; use '*' alone, or --prefixed and a name without '*'"
+                ));
+            }
+            acls.extend(self.operations(resource_type)?.into_iter().map(|operation| AclBinding {
+                resource_type,
+                name: name.clone(),
+                pattern_type,
+                principal: self.user.clone(),
+                host: self.host.clone(),
+                operation,
+                permission,
+            }));
+        }
+        if acls.is_empty() {
+            return Err("name a resource: --topic, --group, --transactional-id or --cluster".into());
+        }
+        acls.sort_unstable();
+        acls.dedup();
+        Ok(acls)
+    }
+
+    fn operations(&self, resource_type: AclResourceType) -> Result<Vec<AclOperation>, String> {
+        let roles: [(bool, AclResourceType, &[AclOperation]); 4] = [
+            (self.producer, Topic, &[Write, Describe, Create]),
+            (self.producer, TransactionalId, &[Write, Describe]),
+            (self.consumer, Topic, &[Read, Describe]),
+            (self.consumer, Group, &[Read]),
+        ];
+        let chosen =
+            roles.into_iter().filter(|(is_chosen, on, _)| *is_chosen && *on == resource_type);
+        let operations: Vec<_> = chosen
+            .flat_map(|(.., operations)| operations)
+            .chain(&self.operation)
+            .copied()
+            .collect();
+        let known = resource_type.operations() | All.bit();
+        if let Some(foreign) = operations.iter().find(|operation| known & operation.bit() == 0) {
+            return Err(format!("a {resource_type} has no operation {foreign}"));
+        }
+        if operations.is_empty() {
+            return Err(format!("no operation is given for the {resource_type}; add --operation"));
+        }
+        Ok(operations)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct AclSearch {
+    /// Only the ACLs that name this user.
+    #[arg(value_parser = principal)]
+    user: Option<Str>,
+    #[command(flatten)]
+    resources: AclResources,
+    /// Only the ACLs that name one of these operations, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = operation)]
+    operation: Vec<AclOperation>,
+    /// Only the ACLs that name this host.
+    #[arg(long)]
+    host: Option<String>,
+    /// Only the ACLs that allow.
+    #[arg(long, conflicts_with = "deny")]
+    allow: bool,
+    /// Only the ACLs that deny.
+    #[arg(long)]
+    deny: bool,
+}
+
+impl AclSearch {
+    /// One filter for each resource and operation.
+    pub(super) fn filters(&self) -> Vec<AclFilter> {
+        let permission =
+            self.allow.then_some(AclPermission::Allow).or(self.deny.then_some(AclPermission::Deny));
+        let mut filters = Vec::new();
+        for pattern in each_or_any(&self.resources.patterns()) {
+            filters.extend(each_or_any(&self.operation).map(|operation| AclFilter {
+                resource_type: pattern.map(|(resource_type, ..)| *resource_type),
+                names: pattern.map(|(_, kind, name)| AclNames::Exactly(*kind, name.clone())),
+                principal: self.user.clone(),
+                host: self.host.as_ref().map(Str::from),
+                operation: operation.copied(),
+                permission,
+            }));
+        }
+        filters
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("named").multiple(true))]
+struct AclResources {
+    /// A topic, or '*' for all. May be repeated.
+    #[arg(long, value_name = "NAME", group = "named")]
+    topic: Vec<String>,
+    /// A group, or '*' for all. May be repeated.
+    #[arg(long, value_name = "NAME", group = "named")]
+    group: Vec<String>,
+    /// A transactional id, or '*' for all. May be repeated.
+    #[arg(long, value_name = "NAME", group = "named")]
+    transactional_id: Vec<String>,
+    /// The cluster.
+    #[arg(long)]
+    cluster: bool,
+    /// The names are prefixes: each stands for all names that begin with it.
+    #[arg(long, requires = "named")]
+    prefixed: bool,
+}
+
+impl AclResources {
+    fn patterns(&self) -> Vec<(AclResourceType, AclPatternType, Str)> {
+        let kind = if self.prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal };
+        let named =
+            [(Topic, &self.topic), (Group, &self.group), (TransactionalId, &self.transactional_id)];
+        let named = named.into_iter().flat_map(|(resource_type, names)| {
+            names.iter().map(move |name| (resource_type, kind, Str::from(name)))
+        });
+        let cluster = self.cluster.then(|| (Cluster, AclPatternType::Literal, CLUSTER_NAME.into()));
+        named.chain(cluster).collect()
+    }
+}
+
+/// Each value, or one `None` if there are no values.
+fn each_or_any<T>(values: &[T]) -> impl Iterator<Item = Option<&T>> {
+    values.iter().map(Some).chain(values.is_empty().then_some(None))
+}
+
+/// Every login gives a principal of the type `User`. Its name may contain a colon.
+fn principal(text: &str) -> Result<Str, &'static str> {
+    match text.strip_prefix("User:").unwrap_or(text) {
+        "" => Err("the name is empty"),
+        name => Ok(format!("User:{name}").into()),
+    }
+}
+
+/// Takes `describe-configs`, and Kafka's `DescribeConfigs` and `DESCRIBE_CONFIGS`.
+fn operation(text: &str) -> Result<AclOperation, String> {
+    let letters = |name: &str| name.replace(['-', '_'], "").to_lowercase();
+    let all = || AclOperation::VALUES.iter().copied();
+    all().find(|known| letters(known.name()) == letters(text)).ok_or_else(|| {
+        let names: Vec<&str> = all().map(AclOperation::name).collect();
+        format!("the operations are {}", names.join(", ").replace('_', "-").to_lowercase())
+    })
+}
+
+fn host(text: &str) -> Result<Str, &'static str> {
+    let address = text.split_once('/').map_or(text, |(address, _)| address);
+    let is_valid = text == WILDCARD || address.parse::<IpAddr>().is_ok();
+    is_valid
+        .then(|| Str::copy_from(text))
+        .ok_or("use an IP address or a network; names of hosts never match")
+}
