@@ -25,7 +25,7 @@ const JAVA: &str = "test target/libs -nt pom.xml || \
       touch target/libs; }";
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 14] = [
+pub(crate) const CLIENTS: [ConformanceClient; 15] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -102,6 +102,15 @@ pub(crate) const CLIENTS: [ConformanceClient; 14] = [
         folder: "java",
         install: JAVA,
         run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Connect.java 2>/dev/null",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: "acls",
+        folder: ".",
+        // Installed for the other clients.
+        install: "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
+            { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }",
+        run: "./acls.py",
         nodes: 1,
     },
     ConformanceClient {
