@@ -31,7 +31,7 @@ const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.
 pub(crate) const CHURN: &str = "churn";
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 15] = [
+pub(crate) const CLIENTS: [ConformanceClient; 17] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -116,6 +116,15 @@ pub(crate) const CLIENTS: [ConformanceClient; 15] = [
         folder: "java",
         install: JAVA,
         run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Connect.java 2>/dev/null",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: "acls",
+        folder: ".",
+        // Installed for the other clients.
+        install: "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
+            { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }",
+        run: "./acls.py",
         nodes: 1,
     },
     ConformanceClient {

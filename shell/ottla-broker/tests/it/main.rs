@@ -23,6 +23,7 @@ mod produce;
 mod producers;
 mod quorum;
 mod replication;
+mod rights;
 mod start;
 mod tls;
 mod transactions;
