@@ -25,6 +25,8 @@ use crate::node::Node;
 
 /// How long a client's request waits for an active controller.
 const LIMIT: Duration = Duration::from_secs(20);
+/// Pause before this node's controller is asked again. It counts as active for a moment after its task has ended.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Serves a request for the active controller. On a controller's listener this node answers itself, with NOT_CONTROLLER
 /// if it is not active: such clients look for the active controller themselves.
@@ -52,8 +54,11 @@ async fn from_active_controller<E: Env>(
     loop {
         if node.controller.is_active() {
             let answer = call(node, context, body.clone(), None).await?;
-            if !answer.not_controller {
+            if !answer.not_controller || node.env.now() - began >= LIMIT {
                 return Ok(answer);
+            }
+            if node.controller.is_active() {
+                node.env.sleep(RETRY_PAUSE).await;
             }
         }
         let envelope = envelope(key, context, &body)?;
