@@ -103,8 +103,8 @@ def main():
         node, addresses = start(folder, log)
         try:
             for check, cwd, command, expected in checks(addresses):
-                done = subprocess.run(command, cwd=HERE / cwd, capture_output=True, text=True, timeout=LIMIT)
-                report(check, done.returncode == 0 and re.search(expected, done.stdout, re.M), done.stdout + done.stderr)
+                done = subprocess.run(command, cwd=HERE / cwd, capture_output=True, text=True, timeout=LIMIT, check=False)
+                report(check, done.returncode == 0 and re.search(expected, done.stdout, re.MULTILINE), done.stdout + done.stderr)
         finally:
             node.terminate()
             node.wait(LIMIT)

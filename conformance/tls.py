@@ -122,7 +122,7 @@ def output(commands, cwd, topic):
     for command in commands:
         command = [topic if word == "TOPIC" else word for word in command]
         try:
-            done = subprocess.run(command, cwd=cwd, input=VALUE + "\n", capture_output=True, text=True, timeout=LIMIT)
+            done = subprocess.run(command, cwd=cwd, input=VALUE + "\n", capture_output=True, text=True, timeout=LIMIT, check=False)
         except subprocess.TimeoutExpired:
             return "no end"
         if done.returncode:

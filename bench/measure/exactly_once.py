@@ -8,7 +8,8 @@ import socket
 import struct
 import subprocess
 import time
-from typing import TYPE_CHECKING, Callable
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import java_latency
 import machine
@@ -67,7 +68,9 @@ def compaction(bench: cells.Bench, broker: brokers.Broker) -> dict[str, float]:
         if raw.end_offset(sock, topic, 0) != 2 * keys + 1:
             raise RuntimeError("not all keys were written")
         subprocess.run(["sync", "-f", str(segment)], check=True)
-        machine.wait_for_idle()
+        # The broker's work after the load must not count as calm time.
+        settled = time.monotonic() + 20
+        p99_until(sock, other, lambda: time.monotonic() > settled)
         calm_end = time.monotonic() + 10
         window = machine.Window(broker.pid)
         calm_ms = p99_until(sock, other, lambda: time.monotonic() > calm_end)

@@ -4,9 +4,8 @@ import os
 import sys
 import threading
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
-
 from checks import BOOTSTRAP
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 NAME, PROTOCOL = sys.argv[1:]
 SETTINGS = {
