@@ -104,7 +104,7 @@ def capped_4(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes) -> di
 def capped(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partitions: int) -> dict[str, float]:
     topic = bench.topic("capped")
     with broker.connect() as sock:
-        raw.create_topic(sock, topic, partitions)
+        raw.until_acknowledged(broker.port, topic, tuple(range(partitions)), create=partitions, alive=broker.alive)
 
         def count() -> int:
             return sum(raw.end_offsets(sock, topic, partitions).values())
