@@ -21,6 +21,8 @@ class Broker:
     def __init__(self, name, folder, port):
         self.name, self.folder, self.port = name, pathlib.Path(folder), port
         self.process = None
+        # Settings beside the usual ones, or instead of them.
+        self.more = {}
 
     @property
     def pid(self):
@@ -92,8 +94,8 @@ class Ottla(Broker):
         self.folder.mkdir(parents=True, exist_ok=True)
 
     def command(self):
-        return [self.binary, "server", "--listen", self.address, "--data", str(self.folder / "data"),
-                "--set", f"ottla.flush={self.flush}"]
+        settings = {"listeners": f"PLAINTEXT://{self.address}", "ottla.flush": self.flush, **self.more}
+        return [self.binary, "server", "--data", str(self.folder / "data"), *(f"--set={key}={value}" for key, value in settings.items())]
 
     def environment(self):
         return {key: value for key, value in os.environ.items() if not key.startswith(("KAFKA_", "OTTLA_"))}
@@ -130,6 +132,7 @@ class Kafka(Broker):
             "log.dirs": self.folder / "data", "offsets.topic.replication.factor": 1,
             "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1,
             "share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1,
+            **self.more,
         }
 
     def java(self, *rest):

@@ -96,5 +96,20 @@ EXACTLY_ONCE = [
     Row("rebalance of 1,000 members: ms", "rebalance", "rebalance_ms", "<= 1,000", most(1000), "{:.0f}"),
 ]
 
+FLOODS = {"none": "no flood", "idle": "20,000 idle strangers", "new": "2,000 new strangers a second", "handshakes": "5,000 slow TLS handshakes",
+          "huge": "5,000 announced frames of 100 MiB", "partial": "5,000 unfinished frames of 64 KB"}
+QUOTAS = {"produce": "producer_byte_rate", "fetch": "consumer_byte_rate", "request_time": "request_percentage, by the CPU of the process",
+          "mutations": "controller_mutation_rate", "connections": "connection_creation_rate"}
+SECURITY = [
+    Row("produce 1 KiB through TLS: CPU-s/GB", "tls", "produce_cpu_s_per_gb", "1/2 of Kafka", of_kafka(1 / 2)),
+    Row("fetch through TLS: CPU-s/GB", "tls", "consume_cpu_s_per_gb", "1/2 of Kafka", of_kafka(1 / 2)),
+    *(Row(f"{name}: share of the limit", "quotas", key, "0.9 to 1.1", lambda k, w, n: w and 0.9 <= w <= 1.1) for key, name in QUOTAS.items()),
+    Row("throttle time for 15 KB at 1,000 B/s: ms", "quotas", "throttle_ms", form="{:,.0f}"),
+    *(row for cell, name in FLOODS.items() for row in (
+        Row(f"{name}: a user's produce, p99 ms", f"flood_{cell}", "p99_ms", form="{:.1f}"),
+        Row("the same: most memory, MiB", f"flood_{cell}", "peak_mib", form="{:,.0f}"))),
+]
+
 NAMES = {"K": "Apache Kafka", "W": "Ottla, durable", "N": "Ottla, flush=none"}
-TABLES = {"Goals": GOALS, "One node": ONE_NODE, "Three nodes": THREE_NODES, "Transactions, compaction and groups": EXACTLY_ONCE}
+TABLES = {"Goals": GOALS, "One node": ONE_NODE, "Three nodes": THREE_NODES, "Transactions, compaction and groups": EXACTLY_ONCE,
+          "Security": SECURITY}

@@ -17,8 +17,8 @@ def string(text):
     return struct.pack(">h", len(text)) + text.encode()
 
 
-def frame(key, version, body):
-    head = struct.pack(">hhi", key, version, 7) + string("measure")
+def frame(key, version, body, client="measure"):
+    head = struct.pack(">hhi", key, version, 7) + string(client)
     return struct.pack(">i", len(head) + len(body)) + head + body
 
 
@@ -37,8 +37,8 @@ def answer(sock):
     return read_exactly(sock, size)[4:]
 
 
-def call(sock, key, version, body):
-    sock.sendall(frame(key, version, body))
+def call(sock, key, version, body, client="measure"):
+    sock.sendall(frame(key, version, body, client))
     return answer(sock)
 
 

@@ -15,6 +15,7 @@ import clusters
 import goals
 import librdkafka
 import machine
+import security
 import volumes
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -23,7 +24,7 @@ LOAD = ["librdkafka_1k", "librdkafka_100", "lean_64k", "lean_100x1k", "lean_one"
 # These come after the peak of memory is read: the map of the log cleaner has a size of its own.
 AFTER_LOAD = ["rebalance", "compaction"]
 ALONE = ["first_record", "recovery", "partitions"]
-CELLS = LOAD + AFTER_LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS
+CELLS = LOAD + AFTER_LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS + security.CELLS
 # Cells that run rdkafka_performance.
 LIBRDKAFKA = {"librdkafka_1k", "librdkafka_100", "consume_1", "consume_6", "replicated_1k", "capped_1", "capped_4", volumes.REPLICATED}
 # Figures that are printed after each cell.
@@ -90,6 +91,7 @@ class Run:
             volumes.run(self)
             clusters.run(self)
             self.alone_cells()
+            security.run(self)
         finally:
             shutil.rmtree(self.folder, ignore_errors=True)
             self.save()

@@ -17,9 +17,9 @@ fn connection(data: &[u8]) {
         0..=63 => usize::from(*step) + 1,
         _ => usize::from(*step) * 64,
     };
-    let whole = ottla_broker::fuzzing::connection(bytes, step);
-    // The same requests result, however the bytes are split.
-    assert_eq!(ottla_broker::fuzzing::connection(bytes, usize::MAX), whole);
+    let whole = ottla_broker::fuzzing::connection(bytes, step, data.len().is_multiple_of(2));
+    // The same requests result, however the bytes are split, before and after a login.
+    assert_eq!(ottla_broker::fuzzing::connection(bytes, usize::MAX, false), whole);
 }
 
 fn streams() -> Vec<Vec<u8>> {

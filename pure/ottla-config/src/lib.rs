@@ -61,6 +61,7 @@ pub use keys::log::LogConfig;
 pub use keys::node::NodeConfig;
 pub use keys::ottla::OttlaConfig;
 pub use keys::quorum::QuorumConfig;
+pub use keys::quota::QuotaConfig;
 pub use keys::replication::ReplicationConfig;
 pub use keys::sasl::SaslConfig;
 pub use keys::security::SecurityConfig;

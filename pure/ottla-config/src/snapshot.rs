@@ -14,6 +14,7 @@ use crate::keys::log::LogConfig;
 use crate::keys::node::NodeConfig;
 use crate::keys::ottla::OttlaConfig;
 use crate::keys::quorum::QuorumConfig;
+use crate::keys::quota::QuotaConfig;
 use crate::keys::replication::ReplicationConfig;
 use crate::keys::sasl::SaslConfig;
 use crate::keys::security::SecurityConfig;
@@ -52,6 +53,7 @@ pub struct BrokerConfig {
     pub quorum: QuorumConfig,
     pub replication: ReplicationConfig,
     pub security: SecurityConfig,
+    pub quota: QuotaConfig,
     pub sasl: SaslConfig,
     pub ottla: OttlaConfig,
     /// Settings of a topic that has none of its own.
@@ -264,6 +266,12 @@ impl BrokerConfig {
         secured::sasl_login(&self.layers, listener, mechanism)
     }
 
+    /// A limit that is set for one listener. It holds beside the node's limit with the same key.
+    pub fn listener_limit(&self, listener: &str, key: &str) -> Option<i32> {
+        let name = format!("{}{key}", listener_prefix(listener));
+        self.layers.set_value(&name)?.trim().parse().ok()
+    }
+
     /// The listeners that this node's roles need.
     pub fn served_listeners(&self) -> impl Iterator<Item = &NodeListener> {
         self.listeners.iter().filter(|listener| match listener.is_controller {
@@ -319,6 +327,7 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
                 quorum: QuorumConfig::read(&mut reader)?,
                 replication: ReplicationConfig::read(&mut reader)?,
                 security: SecurityConfig::read(&mut reader)?,
+                quota: QuotaConfig::read(&mut reader)?,
                 sasl: SaslConfig::read(&mut reader)?,
                 ottla: OttlaConfig::read(&mut reader)?,
                 topic_defaults: TopicConfig::read(&mut topic_reader)?,

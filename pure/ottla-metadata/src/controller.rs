@@ -5,9 +5,9 @@
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
+    AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
     CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
@@ -23,6 +23,7 @@ use crate::record::MetadataRecord;
 
 mod account;
 mod acls;
+mod quotas;
 mod alter_partition;
 mod assign_dirs;
 mod assignment;
@@ -122,6 +123,7 @@ pub enum ControllerCommand {
     AlterConfigs(AlterConfigsRequest),
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
+    AlterClientQuotas(AlterClientQuotasRequest),
     CreateAcls(CreateAclsRequest),
     DeleteAcls(DeleteAclsRequest),
     AllocateProducerIds {
@@ -153,12 +155,14 @@ pub enum ControllerReply {
     AlterConfigs(AlterConfigsResponse),
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
+    AlterClientQuotas(AlterClientQuotasResponse),
     CreateAcls(CreateAclsResponse),
     DeleteAcls(DeleteAclsResponse),
     ProducerIds(ProducerIdBlock),
     Refused(Refusal),
 }
 
+pub use quotas::quota_result;
 pub use refusal::Refusal;
 
 /// Records and answer for a command. The records are atomic: either all are committed, or none.
@@ -293,6 +297,7 @@ impl Controller {
             ControllerCommand::AlterUserScramCredentials(request) => {
                 scram_users::alter(image, &request)
             }
+            ControllerCommand::AlterClientQuotas(request) => quotas::alter(image, &request),
             ControllerCommand::CreateAcls(request) => acls::create(image, soft, &request),
             ControllerCommand::DeleteAcls(request) => acls::delete(image, soft, &request),
             ControllerCommand::AllocateProducerIds { broker_id, broker_epoch } => {

@@ -5,6 +5,7 @@
 //!   change it.
 //! - [`authorizer::Authorizer`]: decides by the ACLs of an image whether a client may do something.
 //! - [`rights::of`]: the operations that each API needs.
+//! - [`quota::of_client`]: the limit that holds for a client.
 //! - [`snapshot::records`]: converts an image into the records of a snapshot.
 //! - [`balance::propose`]: proposes moves of replicas that balance the cluster.
 //! - [`controller::Controller`]: the replicated state machine. It takes a command and returns records and
@@ -25,6 +26,8 @@ pub mod image;
 pub mod authorizer;
 
 pub mod rights;
+
+pub mod quota;
 
 pub mod snapshot;
 

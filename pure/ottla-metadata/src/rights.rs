@@ -66,7 +66,8 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::ListTransactions => row![listed(Describe, TransactionalId)],
 
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
-        K::ListConfigResources => row![whole(DescribeConfigs, Cluster)],
+        K::ListConfigResources | K::DescribeClientQuotas => row![whole(DescribeConfigs, Cluster)],
+        K::AlterClientQuotas => row![whole(AlterConfigs, Cluster)],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
         | K::DescribeQuorum => row![whole(Describe, Cluster)],
         K::CreateAcls | K::DeleteAcls | K::AlterReplicaLogDirs | K::ElectLeaders | K::AlterPartitionReassignments

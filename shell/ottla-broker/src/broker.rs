@@ -13,8 +13,10 @@ use ottla_metadata::authorizer::Authorizer;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 
+use crate::audit::AuditLog;
 use crate::crew::Crew;
 use crate::drivers::NodeHandles;
+use crate::drivers::audit;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::cleaner;
 use crate::drivers::controller::ControllerDriver;
@@ -41,6 +43,7 @@ use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
 use crate::partition::session::FetchSessions;
 use crate::phase::{NodePhase, PhaseSender};
+use crate::quotas::QuotaLedger;
 use crate::security::keyring::Keyring;
 use crate::shares::Shares;
 use crate::users;
@@ -53,6 +56,8 @@ const LEAVE_MAX: Duration = Duration::from_secs(10);
 const ISR_ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Time limit for connections to close after [`DRAIN_MAX`].
 const CLOSE_MAX: Duration = Duration::from_secs(1);
+/// Time limit for the last lines of the audit log.
+const AUDIT_MAX: Duration = Duration::from_secs(2);
 /// Limit for connections to the controller listeners, from other nodes and from tools.
 const CONTROLLER_CONNECTIONS: usize = 10_000;
 /// Limit for the memory of requests that arrive on these connections, in bytes.
@@ -156,6 +161,7 @@ impl<E: Env> Broker<E> {
     async fn start_parts(claim: Claim, env: E, layers: Layers) -> Result<Broker<E>, StartError> {
         let config = BrokerConfig::build(layers).map_err(StartError::Config)?;
         let keyring = open_keyring(&env, &config).map_err(StartError::Config)?;
+        audit::check(&env, &config).map_err(StartError::Config)?;
         let cell = ConfigCell::new(config.clone(), keyring);
         let mut crew = Crew::new(env.clone());
         crew.drivers.extend(cell.follow_keyring(&env));
@@ -168,7 +174,7 @@ impl<E: Env> Broker<E> {
         let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut crew).await?;
         let bound: Vec<(String, SocketAddr)> =
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
-        let gate = Gate::new(connection_limits(&config), shares.connections);
+        let gate = Gate::new(GateLimits::of(&config), shares.connections);
         let budget = Budget::new(shares.requests);
         let created = create_parts(env.clone(), cell, data_dirs, &bound, founds_quorum).await;
         let (node, mut crew) = crew.or_abandon(created).await?;
@@ -194,6 +200,12 @@ impl<E: Env> Broker<E> {
         crew.drivers.extend(node.metadata.start());
         crew.drivers.extend(node.controller.start());
         crew.drivers.extend(node.lifecycle.start());
+        crew.drivers.extend(audit::start(
+            &node.audit,
+            &node.handles(),
+            &node.metadata,
+            &node.channel,
+        ));
         if node.config.get().is_broker() {
             let patience = match claim {
                 Claim::Own => node.lifecycle.patience(),
@@ -251,6 +263,8 @@ impl<E: Env> Broker<E> {
         if env.is_node_failed() {
             return self.abandon().await;
         }
+        // The audit topic can be written only while this node still serves.
+        self.finish_audit().await;
         self.node.lifecycle.leave(LEAVE_MAX).await;
         self.phase.send_replace(NodePhase::Draining);
         self.node.groups.stop().await;
@@ -266,6 +280,7 @@ impl<E: Env> Broker<E> {
                 );
             }
         }
+        self.finish_audit().await;
         self.node.raft.resign().await;
         self.controller_phase.send_replace(NodePhase::Closing);
         self.crew.drained().await;
@@ -276,6 +291,13 @@ impl<E: Env> Broker<E> {
 }
 
 impl<E: Env> Broker<E> {
+    async fn finish_audit(&self) {
+        let Node { env, audit, .. } = &*self.node;
+        if audit.is_on() && env.timeout(AUDIT_MAX, audit.written()).await.is_err() {
+            tracing::warn!("the node stops, and the last lines of its audit log are not written");
+        }
+    }
+
     /// Aborts all tasks without a flush, as if the process had been killed.
     async fn abandon(mut self) {
         self.phase.send_replace(NodePhase::Closing);
@@ -404,6 +426,8 @@ async fn create_parts<E: Env>(
     let NodeHandles { env, identity, config, data_dirs } = handles;
     Ok(Arc::new(Node {
         authorizer: Authorizer::of(&config.get()),
+        quotas: QuotaLedger::new(&config.get()),
+        audit: Arc::new(AuditLog::new(&config.get())),
         env,
         identity,
         config,
@@ -461,8 +485,11 @@ fn directory_driver<E: Env>(node: &Node<E>) -> Arc<DirectoryDriver<E>> {
 
 /// The limits of the controller listeners. There is no lower limit per address: many brokers may run on one machine.
 fn controller_limits() -> GateLimits {
-    let per_ip_overrides = std::collections::BTreeMap::new();
-    GateLimits { total: CONTROLLER_CONNECTIONS, per_ip: CONTROLLER_CONNECTIONS, per_ip_overrides }
+    GateLimits {
+        total: CONTROLLER_CONNECTIONS,
+        per_ip: CONTROLLER_CONNECTIONS,
+        ..GateLimits::default()
+    }
 }
 
 /// Divides the machine's memory and open files among the parts of this node.
@@ -497,25 +524,6 @@ fn data_dir_options(
     folders.map(|folder| of(folder).with_buffers(shares.buffers)).collect()
 }
 
-fn connection_limits(config: &BrokerConfig) -> GateLimits {
-    let at_least_0 = |limit: i32| usize::try_from(limit).unwrap_or(0);
-    GateLimits {
-        total: at_least_0(config.listener.max_connections),
-        per_ip: at_least_0(config.listener.max_connections_per_ip),
-        per_ip_overrides: per_ip_overrides(&config.listener.max_connections_per_ip_overrides),
-    }
-}
-
-/// Parses a list of `address:count`. Entries with host names are ignored.
-fn per_ip_overrides(text: &str) -> std::collections::BTreeMap<std::net::IpAddr, usize> {
-    let words = text.split(',').filter_map(|word| word.trim().rsplit_once(':'));
-    let parsed = words.filter_map(|(address, count)| {
-        let address = address.trim_matches(['[', ']']).parse().ok()?;
-        Some((address, count.trim().parse().ok()?))
-    });
-    parsed.collect()
-}
-
 /// Applies changed limits until the node drains.
 async fn apply_limits<E: Env>(doorway: Arc<Doorway<E>>) {
     let mut changes = doorway.node.config.watch();
@@ -527,7 +535,7 @@ async fn apply_limits<E: Env>(doorway: Arc<Doorway<E>>) {
             changed = changes.changed() => if changed.is_err() { return },
         }
         let config = doorway.node.config.get();
-        doorway.gate.set_limits(connection_limits(&config));
+        doorway.gate.set_limits(GateLimits::of(&config));
         let slots = config.listener.max_incremental_fetch_session_cache_slots;
         doorway.node.sessions.set_capacity(usize::try_from(slots).unwrap_or(0));
     }

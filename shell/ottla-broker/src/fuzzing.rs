@@ -29,7 +29,7 @@ const BUDGET: usize = 1 << 20;
 ///
 /// # Panics
 /// If the buffer has no space for a read.
-pub fn connection(bytes: &[u8], step: usize) -> usize {
+pub fn connection(bytes: &[u8], step: usize, is_stranger: bool) -> usize {
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut context = RequestContext {
         version: 0,
@@ -42,6 +42,7 @@ pub fn connection(bytes: &[u8], step: usize) -> usize {
         principal: Principal::anonymous(),
     };
     let mut intake = Intake::new(Arc::new(BufferPool::default()), Budget::new(BUDGET));
+    intake.is_stranger = is_stranger;
     let mut rest = bytes;
     let mut complete = 0;
     while !rest.is_empty() {

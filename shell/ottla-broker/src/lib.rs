@@ -10,6 +10,12 @@ mod identity;
 
 mod phase;
 
+mod line_limit;
+
+mod audit;
+
+mod quotas;
+
 mod log;
 
 mod shares;

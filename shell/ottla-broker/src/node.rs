@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 
+use crate::audit::AuditLog;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
@@ -23,6 +24,7 @@ use crate::log::DataDirs;
 use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
 use crate::partition::session::FetchSessions;
+use crate::quotas::QuotaLedger;
 
 /// The parts of this node. Handlers borrow it for one request.
 pub(crate) struct Node<E: Env> {
@@ -36,6 +38,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) refusals: Refusals,
     /// `None` if this node enforces no ACLs.
     pub(crate) authorizer: Option<Authorizer>,
+    pub(crate) quotas: QuotaLedger,
+    pub(crate) audit: Arc<AuditLog>,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,
     /// Applies the metadata to the replicas of this node.

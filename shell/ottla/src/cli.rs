@@ -12,6 +12,7 @@ use crate::commands::consume::Consume;
 use crate::commands::group::GroupCommand;
 use crate::commands::perf::PerfCommand;
 use crate::commands::produce::Produce;
+use crate::commands::quota::QuotaCommand;
 use crate::commands::topic::TopicCommand;
 use crate::commands::txn::TxnCommand;
 use crate::commands::user::UserCommand;
@@ -46,6 +47,9 @@ pub(crate) enum Command {
     /// List, add and delete the ACLs that give users their rights.
     #[command(subcommand, alias = "acls")]
     Acl(AclCommand),
+    /// List, set and delete the quotas of users, client ids and addresses.
+    #[command(subcommand, alias = "quotas")]
+    Quota(QuotaCommand),
     /// List, create and delete the users who may log in.
     #[command(subcommand, alias = "users")]
     User(UserCommand),

@@ -23,6 +23,7 @@ mod template;
 mod text_input;
 
 pub(crate) mod acl;
+pub(crate) mod quota;
 pub(crate) mod cluster;
 pub(crate) mod cert;
 pub(crate) mod consume;

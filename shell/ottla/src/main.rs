@@ -38,6 +38,7 @@ fn main() -> ExitCode {
         Some(Command::Group(command)) => commands::group::run(command),
         Some(Command::Txn(command)) => commands::txn::run(command),
         Some(Command::Acl(command)) => commands::acl::run(command),
+        Some(Command::Quota(command)) => commands::quota::run(command),
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),

@@ -1,7 +1,7 @@
 //! Keys of listeners, and limits of connections and requests.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{CLIENT_LIMIT, EARLY, MEMORY, NO_QUOTAS, OPERATING_SYSTEM, PEER_LIMITS};
+use crate::keys::reason::{CLIENT_LIMIT, EARLY, MEMORY, OPERATING_SYSTEM, PEER_LIMITS};
 
 keys! {
     /// Listeners, and limits of connections and requests.
@@ -32,6 +32,9 @@ keys! {
             ReadOnly, Medium;
         /// Most connections to this node at any time.
         max_connections: i32 = "2147483647", at_least(0), "max.connections", ClusterWide, Medium;
+        /// Most new connections per second. Further ones wait.
+        max_connection_creation_rate: i32 = "2147483647", at_least(0), "max.connection.creation.rate",
+            ClusterWide, Medium;
         /// Most connections from one address.
         max_connections_per_ip: i32 = "2147483647", at_least(0), "max.connections.per.ip",
             ClusterWide, Medium;
@@ -52,9 +55,6 @@ keys! {
     accepted {
         /// Listeners that are served before the node is ready.
         List "early.start.listeners" = null, Check::Any, ReadOnly, High => EARLY;
-        /// Most new connections per second.
-        Int "max.connection.creation.rate" = "2147483647", at_least(0),
-            ClusterWide, Medium => NO_QUOTAS;
         /// Most unfinished requests of one connection before reading from it pauses.
         Int "queued.max.requests" = "500", at_least(1), ReadOnly, High => MEMORY;
         /// Most bytes of requests waiting to be served.

@@ -39,6 +39,13 @@ keys! {
             ReadOnly, Medium;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
+        /// File to which this node appends its audit log: logins, denials and changes, as lines of JSON.
+        audit_file: Option<String> = null, Check::NonEmpty, "ottla.audit.file", ReadOnly, Medium;
+        /// Topic to which this node writes its audit log. The node creates it if needed.
+        audit_topic: Option<String> = null, Check::NonEmpty, "ottla.audit.topic", ReadOnly, Medium;
+        /// Most failed logins and TLS handshakes of one address per second, averaged over the quota window. Beyond
+        /// that, the node closes new connections of the address.
+        login_failures_per_ip: i32 = "100", at_least(1), "ottla.login.failures.per.ip", ClusterWide, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

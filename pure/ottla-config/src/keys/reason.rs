@@ -14,7 +14,6 @@ pub(crate) const MEMORY: &str = "ottla.memory.budget limits the memory of the wh
 pub(crate) const METADATA_LOG: &str = "the metadata log is stored like any other log";
 pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
-pub(crate) const NO_QUOTAS: &str = "this version does not enforce quotas";
 pub(crate) const NO_SECURITY: &str =
     "this version does not support Kerberos, OAuth and delegation tokens";
 pub(crate) const NO_SHARE: &str = "this version does not support share groups";

@@ -14,6 +14,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Str};
 use super::context::RequestContext;
 use super::named_topic::NamedTopic;
 use super::operations::NOT_ASKED;
+use crate::audit::AuditEvent;
 use crate::node::Node;
 
 /// Checks one request against the ACLs that were in force when it arrived. Methods named `check` log a denial.
@@ -24,7 +25,11 @@ pub(super) struct RequestAccess {
     pub(super) is_controller: bool,
     key: ApiKey,
     denials: AtomicUsize,
+    report: ReportDenial,
 }
+
+/// Logs a denial with the resource's name and the cause.
+type ReportDenial = Box<dyn Fn(ApiKey, &Right, &str, &str) + Send + Sync>;
 
 impl RequestAccess {
     /// `None` if the client may do everything: the node has no authorizer, or the client is a super user.
@@ -50,7 +55,15 @@ impl RequestAccess {
             return None;
         }
         let (image, denials) = (node.metadata.image(), AtomicUsize::new(0));
-        Some(Box::new(Self { requester, image, version, is_controller, key, denials }))
+        Some(Box::new(Self {
+            requester,
+            image,
+            version,
+            is_controller,
+            key,
+            denials,
+            report: reporter(node, context),
+        }))
     }
 
     /// Checks the row's first right on this type of resource.
@@ -137,18 +150,33 @@ impl RequestAccess {
                 true => "the ACLs do not allow it",
                 false => "the ACLs are not loaded yet; nodes must be listed in super.users",
             };
-            tracing::info!(
-                principal = &*self.requester.principal(),
-                host = %self.requester.host(),
-                api = self.key.name(),
-                resource = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)],
-                "denied {} on {}: {cause}",
-                right.operation,
-                right.resource_type,
+            (self.report)(
+                self.key,
+                right,
+                &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)],
+                cause,
             );
         }
         right.error
     }
+}
+
+fn reporter<E: Env>(node: &Node<E>, context: &RequestContext) -> ReportDenial {
+    let (env, audit, context) = (node.env.clone(), Arc::clone(&node.audit), context.clone());
+    Box::new(move |key, Right { operation, resource_type, .. }, name, cause| {
+        let (resource, operation) = (format!("{resource_type}:{name}"), operation.to_string());
+        let details = [("api", key.name()), ("operation", &operation), ("resource", &resource)];
+        audit.record(AuditEvent::Denied, &context.audit_source(&env), &details);
+        if audit.may_complain(env.now()) {
+            tracing::info!(
+                principal = format!("{}:{}", context.principal.kind, context.principal.name),
+                host = %context.peer.ip().to_canonical(),
+                api = key.name(),
+                resource = name,
+                "denied {operation} on {resource_type}: {cause}",
+            );
+        }
+    })
 }
 
 /// Limits for the log lines that one request causes.

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ottla_env::Env;
 use ottla_protocol::Str;
 
 use super::principal::Principal;
+use crate::audit::AuditSource;
 
 /// Everything that a handler learns about a request besides its body. Each connection has one and updates it with each
 /// request.
@@ -29,6 +31,17 @@ impl RequestContext {
     /// The client's id, or an empty string if the client sent none.
     pub(crate) fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or_default()
+    }
+
+    /// The user and the client id, by which quotas are found.
+    pub(crate) fn quota_names(&self) -> (&str, &str) {
+        (&self.principal.name, self.client_id())
+    }
+
+    /// The client as the audit log names it.
+    pub(crate) fn audit_source(&self, env: &impl Env) -> AuditSource {
+        let principal = format!("{}:{}", self.principal.kind, self.principal.name);
+        AuditSource::new(env, &principal, (self.peer, &self.listener), self.client_id())
     }
 
     /// The client's host as Kafka writes it into group metadata: `/127.0.0.1`.

@@ -32,6 +32,7 @@ use super::body;
 use super::context::RequestContext;
 use super::fetch_response::{self, FetchedPartition};
 use super::named_topic::NamedTopic;
+use super::throttle::RequestThrottle;
 use crate::node::Node;
 use crate::partition::session::{NO_SESSION, SentOffsets, Turn};
 use crate::partition::watchers::{Registration, Sight, Waiter};
@@ -40,6 +41,7 @@ use crate::phase::{NodePhase, PhaseWatch, reached};
 mod leaders;
 mod left_out;
 mod pass;
+mod quota;
 mod request;
 
 use pass::{FetchPass, FetchTerms};
@@ -53,6 +55,7 @@ pub(crate) async fn serve<E: Env>(
     context: &RequestContext,
     body: Bytes,
     phase: &mut PhaseWatch,
+    mut throttle: Option<&mut RequestThrottle>,
 ) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
     let request: FetchRequest = body::read(body, context.version)?;
     if context.is_controller {
@@ -60,7 +63,10 @@ pub(crate) async fn serve<E: Env>(
     }
     let now = node.env.now();
     let access = RequestAccess::of(node, context, ApiKey::Fetch);
-    let reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
+    let mut reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
+    if let Some(throttle) = &mut throttle {
+        quota::limit(throttle, &mut reader);
+    }
     let limits = FetchWait::of(&request, reader.max_bytes, now);
     let turn = node.sessions.turn(request::session_request(request, context.version), now);
     let mut turn = match turn {
@@ -71,6 +77,11 @@ pub(crate) async fn serve<E: Env>(
         }
     };
     let pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
+    if throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now())) {
+        // The session learns nothing, so a later answer has all that this one leaves out.
+        let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
+        return Ok(fetch_response::encode(context, None, session_id, (Vec::new(), Vec::new()))?);
+    }
     remember_in_session(&mut turn, &pass);
     let session_id = match turn {
         Turn::Alone(_) => NO_SESSION,

@@ -84,20 +84,22 @@ async fn from_active_controller<E: Env>(
 }
 
 /// Has the controller's machine decide a request on this node. With `unreachable` the answer is that error.
-pub(super) async fn decide<R: ControllerRequest + Guarded, E: Env>(
+pub(super) async fn decide<
+    R: ControllerRequest + Guarded,
+    E: Env,
+    F: Future<Output = R::Response>,
+>(
     node: &Arc<Node<E>>,
     context: &RequestContext,
     body: Bytes,
     unreachable: Option<ErrorCode>,
+    handle: impl FnOnce(R) -> F,
 ) -> Result<ControllerAnswer, RequestError> {
     let request = body::read::<R>(body, context.version)?;
     let heartbeat_of = request.heartbeat_of();
     let response = match unreachable {
         Some(code) => request.refused(&Refusal::bare(code), context.version),
-        None => {
-            let handle = |request| node.controller.answer(request, context.version);
-            guard::serve(node, context, request, handle).await
-        }
+        None => guard::serve(node, context, request, handle).await,
     };
     let outcome = R::outcome(&response);
     Ok(ControllerAnswer {
@@ -105,6 +107,15 @@ pub(super) async fn decide<R: ControllerRequest + Guarded, E: Env>(
         not_controller: outcome == ErrorCode::NotController,
         heartbeat_of: heartbeat_of.filter(|_| outcome == ErrorCode::None),
     })
+}
+
+/// Decides a request that no quota of the controller limits.
+pub(super) async fn unmetered<R: ControllerRequest, E: Env>(
+    node: &Node<E>,
+    context: &RequestContext,
+    request: R,
+) -> R::Response {
+    node.controller.answer(request, context.version).await
 }
 
 /// The client's request with its original header, and the client's identity and address.

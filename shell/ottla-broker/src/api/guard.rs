@@ -7,6 +7,7 @@ use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Request};
 
 use super::access::RequestAccess;
+use super::audited;
 use super::context::RequestContext;
 use crate::node::Node;
 
@@ -19,7 +20,7 @@ mod topics;
 mod transactions;
 
 /// The checks of one API. The rows of `table.rs` do not compile without them.
-pub(super) trait Guarded: Request {
+pub(super) trait Guarded: Request<Response: 'static> + 'static {
     /// Removes the denied entries from the request.
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response>;
 
@@ -56,7 +57,11 @@ pub(super) async fn serve<R: Guarded, E: Env, F: Future<Output = R::Response>>(
         Some(Admitted::Without(denied)) => Some(denied),
         Some(Admitted::Refused(response)) => return response,
     };
+    let changes_of = node.audit.is_on().then(|| audited::before(&request)).flatten();
     let mut response = handle(request).await;
+    if let Some(changes_of) = changes_of {
+        audited::record(node, context, R::KEY.name(), &changes_of(&response));
+    }
     if let Some(access) = access {
         R::complete(&mut response, denied.unwrap_or_default(), &access);
     }

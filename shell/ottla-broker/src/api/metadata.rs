@@ -25,7 +25,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use super::access::RequestAccess;
 use super::context::RequestContext;
 use super::view::ListenerView;
-use super::{nodes, operations};
+use super::{audited, mutations, nodes, operations};
 use crate::drivers::coordinator::CoordinatedTopic;
 use crate::drivers::groups::Groups;
 use crate::drivers::transactions::Transactions;
@@ -73,7 +73,7 @@ pub(crate) async fn handle<E: Env>(
         && (version < 4 || request.allow_auto_topic_creation)
         && node.config.get().topic.auto_create_topics_enable
     {
-        refusals = create_missing(node, topics, access).await;
+        refusals = create_missing(node, context, topics, access).await;
     }
     let image = node.metadata.image();
     let view = ListenerView { image: &image, listener: &context.listener };
@@ -150,6 +150,7 @@ fn invalid(asked: &[MetadataRequestTopic]) -> MetadataResponse {
 /// Creates the requested topics that do not exist. Returns the errors of those that could not be created.
 async fn create_missing<E: Env>(
     node: &Node<E>,
+    context: &RequestContext,
     asked: &[MetadataRequestTopic],
     access: Option<&RequestAccess>,
 ) -> BTreeMap<Str, Refusal> {
@@ -167,11 +168,24 @@ async fn create_missing<E: Env>(
             denied.is_none()
         });
     }
+    if !missing.is_empty()
+        && let Some(allowance) = mutations::allowance(node, context)
+    {
+        // The topics beyond the quota stay unknown, and the client asks again.
+        let partitions = node.config.get().topic.num_partitions.into();
+        missing.retain(|_| allowance.try_spend(node.env.now(), partitions).is_ok());
+    }
     if missing.is_empty() {
         return refusals;
     }
     let wanted = missing.iter().map(|name| auto_topic(node, name)).collect();
     let answers = node.channel.ensure_topics(wanted).await;
+    if node.audit.is_on() {
+        let created = missing.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
+        let changes: Vec<_> =
+            created.map(|(name, _)| audited::change("TOPIC", name, "auto-created", 0)).collect();
+        audited::record(node, context, ApiKey::Metadata.name(), &changes);
+    }
     refusals
         .extend(missing.into_iter().zip(answers).filter_map(|(name, a)| Some((name, a.err()?))));
     refusals

@@ -9,7 +9,10 @@ pub(crate) mod nodes;
 mod operations;
 mod view;
 mod named_topic;
+mod audited;
 mod access;
+mod mutations;
+pub(crate) mod throttle;
 
 mod metadata;
 mod alter_configs;
@@ -81,6 +84,8 @@ mod add_raft_voter;
 mod remove_raft_voter;
 mod update_raft_voter;
 
+mod alter_client_quotas;
+mod describe_client_quotas;
 mod create_acls;
 mod delete_acls;
 mod describe_acls;

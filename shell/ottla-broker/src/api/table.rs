@@ -15,6 +15,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Request as _, messages};
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
+use super::mutations;
 use crate::node::Node;
 
 /// One API.
@@ -117,17 +118,16 @@ macro_rules! quorum {
 /// A row for a request that the controller's machine decides.
 macro_rules! decided {
     ($request:ident, $versions:expr, $served_on:expr) => {
+        decided!($request, $versions, $served_on, super::forward::unmetered)
+    };
+    ($request:ident, $versions:expr, $served_on:expr, $answer:path) => {
         ApiRow {
             key: messages::$request::KEY,
             versions: $versions,
             served_on: $served_on,
             route: Route::Controller(|node, context, body, unreachable| {
-                Box::pin(super::forward::decide::<messages::$request, E>(
-                    node,
-                    context,
-                    body,
-                    unreachable,
-                ))
+                let handle = |request: messages::$request| $answer(node, context, request);
+                Box::pin(super::forward::decide(node, context, body, unreachable, handle))
             }),
         }
     };
@@ -161,9 +161,9 @@ impl<E: Env> Table<E> {
         plain!(AlterReplicaLogDirsRequest, 1..=2, alter_replica_log_dirs),
         plain!(DescribeProducersRequest, 0..=0, describe_producers),
         plain!(MetadataRequest, 0..=13, metadata),
-        decided!(CreateTopicsRequest, 2..=7, On::Both),
-        decided!(DeleteTopicsRequest, 1..=6, On::Both),
-        decided!(CreatePartitionsRequest, 0..=3, On::Both),
+        decided!(CreateTopicsRequest, 2..=7, On::Both, mutations::answer),
+        decided!(DeleteTopicsRequest, 1..=6, On::Both, mutations::answer),
+        decided!(CreatePartitionsRequest, 0..=3, On::Both, mutations::answer),
         plain!(DescribeConfigsRequest, 1..=4, describe_configs, On::Both),
         decided!(AlterConfigsRequest, 0..=2, On::Both),
         decided!(IncrementalAlterConfigsRequest, 0..=1, On::Both),
@@ -210,6 +210,8 @@ impl<E: Env> Table<E> {
         plain!(DescribeAclsRequest, 1..=3, describe_acls, On::Both),
         decided!(CreateAclsRequest, 1..=3, On::Both),
         decided!(DeleteAclsRequest, 1..=3, On::Both),
+        plain!(DescribeClientQuotasRequest, 0..=1, describe_client_quotas),
+        decided!(AlterClientQuotasRequest, 0..=1, On::Both),
         decided!(ElectLeadersRequest, 0..=2, On::Both),
         decided!(AlterPartitionReassignmentsRequest, 0..=1, On::Both),
         decided!(ListPartitionReassignmentsRequest, 0..=0, On::Both),

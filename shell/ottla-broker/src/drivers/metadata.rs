@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ottla_env::{Env, Task};
@@ -34,6 +35,8 @@ pub(crate) struct MetadataDriver<E: Env> {
     replica: Arc<ReplicaDriver<E>>,
     config: ConfigCell,
     image: watch::Sender<Arc<MetadataImage>>,
+    /// Whether the image has quotas. Every request asks, so the answer takes no lock.
+    has_quotas: AtomicBool,
     progress: watch::Sender<MetadataProgress>,
     loader: Mutex<Loader>,
 }
@@ -74,6 +77,7 @@ impl<E: Env> MetadataDriver<E> {
             replica,
             config: handles.config.clone(),
             image: watch::Sender::new(Arc::default()),
+            has_quotas: AtomicBool::new(false),
             progress: watch::Sender::default(),
             loader: Mutex::default(),
         })
@@ -87,6 +91,10 @@ impl<E: Env> MetadataDriver<E> {
     /// The latest published image.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.image.borrow())
+    }
+
+    pub(crate) fn has_quotas(&self) -> bool {
+        self.has_quotas.load(Ordering::Relaxed)
     }
 
     /// Watches the published images.
@@ -228,6 +236,7 @@ impl<E: Env> MetadataDriver<E> {
 
     fn publish(&self, loader: &Loader, image: Arc<MetadataImage>) {
         let applied = loader.machine.next_offset();
+        self.has_quotas.store(!image.quotas.is_empty(), Ordering::Relaxed);
         self.image.send_replace(image);
         self.progress.send_modify(|progress| {
             progress.applied = applied;

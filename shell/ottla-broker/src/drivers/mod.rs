@@ -50,6 +50,8 @@ pub(crate) mod transactions;
 
 pub(crate) mod coordinators;
 
+pub(crate) mod audit;
+
 /// Handles that each driver of a node clones.
 #[derive(Clone)]
 pub(crate) struct NodeHandles<E: Env> {

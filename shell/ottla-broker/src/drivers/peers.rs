@@ -1,10 +1,11 @@
-//! Connections to other brokers, for requests of this node's coordinators.
+//! Connections to other brokers, for requests of this node's coordinators and its audit log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{ClientOptions, Connection};
+use ottla_config::secured::PeerListener;
 use ottla_env::Env;
 use parking_lot::Mutex;
 
@@ -58,10 +59,12 @@ impl<E: Env> BrokerConnections<E> {
     /// The address of a live broker for other brokers.
     fn address_of(&self, broker: i32) -> Option<String> {
         let config = self.config.get();
-        let listener = config.inter_broker_listener()?;
+        // A node that is only a controller does not have the listener itself.
+        let own = config.inter_broker_listener().map(|listener| listener.name.clone());
+        let listener = own.unwrap_or_else(|| PeerListener::of_brokers(&config.layers).name);
         let image = self.metadata.image();
         let broker = image.brokers.get(broker).filter(|broker| broker.is_active())?;
-        let endpoint = broker.endpoint(&listener.name)?;
+        let endpoint = broker.endpoint(&listener)?;
         Some(match endpoint.host.contains(':') {
             true => format!("[{}]:{}", endpoint.host, endpoint.port),
             false => format!("{}:{}", endpoint.host, endpoint.port),

@@ -35,6 +35,11 @@ impl Budget {
         Share { budget: Arc::clone(self), bytes: 0, overdraft: None }
     }
 
+    /// The most bytes of all connections together.
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.limit
+    }
+
     /// Bytes in use.
     #[cfg(test)]
     pub(crate) fn used(&self) -> usize {

@@ -17,22 +17,29 @@ use ottla_protocol::ApiKey;
 use tokio::sync::Notify;
 
 use super::intake::{FrameError, RequestFrame};
+use super::lobby::{LobbySeat, SeatLoss};
 use super::pool::BUFFER_BYTES;
+use super::report;
 use super::socket::{Socket, SocketError};
-use crate::api::answer::RequestError;
+use crate::api::answer::{RequestError, ResponsePart};
 use crate::api::context::RequestContext;
+use crate::api::dispatch::ParsedRequest;
 use crate::api::produce::{self, AppendStep, Unacknowledged};
 use crate::api::table::{CallFuture, Route};
+use crate::api::throttle::RequestThrottle;
 use crate::api::{dispatch, fetch, forward};
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
 
 mod login;
+mod metered;
+mod stranger;
 mod waiting;
 
 use login::ConnectionLogin;
 pub(crate) use login::LoginFailure;
+use metered::ConnectionQuotas;
 
 /// Limit of unanswered Produce requests. At the limit the connection is not read.
 const UNACKNOWLEDGED_MAX: usize = 256;
@@ -41,6 +48,8 @@ const UNSENT_MAX: usize = 256 * 1024;
 /// A partly received request may hold memory for this long without receiving more, if other connections wait for
 /// memory.
 const STALL_MAX: Duration = Duration::from_secs(5);
+/// Fewer bytes than these in that time count as none: a client could otherwise keep memory with a byte now and then.
+const STALL_BYTES: usize = 16 << 10;
 
 /// The reason for the end of a connection.
 #[derive(Debug)]
@@ -56,6 +65,8 @@ pub(crate) enum ConnectionEnd {
     /// The listener wants a login, and the client sent another request first.
     NotLoggedIn(ApiKey),
     LoginFailed(LoginFailure),
+    /// The client had to leave before its login was complete.
+    Unseated(SeatLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
     /// A request that cannot be answered.
@@ -106,6 +117,11 @@ pub(crate) struct ClientConnection<E: Env> {
     active_at: MonoTime,
     /// `None` on a listener without SASL.
     login: Option<Box<ConnectionLogin>>,
+    quotas: Option<Box<ConnectionQuotas>>,
+    /// The client has exceeded a quota. Its next request waits until then.
+    muted_until: Option<MonoTime>,
+    /// The time since which the connection holds memory that others wait for, and the bytes it has moved since.
+    hoarding: Option<(MonoTime, usize)>,
     /// Time of the last deadline check.
     checked_at: MonoTime,
     /// One timer for all deadlines. It fires at the earliest of them or before.
@@ -143,6 +159,9 @@ impl<E: Env> ClientConnection<E> {
             heartbeat_of: None,
             active_at: now,
             login,
+            quotas: None,
+            muted_until: None,
+            hoarding: None,
             checked_at: now,
             alarm,
             alarm_at,
@@ -150,8 +169,18 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Serves requests until the client leaves, sends something invalid, or the node stops.
-    pub(crate) async fn run(mut self) -> ConnectionEnd {
-        let end = self.serve_all().await;
+    pub(crate) async fn run(mut self, seat: Option<LobbySeat>) -> ConnectionEnd {
+        let welcomed = match seat {
+            Some(seat) => Box::pin(self.serve_stranger(seat)).await,
+            None => Ok(()),
+        };
+        let end = match welcomed {
+            Ok(()) => self.serve_all().await,
+            Err(end) => end,
+        };
+        if let ConnectionEnd::LoginFailed(failure) = &end {
+            report::failed_login(&self.node, &self.context, &failure.to_string());
+        }
         self.socket.close();
         // The broker may have died. The controller checks that, so that nobody waits for the broker's session to
         // expire.
@@ -187,38 +216,57 @@ impl<E: Env> ClientConnection<E> {
     }
 
     fn may_serve(&self) -> bool {
-        self.socket.outgoing.bytes() < UNSENT_MAX
-            && self.unacknowledged.len() < UNACKNOWLEDGED_MAX
-            && *self.phase.borrow() == NodePhase::Serving
+        self.has_room() && *self.phase.borrow() == NodePhase::Serving
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
         let RequestFrame { bytes, share } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
+        let length = bytes.len();
         let request =
             dispatch::request::<E>(bytes, &mut self.context).map_err(ConnectionEnd::Refused)?;
-        let row = request.row;
-        match row.route {
-            Route::Produce => return self.produce(request.body).await,
+        let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
+            true => Box::pin(self.serve_metered(request, length)).await,
+            false => self.route(request, None).await,
+        };
+        drop(share);
+        served
+    }
+
+    /// Passes a request to its handler. `throttle` is `None` in a cluster without quotas.
+    async fn route(
+        &mut self,
+        ParsedRequest { row, body }: ParsedRequest<E>,
+        mut throttle: Option<&mut RequestThrottle>,
+    ) -> Result<(), ConnectionEnd> {
+        let mut answer = match row.route {
+            Route::Produce => {
+                return self.produce(body, throttle.map_or(0, |throttle| throttle.wait_ms)).await;
+            }
             Route::Fetch => {
-                let body = self.take_turn(request.body).await?;
+                let body = self.take_turn(body).await?;
                 let ClientConnection { node, context, socket, phase, limits, .. } = self;
-                let work = pin!(fetch::serve(node, context, body, phase));
-                let answer = socket.drive(work, limits.frame_bytes, true).await?;
-                let answer = answer.map_err(ConnectionEnd::Refused)?;
+                let work = fetch::serve(node, context, body, phase, throttle.as_deref_mut());
+                let answer = socket.drive(pin!(work), limits.frame_bytes, true).await?;
+                let mut answer = answer.map_err(ConnectionEnd::Refused)?;
                 check_node(node)?;
+                if let (Some(throttle), [ResponsePart::Bytes(first), ..]) =
+                    (throttle, &mut answer.parts[..])
+                {
+                    throttle.stamp(row.key, context.version, first);
+                }
                 socket.outgoing.push_parts(answer.parts, answer.length);
+                self.active_at = self.node.env.now();
+                return Ok(());
             }
             Route::Plain(call) => {
-                let body = self.take_turn(request.body).await?;
+                let body = self.take_turn(body).await?;
                 let ClientConnection { node, context, socket, phase, limits, .. } = self;
                 let work = pin!(unless_closing(call(node, context, body), phase));
-                let answer = socket.drive(work, limits.frame_bytes, false).await??;
-                check_node(node)?;
-                socket.outgoing.push(answer.chunks, answer.length);
+                socket.drive(work, limits.frame_bytes, false).await??
             }
             Route::Controller(call) => {
-                let body = self.take_turn(request.body).await?;
+                let body = self.take_turn(body).await?;
                 let ClientConnection { node, context, socket, phase, limits, heartbeat_of, .. } =
                     self;
                 let work = pin!(async {
@@ -228,12 +276,14 @@ impl<E: Env> ClientConnection<E> {
                     *heartbeat_of = answer.heartbeat_of.or(*heartbeat_of);
                     Ok::<_, ConnectionEnd>(answer.response)
                 });
-                let answer = socket.drive(work, limits.frame_bytes, false).await??;
-                check_node(node)?;
-                socket.outgoing.push(answer.chunks, answer.length);
+                socket.drive(work, limits.frame_bytes, false).await??
             }
+        };
+        check_node(&self.node)?;
+        if let (Some(throttle), Some(first)) = (throttle, answer.chunks.first_mut()) {
+            throttle.stamp(row.key, self.context.version, first);
         }
-        drop(share);
+        self.socket.outgoing.push(answer.chunks, answer.length);
         self.active_at = self.node.env.now();
         Ok(())
     }
@@ -246,7 +296,7 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Appends the records at once. The answer follows when they are committed.
-    async fn produce(&mut self, body: Bytes) -> Result<(), ConnectionEnd> {
+    async fn produce(&mut self, body: Bytes, throttle_ms: i32) -> Result<(), ConnectionEnd> {
         // The time of the last read: one look at the clock is enough for all requests that it brought.
         let arrived_at = self.active_at;
         let mut append =
@@ -264,7 +314,10 @@ impl<E: Env> ClientConnection<E> {
             self.active_at = self.node.env.now();
         }
         let appended = append.finish(&self.node, &self.context, &self.replicated);
-        self.unacknowledged.extend(appended.map_err(ConnectionEnd::Refused)?);
+        if let Some(mut appended) = appended.map_err(ConnectionEnd::Refused)? {
+            appended.throttle(throttle_ms);
+            self.unacknowledged.push_back(appended);
+        }
         Ok(())
     }
 }

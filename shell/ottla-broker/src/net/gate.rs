@@ -1,4 +1,4 @@
-//! Limits the number of connections, in total and per address. A third limit comes from the file descriptors of the
+//! Limits the number of connections, in total, per listener and per address. Another limit comes from the file descriptors of the
 //! process: without it, connections could use up those that the logs need.
 //!
 //! The gate never closes open connections. It rejects new ones, or lets the listener wait.
@@ -6,12 +6,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_config::BrokerConfig;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
 
 /// Limits from the configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct GateLimits {
     /// `max.connections`
     pub(crate) total: usize,
@@ -19,6 +20,34 @@ pub(crate) struct GateLimits {
     pub(crate) per_ip: usize,
     /// `max.connections.per.ip.overrides`
     pub(crate) per_ip_overrides: BTreeMap<IpAddr, usize>,
+    /// `listener.name.NAME.max.connections`
+    pub(crate) per_listener: BTreeMap<String, usize>,
+}
+
+impl GateLimits {
+    pub(crate) fn of(config: &BrokerConfig) -> GateLimits {
+        let at_least_0 = |limit: i32| usize::try_from(limit).unwrap_or(0);
+        let per_listener = config.listeners.iter().filter_map(|listener| {
+            let limit = config.listener_limit(&listener.name, "max.connections")?;
+            Some((listener.name.clone(), at_least_0(limit)))
+        });
+        GateLimits {
+            total: at_least_0(config.listener.max_connections),
+            per_ip: at_least_0(config.listener.max_connections_per_ip),
+            per_ip_overrides: per_ip_overrides(&config.listener.max_connections_per_ip_overrides),
+            per_listener: per_listener.collect(),
+        }
+    }
+}
+
+/// Parses a list of `address:count`. Entries with host names are ignored.
+fn per_ip_overrides(text: &str) -> BTreeMap<IpAddr, usize> {
+    let words = text.split(',').filter_map(|word| word.trim().rsplit_once(':'));
+    let parsed = words.filter_map(|(address, count)| {
+        let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+        Some((address.to_canonical(), count.trim().parse().ok()?))
+    });
+    parsed.collect()
 }
 
 /// The reason for closing a new connection.
@@ -43,14 +72,20 @@ struct ConnectionCounts {
     limits: GateLimits,
     total: usize,
     per_ip: BTreeMap<IpAddr, usize>,
+    per_listener: BTreeMap<Arc<str>, usize>,
     /// A connection was rejected for lack of file descriptors, and at least half of them are still in use.
     was_full: bool,
 }
 
 impl Gate {
     pub(crate) fn new(limits: GateLimits, places: usize) -> Arc<Gate> {
-        let counts =
-            ConnectionCounts { limits, total: 0, per_ip: BTreeMap::new(), was_full: false };
+        let counts = ConnectionCounts {
+            limits,
+            total: 0,
+            per_ip: BTreeMap::new(),
+            per_listener: BTreeMap::new(),
+            was_full: false,
+        };
         Arc::new(Gate { places, state: Mutex::new(counts), left: Notify::new() })
     }
 
@@ -60,14 +95,17 @@ impl Gate {
         self.left.notify_waiters();
     }
 
-    /// Waits until there are fewer than `max.connections`, like Kafka's acceptor.
-    pub(crate) async fn has_room(&self) {
+    /// Waits until there are fewer than `max.connections`, like Kafka's acceptor. A protected listener has only
+    /// its own limit.
+    pub(crate) async fn has_room(&self, listener: &str, is_protected: bool) {
         loop {
             let mut left = std::pin::pin!(self.left.notified());
             left.as_mut().enable();
             {
                 let state = self.state.lock();
-                if state.total < state.limits.total {
+                let own = state.per_listener.get(listener).unwrap_or(&0);
+                let own_limit = state.limits.per_listener.get(listener).unwrap_or(&usize::MAX);
+                if own < own_limit && (is_protected || state.total < state.limits.total) {
                     return;
                 }
             }
@@ -78,6 +116,7 @@ impl Gate {
     /// Counts a new connection, or rejects it.
     pub(crate) fn enter(
         self: &Arc<Self>,
+        listener: &Arc<str>,
         ip: IpAddr,
     ) -> Result<ConnectionPermit, ConnectionRefusal> {
         let ip = ip.to_canonical();
@@ -94,7 +133,8 @@ impl Gate {
         }
         state.per_ip.insert(ip, count + 1);
         state.total += 1;
-        Ok(ConnectionPermit { gate: Arc::clone(self), ip })
+        *state.per_listener.entry(Arc::clone(listener)).or_default() += 1;
+        Ok(ConnectionPermit { gate: Arc::clone(self), listener: Arc::clone(listener), ip })
     }
 
     /// Waits until all connections have ended.
@@ -109,6 +149,13 @@ impl Gate {
         }
     }
 
+    /// The most connections of a listener.
+    pub(crate) fn capacity(&self, listener: &str) -> usize {
+        let limits = &self.state.lock().limits;
+        let own = limits.per_listener.get(listener).copied().unwrap_or(usize::MAX);
+        self.places.min(limits.total).min(own)
+    }
+
     /// Number of open connections.
     pub(crate) fn count(&self) -> usize {
         self.state.lock().total
@@ -118,6 +165,7 @@ impl Gate {
 /// Counts an open connection until it is dropped.
 pub(crate) struct ConnectionPermit {
     gate: Arc<Gate>,
+    listener: Arc<str>,
     ip: IpAddr,
 }
 
@@ -125,6 +173,9 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut state = self.gate.state.lock();
         state.total -= 1;
+        if let Some(count) = state.per_listener.get_mut(&self.listener) {
+            *count -= 1;
+        }
         state.was_full &= state.total > self.gate.places / 2;
         if let Some(count) = state.per_ip.get_mut(&self.ip) {
             *count -= 1;

@@ -16,6 +16,8 @@ use super::pool::{BUFFER_BYTES, BufferPool, LARGE_BYTES};
 const UNCHARGED_MAX: usize = 4 * 1024;
 /// Least free space for a read.
 const ROOM_MIN: usize = 4 * 1024;
+/// The same before the login, whose messages are short.
+const STRANGER_ROOM: usize = 512;
 /// A buffer may grow to this multiple of the bytes that have arrived.
 const GROWTH: usize = 4;
 /// Size of the length field before every request.
@@ -58,6 +60,8 @@ pub(crate) struct Intake {
     expects_large: bool,
     /// A complete request has arrived, so the client speaks Kafka's protocol.
     is_known: bool,
+    /// The client has not logged in. The lobby limits its memory, and it gets none from the budget or the pool.
+    pub(crate) is_stranger: bool,
 }
 
 /// A complete request without its length field, and its share of the budget.
@@ -70,7 +74,15 @@ pub(crate) struct RequestFrame {
 impl Intake {
     pub(crate) fn new(pool: Arc<BufferPool>, budget: Arc<Budget>) -> Intake {
         let (bytes, share) = (BytesMut::new(), budget.share());
-        Intake { bytes, share, pool, budget, expects_large: false, is_known: false }
+        Intake {
+            bytes,
+            share,
+            pool,
+            budget,
+            expects_large: false,
+            is_known: false,
+            is_stranger: false,
+        }
     }
 
     /// The next request, if it has arrived completely.
@@ -93,6 +105,10 @@ impl Intake {
     pub(crate) async fn buffer(&mut self, limit: usize) -> Result<&mut BytesMut, FrameError> {
         let needed = self.announced(limit)?.map_or(0, |length| PREFIX + length);
         let arrived = self.bytes.len();
+        if self.is_stranger {
+            self.room_of_stranger(needed);
+            return Ok(&mut self.bytes);
+        }
         let large = self.expects_large || arrived + ROOM_MIN > BUFFER_BYTES;
         let size = if large { LARGE_BYTES } else { BUFFER_BYTES };
         let free = self.bytes.capacity() - arrived;
@@ -110,7 +126,7 @@ impl Intake {
 
     /// Releases memory before a wait. If few bytes have arrived, they are copied and the buffer returns to the pool.
     pub(crate) fn release_memory(&mut self) {
-        if self.bytes.len() > UNCHARGED_MAX {
+        if self.bytes.len() > UNCHARGED_MAX || self.is_stranger {
             return;
         }
         if self.bytes.capacity() > UNCHARGED_MAX {
@@ -161,6 +177,16 @@ impl Intake {
         buffer.extend_from_slice(&self.bytes);
         let old = std::mem::replace(&mut self.bytes, buffer);
         self.pool.put(old);
+    }
+
+    fn room_of_stranger(&mut self, needed: usize) {
+        let arrived = self.bytes.len();
+        if self.bytes.capacity() == arrived {
+            let mut larger =
+                BytesMut::with_capacity(needed.min(arrived * 2).max(arrived + STRANGER_ROOM));
+            larger.extend_from_slice(&self.bytes);
+            self.bytes = larger;
+        }
     }
 
     async fn room_large(&mut self, needed: usize) {

@@ -3,13 +3,14 @@
 //! - At `max.connections` the listener accepts no more until a connection ends.
 //! - New connections are closed at once if their address has too many already, or if the process has no free file
 //!   descriptors.
+//! - Beyond `max.connection.creation.rate` the listener pauses. An address beyond its own rate is held, then closed.
 //! - After an error of `accept`, the listener pauses and tries again. The pause doubles each time.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::{Env, Stream as _, Task};
+use ottla_env::{Env, Listener as _, Stream as _, Task};
 use ottla_protocol::Str;
 use ottla_tls::{ServerTls, TlsSession};
 
@@ -19,9 +20,11 @@ use super::connection::{ClientConnection, ConnectionEnd, ConnectionLimits};
 use super::gate::{ConnectionPermit, ConnectionRefusal, Gate};
 use super::hello::Strangers;
 use super::intake::FrameError;
+use super::lobby::{Lobby, LobbySeat, SeatLoss};
 use super::pool::BufferPool;
 use super::socket::Socket;
 use super::tls::{self, HandshakeEnd};
+use super::{pace, report};
 use crate::api::context::RequestContext;
 use crate::api::principal::Principal;
 use crate::node::Node;
@@ -40,6 +43,7 @@ pub(crate) struct Doorway<E: Env> {
     pub(crate) pool: Arc<BufferPool>,
     pub(crate) phase: PhaseWatch,
     pub(crate) strangers: Strangers,
+    lobby: Arc<Lobby>,
 }
 
 impl<E: Env> Doorway<E> {
@@ -51,6 +55,7 @@ impl<E: Env> Doorway<E> {
     ) -> Arc<Doorway<E>> {
         Arc::new(Doorway {
             node: Arc::clone(node),
+            lobby: Lobby::new(budget.limit_bytes()),
             gate,
             budget,
             pool: Arc::default(),
@@ -67,13 +72,25 @@ struct ListenerKind {
     /// Named in `controller.listener.names`.
     is_controller: bool,
     wants_login: bool,
+    /// Only other nodes use the listener, so the limits for all clients together do not hold it up.
+    is_protected: bool,
 }
 
 /// Serves all addresses of a listener.
 pub(crate) fn serve<E: Env>(doorway: &Arc<Doorway<E>>, listener: BoundListener<E>) -> Vec<Task> {
     let name = Arc::from(listener.name.as_str());
     let BoundListener { is_controller, wants_login, .. } = listener;
-    let kind = ListenerKind { name, is_controller, wants_login };
+    let config = doorway.node.config.get();
+    let is_for_brokers =
+        config.inter_broker_listener().is_some_and(|own| own.name == listener.name);
+    let has_others =
+        config.listeners.iter().any(|other| !other.is_controller && other.name != listener.name);
+    let kind = ListenerKind {
+        name,
+        is_controller,
+        wants_login,
+        is_protected: is_for_brokers && has_others,
+    };
     let accept = |socket| accept_loop(Arc::clone(doorway), socket, kind.clone());
     let sockets = listener.sockets.into_iter();
     sockets.map(|socket| doorway.node.env.spawn_lasting("listener", accept(socket))).collect()
@@ -84,17 +101,21 @@ async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, ki
     let name = &kind.name;
     let mut phase = doorway.phase.clone();
     let mut back_off = BACK_OFF_MIN;
+    let (node, mut pause) = (&doorway.node, None);
     loop {
         let accepted = tokio::select! {
             biased;
             () = reached(&mut phase, NodePhase::Draining) => return,
-            accepted = accept(&doorway.gate, &listener) => accepted,
+            accepted = accept(&doorway, &listener, &kind, pause.take()) => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
                 back_off = BACK_OFF_MIN;
-                match doorway.gate.enter(peer.ip()) {
+                pause = pace::of_listener(node, name, kind.is_protected || kind.is_controller);
+                match doorway.gate.enter(name, peer.ip()) {
                     Ok(permit) => admit(&doorway, stream, peer, &kind, permit),
+                    Err(ConnectionRefusal::Address) if !node.audit.may_complain(node.env.now()) => {
+                    }
                     Err(refusal) => log_rejected(peer, name, refusal),
                 }
             }
@@ -112,11 +133,16 @@ async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, ki
     }
 }
 
-async fn accept<L: ottla_env::Listener>(
-    gate: &Gate,
-    listener: &L,
-) -> std::io::Result<(L::Stream, SocketAddr)> {
-    gate.has_room().await;
+async fn accept<E: Env>(
+    doorway: &Doorway<E>,
+    listener: &E::Listener,
+    kind: &ListenerKind,
+    pause: Option<Duration>,
+) -> std::io::Result<(E::Stream, SocketAddr)> {
+    if let Some(pause) = pause {
+        doorway.node.env.sleep(pause).await;
+    }
+    doorway.gate.has_room(&kind.name, kind.is_protected).await;
     listener.accept().await
 }
 
@@ -163,11 +189,27 @@ fn admit<E: Env>(
         principal: Principal::anonymous(),
     };
     let newcomer = AcceptedClient { stream, context, wants_login: kind.wants_login, permit };
-    match doorway.node.config.keyring().tls(&kind.name) {
-        Some(tls) => {
-            drop(doorway.node.env.spawn("handshake", encrypt(Arc::clone(doorway), tls, newcomer)))
+    let (node, env) = (&doorway.node, &doorway.node.env);
+    let tls = node.config.keyring().tls(&kind.name);
+    let seat = || doorway.lobby.enter(peer.ip(), doorway.gate.capacity(&kind.name), env.now());
+    if !kind.is_controller
+        && let Some((limit, held)) =
+            pace::of_address(node, peer.ip(), tls.is_some() || kind.wants_login)
+    {
+        if node.audit.may_complain(env.now()) {
+            tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
         }
-        None => start(doorway, newcomer, None),
+        let (mut seat, env) = (seat(), env.clone());
+        return drop(node.env.spawn("held", async move {
+            let _either = seat.during(&env, env.sleep(held)).await;
+            drop(newcomer);
+        }));
+    }
+    match tls {
+        Some(tls) => {
+            drop(env.spawn("handshake", encrypt(Arc::clone(doorway), tls, newcomer, seat())))
+        }
+        None => start(doorway, newcomer, None, kind.wants_login.then(seat)),
     }
 }
 
@@ -184,22 +226,28 @@ async fn encrypt<E: Env>(
     doorway: Arc<Doorway<E>>,
     tls: Arc<ServerTls>,
     mut client: AcceptedClient<E>,
+    mut seat: LobbySeat,
 ) {
     let (env, mut phase) = (&doorway.node.env, doorway.phase.clone());
+    // With SASL the login names the user, and the certificate is only checked.
+    let handshake = tls::handshake(env, &tls, &mut client.stream, !client.wants_login);
     let outcome = tokio::select! {
         biased;
         () = reached(&mut phase, NodePhase::Draining) => return,
-        // With SASL the login names the user, and the certificate is only checked.
-        outcome = tls::handshake(env, &tls, &mut client.stream, !client.wants_login) => outcome,
+        outcome = seat.during(env, handshake) => outcome,
     };
     let (peer, port) = (client.context.peer, client.context.local.port());
+    let outcome = match outcome {
+        Ok(outcome) => outcome,
+        Err(loss) => return log_end(&doorway.node, peer, ConnectionEnd::Unseated(loss)),
+    };
     match outcome {
         Ok((session, user)) => {
             if let Some(user) = user {
                 tracing::debug!(%peer, user, "client has shown a certificate");
                 client.context.principal = Principal::user(Str::from(user));
             }
-            return start(&doorway, client, Some(Box::new(session)));
+            return start(&doorway, client, Some(Box::new(session)), Some(seat));
         }
         Err(HandshakeEnd::Left) => return,
         Err(HandshakeEnd::Foreign(hello)) => {
@@ -207,10 +255,13 @@ async fn encrypt<E: Env>(
         }
         Err(HandshakeEnd::Refused(reason)) => {
             let listener = &*client.context.listener;
-            tracing::info!(%peer, listener, "TLS handshake with a client failed: {reason}");
+            report::failed_login(&doorway.node, &client.context, &format!("TLS: {reason}"));
+            if doorway.node.audit.may_complain(env.now()) {
+                tracing::info!(%peer, listener, "TLS handshake with a client failed: {reason}");
+            }
         }
     }
-    tls::linger(env, client.stream).await;
+    let _either = seat.during(env, tls::linger(env, client.stream)).await;
 }
 
 /// Starts the task that serves a client's requests.
@@ -218,6 +269,7 @@ fn start<E: Env>(
     doorway: &Arc<Doorway<E>>,
     client: AcceptedClient<E>,
     session: Option<Box<TlsSession>>,
+    seat: Option<LobbySeat>,
 ) {
     let AcceptedClient { stream, context, wants_login, permit } = client;
     let (peer, local) = (context.peer, context.local);
@@ -230,12 +282,12 @@ fn start<E: Env>(
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
     let doorway_of_task = Arc::clone(doorway);
     doorway.node.env.spawn("connection", async move {
-        let end = connection.run().await;
+        let end = connection.run(seat).await;
         if let ConnectionEnd::Frame(FrameError::Foreign(hello)) = end {
             let now = doorway_of_task.node.env.now();
             doorway_of_task.strangers.tell(hello, peer.ip(), local.port(), now);
         } else {
-            log_end(peer, end);
+            log_end(&doorway_of_task.node, peer, end);
         }
         drop(permit);
     });
@@ -256,8 +308,18 @@ fn idle_max(ms: i64) -> Duration {
 }
 
 /// Logs the end of a connection, unless the client closed it or it was idle.
-fn log_end(peer: SocketAddr, end: ConnectionEnd) {
+fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
     match end {
+        ConnectionEnd::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
+        ConnectionEnd::Left | ConnectionEnd::Idle | ConnectionEnd::Stopping => {}
+        _ if !node.audit.may_complain(node.env.now()) => {}
+        ConnectionEnd::Unseated(SeatLoss::TooSlow) => {
+            tracing::info!(%peer, "connection closed: the client did not finish its login in time")
+        }
+        ConnectionEnd::Unseated(SeatLoss::Crowded) => tracing::info!(
+            %peer,
+            "connection closed: too many clients have not logged in yet, and this address has the most of them"
+        ),
         ConnectionEnd::Refused(error) => tracing::info!(%peer, %error, "connection closed"),
         ConnectionEnd::Frame(error) => tracing::info!(%peer, %error, "connection closed"),
         ConnectionEnd::LoginFailed(failure) => tracing::info!(%peer, %failure, "login failed"),
@@ -275,8 +337,6 @@ fn log_end(peer: SocketAddr, end: ConnectionEnd) {
             %peer,
             "connection closed: the rest of a request did not arrive, and other connections wait for its memory"
         ),
-        ConnectionEnd::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
-        ConnectionEnd::Left | ConnectionEnd::Idle | ConnectionEnd::Stopping => {}
     }
 }
 

@@ -5,6 +5,9 @@ pub(crate) mod budget;
 pub(crate) mod gate;
 pub(crate) mod hello;
 pub(crate) mod pool;
+mod lobby;
+mod pace;
+mod report;
 
 pub(crate) mod intake;
 mod outgoing;

@@ -82,6 +82,15 @@ impl<S: Stream> Socket<S> {
         frame
     }
 
+    /// Returns the buffer before a long wait, if little is in it.
+    pub(crate) fn release_memory(&mut self) {
+        self.intake.release_memory();
+    }
+
+    pub(crate) fn set_stranger(&mut self, is_stranger: bool) {
+        self.intake.is_stranger = is_stranger;
+    }
+
     /// Whether a request has arrived in part.
     pub(crate) fn is_mid_frame(&self) -> bool {
         self.intake.is_partial()

@@ -10,8 +10,11 @@ use serde_json::{Value, json};
 
 use crate::world::{Client, Node, Place, batch, framed};
 
+mod audit;
 mod matrix;
+mod quotas;
 mod scenarios;
+mod strangers;
 
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
@@ -48,6 +51,10 @@ struct Stage<E: Env> {
 impl<E: Env> Stage<E> {
     /// Starts a node on which Ann is the super user and the client is anonymous.
     async fn start(place: &Place<E>) -> (Node<E>, Stage<E>) {
+        Self::start_with(place, &[]).await
+    }
+
+    async fn start_with(place: &Place<E>, more: &[(&str, &str)]) -> (Node<E>, Stage<E>) {
         let listeners =
             format!("PLAINTEXT://{0}:9092,CONTROLLER://{0}:9093,LOGIN://{0}:9094", place.ip);
         let voters = format!("1@{}:9093", place.ip);
@@ -64,7 +71,7 @@ impl<E: Env> Stage<E> {
             ("offsets.topic.num.partitions", "1"),
             ("transaction.state.log.num.partitions", "1"),
         ];
-        let node = place.start(&settings).await;
+        let node = place.start(&[&settings, more].concat()).await;
         let open = |port| Client::open(&place.env, (place.ip, port).into());
         let admin = as_ann(open(9094).await).await;
         (node, Stage { admin, client: open(9092).await, controller: open(9093).await })

@@ -1,4 +1,4 @@
-//! `ottla acl` against a node: output, effect and exit codes.
+//! `ottla acl` and `ottla quota` against a node: output, effect and exit codes.
 
 use crate::node::{Folder, Node, finish, ottla};
 
@@ -14,7 +14,7 @@ fn acls_are_added_listed_enforced_and_deleted() {
     let group = "User:ann ALLOW READ GROUP shop. PREFIXED *";
     let denial = "User:* DENY ALTER_CONFIGS TOPIC shop.a LITERAL 10.0.0.0/8";
     // The command, its exit code, and the rows of its table.
-    let steps: [(&str, i32, &[&str]); 15] = [
+    let steps: [(&str, i32, &[&str]); 17] = [
         (
             "acl allow ann --consumer --topic shop. --group shop. --prefixed",
             0,
@@ -34,10 +34,41 @@ fn acls_are_added_listed_enforced_and_deleted() {
         ("acl delete ann --dry-run", 0, &[read, describe, group]),
         ("acl delete --topic shop.a", 0, &[denial]),
         ("acl list", 0, &[read, describe, group]),
+        (
+            "acl allow ann --operation describe --cluster",
+            0,
+            &["User:ann ALLOW DESCRIBE CLUSTER kafka-cluster LITERAL *"],
+        ),
+        ("cluster status", 4, &[]),
     ];
-    for (words, code, expected) in steps {
+    play(&folder, &node, &steps);
+}
+
+#[test]
+fn quotas_are_set_listed_and_deleted() {
+    let folder = Folder::new();
+    let node =
+        Node::start(ottla(&folder).args(["server", "--listen", "127.0.0.1:0", "--data", "data"]));
+    let (user, address) =
+        ("ann <each> - request_percentage 0.5", "- - ::1 connection_creation_rate 20");
+    let steps: [(&str, i32, &[&str]); 9] = [
+        ("quota set --for-user ann --each-client request_percentage=0.5", 0, &[]),
+        ("quota set --for-ip ::1 connection_creation_rate=20", 0, &[]),
+        ("quota set producer_byte_rate=1", 2, &[]),
+        ("quota set --each-user producer_byte_rate=1MB", 2, &[]),
+        ("quota set --each-ip producer_byte_rate=1", 1, &[]),
+        ("quota list", 0, &[user, address]),
+        ("quota delete --for-user ann", 5, &[]),
+        ("quota delete --for-ip ::1", 0, &[]),
+        ("quota list", 0, &[user]),
+    ];
+    play(&folder, &node, &steps);
+}
+
+fn play(folder: &Folder, node: &Node, steps: &[(&str, i32, &[&str])]) {
+    for &(words, code, expected) in steps {
         let ended =
-            finish(ottla(&folder).args(words.split(' ')).args(["-b", &node.address.to_string()]));
+            finish(ottla(folder).args(words.split(' ')).args(["-b", &node.address.to_string()]));
         let row = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let rows: Vec<String> = ended.out.lines().skip(1).map(row).collect();
         assert_eq!(ended.code, Some(code), "{words}: {ended:?}");

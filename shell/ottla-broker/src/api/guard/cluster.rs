@@ -8,16 +8,17 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
 };
 use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use ottla_protocol::messages::{
-    AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionReassignmentsRequest,
-    AlterPartitionRequest, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
-    AlterUserScramCredentialsRequest, AssignReplicasToDirsRequest, BeginQuorumEpochRequest,
-    BrokerHeartbeatRequest, BrokerRegistrationRequest, ControllerRegistrationRequest,
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
-    DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndQuorumEpochRequest,
-    FetchSnapshotRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest,
-    RemoveRaftVoterRequest, SaslAuthenticateRequest, SaslHandshakeRequest, UnregisterBrokerRequest,
-    UnregisterControllerRequest, UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
+    AddRaftVoterRequest, AllocateProducerIdsRequest, AlterClientQuotasRequest,
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse, AlterUserScramCredentialsRequest, AssignReplicasToDirsRequest,
+    BeginQuorumEpochRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
+    ControllerRegistrationRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeClusterResponse,
+    DescribeLogDirsRequest, DescribeQuorumRequest, DescribeUserScramCredentialsRequest,
+    ElectLeadersRequest, EndQuorumEpochRequest, FetchSnapshotRequest, ListConfigResourcesRequest,
+    ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UpdateFeaturesRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 
 use super::{Admitted, Guarded};
@@ -39,6 +40,7 @@ macro_rules! decided {
 }
 
 decided!(
+    AlterClientQuotasRequest,
     AllocateProducerIdsRequest,
     AlterPartitionReassignmentsRequest,
     AlterPartitionRequest,
@@ -82,6 +84,17 @@ one_error!(AddRaftVoterRequest, error_message);
 one_error!(DescribeAclsRequest, error_message);
 one_error!(DescribeQuorumRequest, error_message);
 one_error!(RemoveRaftVoterRequest, error_message);
+
+impl Guarded for DescribeClientQuotasRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::whole(access.check_cluster(), |error| Self::Response {
+            error_code: error.code(),
+            error_message: message(error),
+            entries: None,
+            ..Default::default()
+        })
+    }
+}
 
 impl Guarded for DescribeClusterRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {

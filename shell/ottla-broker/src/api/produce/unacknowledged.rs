@@ -34,6 +34,10 @@ impl Unacknowledged {
         self.awaited.as_ref().is_none_or(|awaited| awaited.ticket.is_done())
     }
 
+    pub(crate) fn throttle(&mut self, wait_ms: i32) {
+        self.response.throttle_time_ms = wait_ms;
+    }
+
     /// Writes the answer. With `error`, all partitions get it whose records are not known to be committed.
     pub(crate) fn answer(
         mut self,

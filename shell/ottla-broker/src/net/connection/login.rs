@@ -50,6 +50,10 @@ impl ConnectionLogin {
         }
     }
 
+    pub(super) fn is_done(&self) -> bool {
+        self.session.is_done()
+    }
+
     /// Whether a request belongs to a login.
     fn takes(&self, frame: &Bytes) -> bool {
         const HANDSHAKE: i16 = ApiKey::SaslHandshake.code();

@@ -5,7 +5,8 @@ use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
 
 use super::{
-    ClientConnection, ConnectionEnd, STALL_MAX, UNACKNOWLEDGED_MAX, UNSENT_MAX, check_node,
+    ClientConnection, ConnectionEnd, STALL_BYTES, STALL_MAX, UNACKNOWLEDGED_MAX, UNSENT_MAX,
+    check_node,
 };
 use crate::api::produce::Unacknowledged;
 use crate::net::socket::Moved;
@@ -27,7 +28,7 @@ impl<E: Env> ClientConnection<E> {
         }
         let draining = *self.phase.borrow() > NodePhase::Serving;
         if self.unacknowledged.is_empty() && self.socket.outgoing.is_empty() {
-            if self.socket.ended {
+            if self.socket.ended && self.muted_until.is_none() {
                 return Err(ConnectionEnd::Left);
             }
             if draining {
@@ -135,13 +136,18 @@ impl<E: Env> ClientConnection<E> {
         Ok(())
     }
 
-    fn has_room(&self) -> bool {
-        self.socket.outgoing.bytes() < UNSENT_MAX && self.unacknowledged.len() < UNACKNOWLEDGED_MAX
+    pub(super) fn has_room(&self) -> bool {
+        self.socket.outgoing.bytes() < UNSENT_MAX
+            && self.unacknowledged.len() < UNACKNOWLEDGED_MAX
+            && self.muted_until.is_none()
     }
 
     fn note(&mut self, moved: Moved) {
         if moved.received + moved.sent > 0 {
             self.active_at = self.node.env.now();
+            if let Some((_, bytes)) = &mut self.hoarding {
+                *bytes += moved.received + moved.sent;
+            }
         }
     }
 
@@ -159,6 +165,9 @@ impl<E: Env> ClientConnection<E> {
         if self.socket.is_mid_frame() {
             next = next.min(self.active_at.max(self.checked_at) + STALL_MAX);
         }
+        if let Some(until) = self.muted_until {
+            next = next.min(until);
+        }
         match self.unacknowledged.front() {
             Some(oldest) => next.min(oldest.deadline),
             None => next,
@@ -175,8 +184,10 @@ impl<E: Env> ClientConnection<E> {
         if now >= self.active_at + self.limits.idle {
             return Err(ConnectionEnd::Idle);
         }
-        let stalled = now >= self.active_at + STALL_MAX;
-        if stalled && self.socket.starves_others() {
+        if self.muted_until.take_if(|until| *until <= now).is_some() {
+            self.active_at = now;
+        }
+        if self.is_stalled(now) {
             return Err(ConnectionEnd::Stalled);
         }
         self.checked_at = now;
@@ -184,6 +195,17 @@ impl<E: Env> ClientConnection<E> {
         assert!(self.alarm_at > now, "all overdue requests are answered");
         self.alarm = self.node.env.sleep_until(self.alarm_at);
         Ok(())
+    }
+
+    /// Whether other connections wait for this one's memory, and it makes next to no progress.
+    fn is_stalled(&mut self, now: MonoTime) -> bool {
+        if !self.socket.starves_others() {
+            self.hoarding = None;
+            return false;
+        }
+        let slow = self.hoarding.filter(|(_, bytes)| *bytes < STALL_BYTES);
+        let (since, _) = *self.hoarding.insert(slow.unwrap_or((now, 0)));
+        now >= self.active_at.min(since) + STALL_MAX
     }
 }
 

@@ -10,23 +10,28 @@ const HOME: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const AWAY: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 
 fn limits(total: usize, per_ip: usize) -> GateLimits {
-    GateLimits { total, per_ip, per_ip_overrides: BTreeMap::from([(AWAY, 1)]) }
+    GateLimits {
+        total,
+        per_ip,
+        per_ip_overrides: BTreeMap::from([(AWAY, 1)]),
+        per_listener: BTreeMap::from([("B".to_owned(), 1)]),
+    }
 }
 
 /// Goal: an address gets no more connections than its limit, and a closed connection makes room for another.
 #[test]
 fn an_address_has_its_own_limit() {
     let gate = Gate::new(limits(10, 2), 100);
-    let first = gate.enter(HOME);
+    let first = gate.enter(&"A".into(), HOME);
     assert!(first.is_ok());
-    let second = gate.enter(HOME);
+    let second = gate.enter(&"A".into(), HOME);
     assert!(second.is_ok());
-    assert!(gate.enter(HOME).is_err());
-    let away = gate.enter(AWAY);
+    assert!(gate.enter(&"A".into(), HOME).is_err());
+    let away = gate.enter(&"A".into(), AWAY);
     assert!(away.is_ok());
-    assert!(gate.enter(AWAY).is_err(), "the override is lower");
+    assert!(gate.enter(&"A".into(), AWAY).is_err(), "the override is lower");
     drop(first);
-    assert!(gate.enter(HOME).is_ok());
+    assert!(gate.enter(&"A".into(), HOME).is_ok());
     assert_eq!(gate.count(), 2);
 }
 
@@ -35,9 +40,9 @@ fn an_address_has_its_own_limit() {
 fn the_listener_waits_for_room() {
     let gate = Gate::new(limits(1, 5), 100);
     let mut cx = Context::from_waker(Waker::noop());
-    assert!(pin!(gate.has_room()).poll(&mut cx).is_ready());
-    let pass = gate.enter(HOME);
-    let mut room = pin!(gate.has_room());
+    assert!(pin!(gate.has_room("A", false)).poll(&mut cx).is_ready());
+    let pass = gate.enter(&"A".into(), HOME);
+    let mut room = pin!(gate.has_room("A", false));
     assert!(room.as_mut().poll(&mut cx).is_pending());
     drop(pass);
     assert!(room.as_mut().poll(&mut cx).is_ready());
@@ -48,10 +53,21 @@ fn the_listener_waits_for_room() {
 #[test]
 fn the_process_has_its_own_limit() {
     let gate = Gate::new(limits(10, 10), 2);
-    let passes = [gate.enter(HOME), gate.enter(HOME)];
-    let refusals = [gate.enter(HOME).err(), gate.enter(HOME).err()];
+    let passes = [gate.enter(&"A".into(), HOME), gate.enter(&"A".into(), HOME)];
+    let refusals = [gate.enter(&"A".into(), HOME).err(), gate.enter(&"A".into(), HOME).err()];
     let rejected = |is_first| Some(ConnectionRefusal::Process { is_first });
     assert_eq!(refusals, [rejected(true), rejected(false)]);
     drop(passes);
-    assert!(gate.enter(HOME).is_ok());
+    assert!(gate.enter(&"A".into(), HOME).is_ok());
+}
+
+#[test]
+fn a_protected_listener_has_only_its_own_limit() {
+    let gate = Gate::new(limits(1, 5), 100);
+    let has_room =
+        || pin!(gate.has_room("B", true)).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    let _client = gate.enter(&"A".into(), HOME);
+    assert!(has_room());
+    let _broker = gate.enter(&"B".into(), HOME);
+    assert!(!has_room());
 }

@@ -74,6 +74,8 @@ enum NodeReport {
     Node(i32, NodeAnswers),
     Topics(Arc<str>, Cluster),
     Quorum(Arc<str>, Quorum),
+    /// The user may not describe the cluster. Every verdict on it would be wrong.
+    Denied(ottla_client::Error),
     Moving(BTreeMap<TopicPartition, Reassignment>),
 }
 
@@ -127,6 +129,7 @@ pub(super) async fn ask_cluster(
                 reporter.get_or_insert(address);
                 answers.quorum.get_or_insert(quorum);
             }
+            NodeReport::Denied(error) => return Err(error.into()),
             NodeReport::Moving(moving) => answers.moving = moving,
         }
     }
@@ -260,8 +263,12 @@ async fn report_cluster(round: Arc<AskRound>, connection: Connection<OsEnv>) {
         },
         async { send(questions::moving(&connection).await.ok().map(NodeReport::Moving)).await },
         async {
-            let quorum = questions::quorum(&connection).await.ok();
-            send(quorum.map(|quorum| NodeReport::Quorum(Arc::clone(&address), quorum))).await;
+            let denied = Some(ottla_protocol::ErrorCode::ClusterAuthorizationFailed);
+            let report = match questions::quorum(&connection).await {
+                Ok(quorum) => Some(NodeReport::Quorum(Arc::clone(&address), quorum)),
+                Err(error) => (error.code() == denied).then_some(NodeReport::Denied(error)),
+            };
+            send(report).await;
         },
     );
 }

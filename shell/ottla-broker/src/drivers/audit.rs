@@ -1,0 +1,179 @@
+//! Writes the audit log to its file and its topic. A failed write is retried, so a line may appear twice.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_config::{BrokerConfig, ConfigError};
+use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task};
+use ottla_metadata::controller::NewInternalTopic;
+use ottla_protocol::messages::ProduceRequest;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::records::{BatchBuilder, BatchOptions};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::NodeHandles;
+use super::channel::ControllerChannel;
+use super::metadata::MetadataDriver;
+use super::peers::BrokerConnections;
+use super::warning_pause::WarningPause;
+use crate::audit::{AuditDestination, AuditLog, AuditQueue};
+
+/// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
+const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Failed writes in a row before a warning. A topic has no leader while a cluster starts.
+const QUIET_FAILURES: u32 = 10;
+const PRODUCE_MAX_MS: i32 = 5000;
+/// A write ends with the first line that passes this size. That is far below the default `max.message.bytes`.
+const WRITE_BYTES: usize = 128 << 10;
+/// Replicas of the topic, if the cluster has so many brokers.
+const REPLICAS: i16 = 3;
+
+/// Checks that the destinations can be written, before the node accepts anybody.
+pub(crate) fn check<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
+    let fault = |key: &str, message: String| {
+        let message = format!("{key}: {message}");
+        vec![ConfigError { key: key.into(), origin: None, message, expected: None }]
+    };
+    if let Some(path) = &config.ottla.audit_file {
+        append(env, path, "").map_err(|error| {
+            let advice = "name a regular file in a folder that this user may write";
+            fault("ottla.audit.file", format!("cannot write {path}: {error}; {advice}"))
+        })?;
+    }
+    let topic = config.ottla.audit_topic.as_deref().map(ottla_metadata::topic_name::validate);
+    topic.transpose().map(drop).map_err(|error| fault("ottla.audit.topic", error))
+}
+
+/// Starts a task for each destination.
+pub(crate) fn start<E: Env>(
+    audit: &AuditLog,
+    handles: &NodeHandles<E>,
+    metadata: &Arc<MetadataDriver<E>>,
+    channel: &Arc<ControllerChannel<E>>,
+) -> Vec<Task> {
+    let NodeHandles { env, config, .. } = handles;
+    let start = |queue: &Arc<AuditQueue>| {
+        let writer = AuditWriter {
+            env: env.clone(),
+            metadata: Arc::clone(metadata),
+            channel: Arc::clone(channel),
+            brokers: BrokerConnections::new(env.clone(), config.clone(), Arc::clone(metadata)),
+            warnings: WarningPause::new(),
+        };
+        env.spawn_lasting("audit", writer.run(Arc::clone(queue)))
+    };
+    audit.queues.iter().map(start).collect()
+}
+
+struct AuditWriter<E: Env> {
+    env: E,
+    metadata: Arc<MetadataDriver<E>>,
+    channel: Arc<ControllerChannel<E>>,
+    brokers: Arc<BrokerConnections<E>>,
+    warnings: WarningPause,
+}
+
+impl<E: Env> AuditWriter<E> {
+    async fn run(self, queue: Arc<AuditQueue>) {
+        loop {
+            let taken = queue.take().await;
+            let mut rest = taken.as_str();
+            while !rest.is_empty() {
+                let end = rest.bytes().skip(WRITE_BYTES).position(|byte| byte == b'\n');
+                let lines;
+                (lines, rest) = rest.split_at(end.map_or(rest.len(), |at| WRITE_BYTES + at + 1));
+                self.insist(&queue.destination, lines).await;
+                queue.done(lines);
+            }
+            self.env.sleep(PAUSE).await;
+        }
+    }
+
+    async fn insist(&self, destination: &AuditDestination, lines: &str) {
+        let mut failures = 0_u32;
+        while let Err(error) = self.write(destination, lines).await {
+            failures = failures.saturating_add(1);
+            if failures > QUIET_FAILURES && self.warnings.is_over(&self.env) {
+                tracing::warn!(
+                    ?destination,
+                    error,
+                    "cannot write the audit log; the node tries again"
+                );
+            }
+            self.env.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn write(&self, destination: &AuditDestination, lines: &str) -> Result<(), String> {
+        match destination {
+            AuditDestination::Topic(name) => self.produce(Str::copy_from(name), lines).await,
+            AuditDestination::File(path) => {
+                let (env, path, lines) = (self.env.clone(), path.clone(), lines.to_owned());
+                let written = self.env.run_blocking(move || append(&env, &path, &lines)).await;
+                written.map_err(|_| "the node stops")?.map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    /// Writes to the first partition, so that the lines of a node stay in order.
+    async fn produce(&self, name: Str, lines: &str) -> Result<(), String> {
+        if !self.metadata.image().topics.contains(&name) {
+            let auto = NewInternalTopic::auto(name.clone());
+            let topic =
+                NewInternalTopic { num_partitions: 1, replication_factor: REPLICAS, ..auto };
+            let created = self.channel.ensure_topics(vec![topic]).await;
+            created
+                .into_iter()
+                .collect::<Result<(), _>>()
+                .map_err(|refusal| refusal.code.name())?;
+        }
+        let image = self.metadata.image();
+        let partition = image.topics.get(&name).and_then(|topic| topic.partitions.get(&0));
+        let leader = partition.ok_or("the topic does not exist")?.leader;
+        let connection = self.brokers.connection(leader, 0).await;
+        let connection =
+            connection.ok_or("the leader's inter-broker listener cannot be reached")?;
+        let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), self.env.wall_ms());
+        for line in lines.lines() {
+            batch.push(now_ms, None, Some(line.as_bytes()), &[]);
+        }
+        let records = PartitionProduceData { records: Some(batch.build()), ..Default::default() };
+        let topic = TopicProduceData { name, partition_data: vec![records], ..Default::default() };
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: PRODUCE_MAX_MS,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
+        let patience = Duration::from_millis(PRODUCE_MAX_MS.unsigned_abs().into());
+        let response =
+            connection.call(&request, patience).await.map_err(|error| error.to_string())?;
+        let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        match ErrorCode::from_code_or_unknown(answers.next().map_or(-1, |answer| answer.error_code))
+        {
+            ErrorCode::None => Ok(()),
+            error => Err(error.name().to_owned()),
+        }
+    }
+}
+
+/// Opens the file for each write, so that a rotation only has to rename it.
+fn append<E: Env>(env: &E, path: &str, lines: &str) -> io::Result<()> {
+    let path = Path::new(path);
+    let file = env.disk().open(path, &OpenOptions::read_write_create())?;
+    let (length, mut last) = (file.len()?, [b'\n']);
+    if length > 0 {
+        file.read_exact_at(&mut last, length - 1)?;
+    } else {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        env.disk().sync_dir(folder.unwrap_or(Path::new(".")))?;
+    }
+    // A crash or a full disk may have left half a line, which must not spoil the next.
+    let separator = if last == [b'\n'] { "" } else { "\n" };
+    file.write_all_at([separator, lines].concat().as_bytes(), length)?;
+    file.sync_data()
+}

@@ -1,0 +1,93 @@
+//! Requests in a cluster that has quotas. A client beyond its quota gets its answer at once, with the time to wait.
+//! Its connection is then left unread for that time (KIP-219).
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::quota::QuotaKind;
+use ottla_protocol::{ApiKey, Str};
+
+use super::{ClientConnection, ConnectionEnd};
+use crate::api::dispatch::ParsedRequest;
+use crate::api::throttle::RequestThrottle;
+use crate::quotas::{Allowance, throttle_time};
+
+/// The quotas of a connection. They hold until the metadata or the client's id changes.
+pub(super) struct ConnectionQuotas {
+    metadata_offset: i64,
+    client_id: Option<Str>,
+    produce: Option<Allowance>,
+    fetch: Option<Allowance>,
+    time: Option<Allowance>,
+}
+
+impl<E: Env> ClientConnection<E> {
+    /// Serves a request of `length` bytes.
+    pub(super) async fn serve_metered(
+        &mut self,
+        request: ParsedRequest<E>,
+        length: usize,
+    ) -> Result<(), ConnectionEnd> {
+        let (key, env) = (request.row.key, self.node.env.clone());
+        let mut throttle = RequestThrottle::default();
+        // Brokers send these for the transactions of all clients.
+        throttle.is_exempt = key == ApiKey::WriteTxnMarkers
+            || key == ApiKey::AddPartitionsToTxn && self.context.version >= 4;
+        let quotas = self.take_quotas();
+        let time = quotas.time.as_ref().filter(|_| !throttle.is_exempt);
+        let mut wait_ms = time.map_or(0, |time| time.wait_ms(env.now()).min(time.window.sample_ms));
+        match (key, &quotas.produce) {
+            (ApiKey::Produce, Some(bytes)) => {
+                wait_ms = wait_ms.max(bytes.spend(env.now(), length as f64))
+            }
+            (ApiKey::Fetch, _) => throttle.fetch.clone_from(&quotas.fetch),
+            _ => {}
+        }
+        throttle.wait_ms = throttle_time(wait_ms);
+        let (served, busy) = busy_time(&env, self.route(request, Some(&mut throttle))).await;
+        if let Some(time) = time.filter(|_| !throttle.is_exempt) {
+            time.spend(env.now(), busy.as_secs_f64() * 100.0);
+        }
+        if throttle.wait_ms > 0 {
+            let wait = Duration::from_millis(throttle.wait_ms.unsigned_abs().into());
+            self.muted_until = Some(env.now() + wait);
+            self.socket.release_memory();
+        }
+        self.quotas = Some(quotas);
+        served
+    }
+
+    fn take_quotas(&mut self) -> Box<ConnectionQuotas> {
+        let ClientConnection { node, context, quotas, .. } = self;
+        let image = node.metadata.image();
+        let known = quotas.take().filter(|known| {
+            known.metadata_offset == image.next_offset && known.client_id == context.client_id
+        });
+        let of = |kind| {
+            node.quotas.of_client(&image.quotas, kind, context.quota_names(), node.env.now())
+        };
+        known.unwrap_or_else(|| {
+            Box::new(ConnectionQuotas {
+                metadata_offset: image.next_offset,
+                client_id: context.client_id.clone(),
+                produce: of(QuotaKind::Produce),
+                fetch: of(QuotaKind::Fetch),
+                time: of(QuotaKind::RequestTime),
+            })
+        })
+    }
+}
+
+/// Runs `work`, and measures the time for which it occupies a thread.
+async fn busy_time<F: Future>(env: &impl Env, work: F) -> (F::Output, Duration) {
+    let (mut work, mut busy) = (pin!(work), Duration::ZERO);
+    let timed = poll_fn(|cx| {
+        let began = env.now();
+        let polled = work.as_mut().poll(cx);
+        busy += env.now() - began;
+        polled
+    });
+    (timed.await, busy)
+}

@@ -1,0 +1,46 @@
+//! A connection until its first login is complete.
+
+use ottla_env::Env;
+
+use super::{ClientConnection, ConnectionEnd};
+use crate::net::lobby::{LobbySeat, SeatLoss};
+use crate::net::report;
+
+/// Limit of requests before the login. Clients need five at most.
+const REQUESTS_MAX: usize = 16;
+
+impl<E: Env> ClientConnection<E> {
+    pub(super) async fn serve_stranger(
+        &mut self,
+        mut seat: LobbySeat,
+    ) -> Result<(), ConnectionEnd> {
+        let env = self.node.env.clone();
+        self.socket.set_stranger(true);
+        let outcome = seat.during(&env, self.until_logged_in()).await;
+        if let Err(end) = outcome.map_err(ConnectionEnd::Unseated).flatten() {
+            // The last answer tells the client that its login has failed.
+            let _gone = self.socket.send();
+            return Err(end);
+        }
+        self.socket.set_stranger(false);
+        report::login(&self.node, &self.context);
+        Ok(())
+    }
+
+    async fn until_logged_in(&mut self) -> Result<(), ConnectionEnd> {
+        let mut requests = 0;
+        while self.login.as_ref().is_some_and(|login| !login.is_done()) {
+            match self.socket.next_frame(self.limits.frame_bytes).map_err(ConnectionEnd::Frame)? {
+                Some(_) if requests == REQUESTS_MAX => {
+                    return Err(ConnectionEnd::Unseated(SeatLoss::TooSlow));
+                }
+                Some(frame) => {
+                    requests += 1;
+                    self.serve_login(frame.bytes).await?;
+                }
+                None => self.acknowledge_and_wait().await?,
+            }
+        }
+        Ok(())
+    }
+}
