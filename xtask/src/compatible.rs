@@ -40,8 +40,8 @@ fn install() -> Result<(), String> {
     println!("installing {CHECKER}");
     let mut install = Command::new("cargo");
     install.args(["install", "--quiet", "--locked", "--no-default-features", CHECKER]);
-    // It runs only for a second, so save time on building it.
-    install.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1"), ("CARGO_PROFILE_RELEASE_LTO", "off")]);
+    // It runs only for seconds, so save time on building it.
+    install.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_LTO", "off")]);
     let installed = install.status();
     match installed {
         Ok(status) if status.success() => Ok(()),
