@@ -98,6 +98,8 @@ def quotas(whole: Run, broker: brokers.Broker) -> dict[str, float]:
                           ("creates", "controller_mutation_rate=1"), ("once", "producer_byte_rate=1000")]:
         ottla("quota", "set", "--for-client", client, limit)
     ottla("quota", "set", "--for-ip", "127.0.0.2", "connection_creation_rate=10")
+    # Kafka applies its metadata in order, so it has the quotas once it has a later topic.
+    raw.until_acknowledged(broker.port, "later", create=1)
     kcat = f"timeout -s KILL {QUOTA_SECONDS} kcat -q -b {broker.address} -X client.id=kcat"
     with broker.connect() as asks, broker.connect() as creates, concurrent.futures.ThreadPoolExecutor(5) as pool:
         window = machine.Window(broker.pid)
@@ -129,8 +131,10 @@ def new_topic(name: str) -> bytes:
 
 
 def throttle_ms(sock: socket.socket) -> int:
-    """The throttle time for one request of 15 KB. It counts although its records are invalid."""
-    body = struct.pack(">hhii", -1, -1, 30_000, 1) + raw.string("none") + struct.pack(">iii", 1, 0, 15_000) + bytes(15_000)
+    """The throttle time for one request of 15 KB."""
+    records = raw.batch()
+    parts = b"".join(struct.pack(">ii", index, len(records)) + records for index in range(185))
+    body = struct.pack(">hhii", -1, -1, 30_000, 1) + raw.string("wide") + struct.pack(">i", 185) + parts
     return int.from_bytes(raw.call(sock, 0, 7, body, "once")[-4:], "big")
 
 
