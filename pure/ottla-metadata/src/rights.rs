@@ -54,8 +54,7 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
             whole(Write, Topic).or_cluster(IdempotentWrite).only(Idempotent).answers(ErrorCode::ClusterAuthorizationFailed)
         ],
         K::AddPartitionsToTxn => row![
-            whole(Write, TransactionalId).only(FromClient),
-            each(Write, Topic).only(FromClient),
+            whole(Write, TransactionalId).only(FromClient), each(Write, Topic).only(FromClient),
             whole(ClusterAction, Cluster).only(FromBroker)
         ],
         K::AddOffsetsToTxn => row![whole(Write, TransactionalId), whole(Read, Group)],
@@ -65,6 +64,9 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::DescribeTransactions => row![each(Describe, TransactionalId), listed(Describe, Topic)],
         K::ListTransactions => row![listed(Describe, TransactionalId)],
 
+        K::CreateDelegationToken => row![whole(CreateTokens, User).only(OtherOwner)],
+        K::RenewDelegationToken | K::ExpireDelegationToken => row![],
+        K::DescribeDelegationToken => row![listed(Describe, DelegationToken).only(ByTokenId), listed(DescribeTokens, User).only(ByOwner)],
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
         K::ListConfigResources => row![whole(DescribeConfigs, Cluster)],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
@@ -115,6 +117,9 @@ pub enum RightCase {
     AutoCreation,
     NewSettings,
     ByName,
+    OtherOwner,
+    ByTokenId,
+    ByOwner,
 }
 
 const fn whole(operation: AclOperation, resource_type: AclResourceType) -> Right {
@@ -122,6 +127,7 @@ const fn whole(operation: AclOperation, resource_type: AclResourceType) -> Right
         Topic => ErrorCode::TopicAuthorizationFailed,
         Group => ErrorCode::GroupAuthorizationFailed,
         TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        DelegationToken | User => ErrorCode::DelegationTokenAuthorizationFailed,
         _ => ErrorCode::ClusterAuthorizationFailed,
     };
     Right { operation, resource_type, or_cluster: None, case: None, denial: Denial::Request, error }
