@@ -86,6 +86,10 @@ mod update_raft_voter;
 
 mod alter_client_quotas;
 mod describe_client_quotas;
+mod delegation_tokens;
+mod describe_delegation_token;
+mod security_changes;
+
 mod create_acls;
 mod delete_acls;
 mod describe_acls;
