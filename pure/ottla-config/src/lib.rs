@@ -24,6 +24,7 @@ mod setting;
 mod value;
 
 mod address;
+mod gateway;
 mod replication;
 
 mod reader;
@@ -53,6 +54,7 @@ pub use check::Check;
 pub use definition::{
     ConfigSourceCode, ConfigType, Importance, KeyDef, KeyEffect, Scope, Synonym, UpdateMode,
 };
+pub use gateway::PublishedPort;
 pub use invalid::Invalid;
 pub use keys::group::GroupCoordinatorConfig;
 pub use keys::group_level::GroupConfig;

@@ -1,6 +1,7 @@
 //! The real environment: tokio and the operating system. No other module uses either.
 
 mod advice;
+mod background;
 mod calls;
 mod clock;
 mod dedicated;
@@ -18,11 +19,14 @@ mod process;
 mod processors;
 mod signals;
 mod stable;
+mod surroundings;
+mod systemd;
 mod watchdog;
 
 #[cfg(test)]
 mod tests;
 
+pub use background::run_in_background;
 pub use calls::longest_disk_call;
 pub use clock::OsSleep;
 pub use dedicated::block_on;
@@ -37,3 +41,5 @@ pub use panic::end_process_on_panic;
 pub use process::{OsProcess, end_with_parent};
 pub use processors::on_all_processors;
 pub use signals::{ShutdownSignals, Signal, shutdown_signal};
+pub use surroundings::{Sibling, default_gateways, mount_points};
+pub use systemd::{notify_systemd, systemd_watchdog};

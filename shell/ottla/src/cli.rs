@@ -61,6 +61,13 @@ pub(crate) enum Command {
     /// Explain, list and check settings.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Print the script that completes commands, topics and groups in a shell.
+    Completion {
+        #[arg(value_parser = ["bash", "zsh", "fish"])]
+        shell: String,
+    },
+    /// Write the man pages into a folder.
+    Man { dir: PathBuf },
     /// Print the version.
     Version,
 }
@@ -93,6 +100,9 @@ pub(crate) struct ServerFlags {
     /// Stop when the process with this id has ended.
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) with_parent: Option<u32>,
+    /// The node was started as `kafka-server-start`.
+    #[arg(skip)]
+    pub(crate) as_kafka: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -27,6 +27,7 @@ pub(crate) mod cluster;
 pub(crate) mod cert;
 pub(crate) mod consume;
 pub(crate) mod group;
+pub(crate) mod names;
 pub(crate) mod perf;
 pub(crate) mod produce;
 pub(crate) mod topic;

@@ -10,6 +10,7 @@ use ottla_env::os::OsDisk;
 use ottla_env::{File, open_read};
 
 use crate::cli::ServerFlags;
+use crate::container;
 use crate::join::{self, Joining};
 
 /// Largest configuration file that is read.
@@ -24,6 +25,10 @@ pub(crate) struct Loaded {
     /// addresses.
     pub(crate) warnings: Vec<String>,
     pub(crate) joining: Joining,
+    /// The node stands in for a process of Apache Kafka: in the image, or as `kafka-server-start`.
+    pub(crate) as_kafka: bool,
+    /// `zookeeper.connect`, if such a node has no other way to find its cluster.
+    pub(crate) zookeeper: Option<Setting>,
 }
 
 /// Loads all settings, or returns all errors.
@@ -43,19 +48,44 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     if !errors.is_empty() {
         return Err(errors);
     }
+    let of_image = container::complete(&mut settings).map_err(|error| vec![error])?;
     // Settings from the cluster have the lowest priority.
     let given = Layers::new(settings.clone());
     let (joined, joining) = join::settings(flags.join.as_deref(), &given)?;
     let all = joined.into_iter().chain(settings).collect();
-    let implied = implied::listeners(all, environment.image.as_deref());
+    let image = container::is_image().then_some(container::VARIABLE);
+    let implied = implied::listeners(all, environment.image.as_deref().or(image));
     notes.extend(environment.ignored_note());
     notes.extend(environment.notes.into_iter().chain(implied.notes));
     let quoted = implied.settings.iter().filter_map(Setting::quoted);
-    let warnings = environment.warnings.into_iter().chain(implied.warnings).chain(quoted).collect();
-    Ok(Loaded { layers: Layers::new(implied.settings), notes, warnings, joining })
+    let warnings = environment
+        .warnings
+        .into_iter()
+        .chain(implied.warnings)
+        .chain(quoted)
+        .chain(of_image)
+        .collect();
+    let (layers, as_kafka) = (Layers::new(implied.settings), flags.as_kafka || image.is_some());
+    let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
+    if zookeeper.is_some() {
+        notes.retain(|note| !note.contains("ZOOKEEPER_CONNECT is not needed"));
+    }
+    Ok(Loaded { layers, notes, warnings, joining, as_kafka, zookeeper })
 }
 
-fn file_settings(path: &Path, notes: &mut Vec<String>) -> Result<Vec<Setting>, Vec<String>> {
+/// `zookeeper.connect`, unless the settings are those of a KRaft node.
+fn meeting_place(layers: &Layers, variable: Option<Setting>) -> Option<Setting> {
+    let kraft =
+        ["process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    let given = variable.into_iter().chain(layers.fixed("zookeeper.connect").cloned());
+    let given = given.max_by_key(|setting| setting.origin.rank())?;
+    (!given.value.trim().is_empty() && !kraft.iter().any(|key| layers.is_set(key))).then_some(given)
+}
+
+pub(crate) fn file_settings(
+    path: &Path,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Setting>, Vec<String>> {
     let name = path.display().to_string();
     let bytes = read(path).map_err(|error| vec![format!("cannot read {name}: {error}")])?;
     if text::is_latin1(&bytes) {

@@ -10,13 +10,18 @@ mod output;
 mod commands;
 
 mod cli;
+mod container;
 mod exposure;
 mod join;
 mod loading;
 mod logging;
+mod manuals;
+mod readiness;
+mod zookeeper;
 
 mod config_command;
 mod server;
+mod server_scripts;
 
 use cli::{Cli, Command};
 use exit::Exit;
@@ -28,6 +33,10 @@ fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, output::log);
+    if let Some(exit) = server_scripts::run() {
+        return exit.into();
+    }
+    manuals::complete();
     let cli = Cli::parse();
     let exit = match cli.command {
         None => server::run(&cli.server),
@@ -43,6 +52,8 @@ fn main() -> ExitCode {
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Cert(command)) => commands::cert::run(command),
         Some(Command::Config(command)) => config_command::run(&command),
+        Some(Command::Completion { shell }) => manuals::completion(&shell),
+        Some(Command::Man { dir }) => manuals::man(&dir),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
             Exit::Done

@@ -11,12 +11,15 @@ use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
 
 use crate::cli::ServerFlags;
+use crate::container;
 use crate::exit::Exit;
 use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging;
 use crate::output::{announce, log};
+use crate::readiness;
+use crate::zookeeper::meeting::{self, Meeting};
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
@@ -50,7 +53,7 @@ pub(crate) fn run(flags: &ServerFlags) -> Exit {
         report(&loaded);
         let workers = config.layers.is_set("num.io.threads").then_some(config.node.num_io_threads);
         let workers = workers.and_then(|workers| usize::try_from(workers).ok());
-        let served = os::run(workers, |env| serve(env, config, &loaded));
+        let served = os::run(workers, |env| meet_and_serve(env, config, &loaded));
         match served {
             Ok(Served::Ended(exit)) => return exit,
             Ok(Served::TakenByOther) => {}
@@ -93,14 +96,15 @@ fn report(loaded: &Loaded) {
     }
     for remark in remarks(&loaded.layers) {
         match remark {
+            Remark::Removed { ref setting, .. } if loaded.zookeeper.as_ref() == Some(setting) => {}
             Remark::Unknown { .. } => tracing::warn!("{remark}"),
             Remark::Removed { .. } | Remark::NoEffect { .. } => tracing::info!("{remark}"),
         }
     }
 }
 
-async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
-    let (started, joining) = (env.now(), loaded.joining);
+/// Runs the node. If it knows its cluster only by ZooKeeper's address, it first meets the other brokers there.
+async fn meet_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
     // From here on, signals stop the node in good order, even while it starts.
     let mut signals = match os::shutdown_signal() {
         Ok(signals) => signals,
@@ -108,6 +112,37 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
             return Served::Ended(refuse(&[format!("cannot listen for signals: {error}")]));
         }
     };
+    let Some(connect) = &loaded.zookeeper else {
+        return match meeting::check_alone(&config) {
+            Ok(()) => Box::pin(serve(env, config, loaded, signals)).await,
+            Err(error) => Served::Ended(refuse(&[error])),
+        };
+    };
+    let met = tokio::select! {
+        biased;
+        met = Meeting::attend(&env, &config, connect) => met,
+        _ = signals.next() => return Served::Ended(Exit::Done),
+    };
+    let (mut meeting, config) = match met {
+        Ok(met) => met,
+        Err(error) => return Served::Ended(refuse(&[error])),
+    };
+    let served = tokio::select! {
+        biased;
+        served = Box::pin(serve(env, config, loaded, signals)) => served,
+        never = meeting.stay() => match never {},
+    };
+    meeting.leave().await;
+    served
+}
+
+async fn serve(
+    env: OsEnv,
+    config: BrokerConfig,
+    loaded: &Loaded,
+    mut signals: ShutdownSignals,
+) -> Served {
+    let (started, joining) = (env.now(), loaded.joining);
     let disk_limit = u64::try_from(config.ottla.disk_timeout_ms).unwrap_or(0);
     let watched = env.start_watchdog(Duration::from_millis(disk_limit), Exit::Failed as i32, log);
     if let Err(error) = watched {
@@ -134,6 +169,8 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
         tracing::warn!(%error, "cannot rename joining.properties to joined.properties; the next start tries again");
     }
     announce(&banner(&broker, &config, (env.now() - started).as_millis()));
+    readiness::ready(config.node_id, loaded.as_kafka);
+    container::address_notes(&config).iter().for_each(|note| tracing::info!("{note}"));
     for warning in loaded.warnings.iter().chain(&exposure::warnings(&config, broker.local_addrs()))
     {
         tracing::warn!("{warning}");
@@ -149,7 +186,9 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
             true
         }
         never = give_back_memory(&env) => match never {},
+        never = readiness::feed_watchdog(&env) => match never {},
     };
+    readiness::stopping();
     stop(broker, signals).await;
     tracing::info!("stopped");
     Served::Ended(if failed { Exit::Failed } else { Exit::Done })

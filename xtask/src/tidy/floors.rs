@@ -3,7 +3,7 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 20] = [
+const FLOORS: [(&str, &str, u8); 21] = [
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
@@ -20,6 +20,7 @@ const FLOORS: [(&str, &str, u8); 20] = [
     ("shell", "ottla-broker", 3),
     ("shell", "ottla", 4),
     ("shell", "ottla-sim", 4),
+    ("shell", "ottla-testing", 4),
     ("bench", "ottla-bench", 5),
     ("bench", "hot-paths", 5),
     ("conformance", "differential", 5),

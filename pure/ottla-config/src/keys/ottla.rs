@@ -1,6 +1,9 @@
 //! Keys that Kafka does not have.
 
+use std::net::IpAddr;
+
 use crate::check::{Check, at_least};
+use crate::gateway::PublishedPort;
 use crate::value::FlushMode;
 
 /// Kafka's names of the metadata.version levels. The first one is level 7.
@@ -18,6 +21,16 @@ pub fn metadata_version_level(name: &str) -> Option<i16> {
 }
 
 const METADATA_VERSION_FIRST: i16 = 7;
+
+impl OttlaConfig {
+    /// The port of the container's host that leads to the port `inside`.
+    pub fn published_port(&self, inside: u16) -> u16 {
+        self.gateway_ports
+            .iter()
+            .find(|port| port.inside == inside)
+            .map_or(inside, |port| port.outside)
+    }
+}
 
 keys! {
     /// Ottla's own keys, all under `ottla.`.
@@ -39,6 +52,12 @@ keys! {
             ReadOnly, Medium;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
+        /// Addresses from which clients on a container's host connect. A listener that advertises no host tells them
+        /// `localhost`. The container image sets this to its gateway.
+        gateway_addresses: Vec<IpAddr> = "", Check::Any, "ottla.gateway.addresses", ReadOnly, Low;
+        /// Ports that the container's host publishes under another number, each as `HOST_PORT:CONTAINER_PORT`. Clients
+        /// from ottla.gateway.addresses are told the host's port.
+        gateway_ports: Vec<PublishedPort> = "", Check::Any, "ottla.gateway.ports", ReadOnly, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

@@ -22,6 +22,8 @@ pub struct Environment {
     /// A variable that only the start script of a container image reads. With such an image, Kafka listens on all
     /// interfaces.
     pub image: Option<String>,
+    /// `zookeeper.connect`. It is no setting of the node, but brokers in containers meet there.
+    pub zookeeper: Option<Setting>,
 }
 
 /// A variable that names a file with the value.
@@ -77,6 +79,11 @@ impl Environment {
                 self.warnings.push(warning);
             }
             Meaning::ZooKeeper => {
+                if self.zookeeper.is_none() || variable.starts_with(CFG) {
+                    let origin = SettingOrigin::Environment { variable: variable.to_owned() };
+                    let key = "zookeeper.connect".to_owned();
+                    self.zookeeper = Some(Setting { key, value: value.to_owned(), origin });
+                }
                 self.image = Some(variable.to_owned());
                 let note = format!(
                     "{variable} is not needed: there is no ZooKeeper, Ottla keeps the cluster's \

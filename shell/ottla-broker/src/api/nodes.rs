@@ -1,5 +1,6 @@
 //! Addresses of nodes for clients. A client gets the address that the node advertises for the client's listener. If
-//! this node advertises none, the client gets the address with which it reached the node.
+//! this node advertises none, the client gets the address with which it reached the node. A client
+//! on the host of a container reached it at `localhost`.
 
 use ottla_config::Advertised;
 use ottla_env::Env;
@@ -61,12 +62,20 @@ pub(crate) fn address_of<E: Env>(
 fn own_address<E: Env>(node: &Node<E>, context: &RequestContext) -> (Str, u16) {
     let config = node.config.get();
     let listener = config.listeners.iter().find(|listener| listener.name == *context.listener);
-    let reached = || Str::from(context.local.ip().to_canonical().to_string());
+    let gateways = &config.ottla.gateway_addresses;
+    let is_from_host = gateways.contains(&context.peer.ip().to_canonical());
+    let reached = || match is_from_host {
+        true => Str::copy_from("localhost"),
+        false => Str::from(context.local.ip().to_canonical().to_string()),
+    };
     match listener.map(|listener| &listener.advertised) {
         Some(Advertised::At { host, port }) => {
             let host = if host.is_empty() { reached() } else { Str::copy_from(host) };
             // Port 0 stands for the port that was chosen when the listener was bound.
             (host, if *port == 0 { context.local.port() } else { *port })
+        }
+        Some(Advertised::Auto) if is_from_host => {
+            (reached(), config.ottla.published_port(context.local.port()))
         }
         Some(Advertised::Auto) | None => (reached(), context.local.port()),
     }

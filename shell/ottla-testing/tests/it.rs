@@ -1,0 +1,44 @@
+//! The embedded broker, as a user's test sees it.
+
+use ottla_client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
+use ottla_env::os::OsEnv;
+use ottla_testing::TestBroker;
+
+/// Sends a record to `orders`, and returns its offset.
+async fn send(kafka: &TestBroker) -> i64 {
+    let options = ClientOptions::new(kafka.bootstrap_servers());
+    let client =
+        Client::connect(OsEnv::new().expect("threads"), options).await.expect("a connection");
+    let producer = Producer::new(client, ProducerOptions::default()).expect("valid options");
+    producer
+        .send_and_wait(ProducerRecord::new("orders", "one"))
+        .await
+        .expect("an acknowledgement")
+        .offset
+}
+
+#[tokio::test]
+async fn brokers_are_apart_keep_records_over_a_restart_and_leave_nothing() {
+    let start =
+        || TestBroker::builder().set("auto.create.topics.enable", false).topic("orders", 1).start();
+    let (mut first, second) = (start().unwrap(), start().unwrap());
+    assert_eq!((send(&first).await, send(&second).await), (0, 0));
+    let (address, folder) = (first.bootstrap_servers().to_owned(), first.data_dir().to_owned());
+    first.restart().unwrap();
+    assert_eq!((first.bootstrap_servers(), send(&first).await), (&*address, 1));
+    assert!(folder.try_exists().unwrap());
+    drop(first);
+    assert!(!folder.try_exists().unwrap());
+}
+
+#[test]
+fn a_failed_start_names_its_cause() {
+    for (builder, cause) in [
+        (TestBroker::builder().set("num.partition", 3), "did you mean num.partitions?"),
+        (TestBroker::builder().set("num.partitions", "many"), "many"),
+        (TestBroker::builder().topic("no spaces", 1), "no spaces"),
+    ] {
+        let error = builder.start().unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

@@ -1,0 +1,163 @@
+//! The defaults of a node in Ottla's container image. They follow the images of Apache Kafka, Confluent and Bitnami, and
+//! every setting of the user wins over them. Outside the image this module changes nothing.
+
+use std::io;
+use std::path::Path;
+
+use ottla_config::parse::properties;
+use ottla_config::{Advertised, BrokerConfig, Layers, Setting, SettingOrigin, data_dir, list};
+use ottla_env::Disk;
+use ottla_env::os::{self, OsDisk};
+use ottla_log::kafka_dir::META_PROPERTIES;
+
+/// The image sets this variable.
+pub(crate) const VARIABLE: &str = "OTTLA_IMAGE";
+/// The data directories of the other images. Ours comes last, because the engine always mounts a volume there.
+const DATA_DIRS: [&str; 4] =
+    ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/var/lib/kafka/data"];
+/// Connections from the host of Docker Desktop may come from this address instead of the gateway's.
+const DOCKER_DESKTOP: &str = "192.168.65.1";
+/// Bitnami's packaged file sets these to 1. With Kafka's defaults, its clusters of two would have no groups.
+const BITNAMI_ONES: [&str; 3] = [
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
+];
+
+/// Whether this process runs in the image.
+pub(crate) fn is_image() -> bool {
+    std::env::var_os(VARIABLE).is_some_and(|value| !value.is_empty())
+}
+
+/// Adds the image's defaults to the user's settings. Returns warnings for the log.
+pub(crate) fn complete(settings: &mut Vec<Setting>) -> Result<Vec<String>, String> {
+    if !is_image() {
+        return Ok(Vec::new());
+    }
+    // `KAFKA_X: ${X}` in a compose file gives an empty variable, which the start scripts skip.
+    settings
+        .retain(|set| variable(set).is_none() || !set.value.trim().is_empty() || may_be_empty(set));
+    let given = Layers::new(settings.clone());
+    let mut defaults = listener_defaults(&given);
+    if !given.is_set("log.dirs") && !given.is_set("log.dir") {
+        let found = volume().map_err(|error| {
+            format!("cannot find out which volume has the data: {error}; set KAFKA_LOG_DIRS")
+        })?;
+        defaults.push(("log.dirs", found.to_owned()));
+    }
+    if settings.iter().filter_map(variable).any(|name| name.starts_with("KAFKA_CFG_")) {
+        defaults.extend(BITNAMI_ONES.map(|key| (key, "1".to_owned())));
+    }
+    let mut warnings = Vec::new();
+    // In Kubernetes the gateway's address also stands for other pods.
+    if std::env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
+        match os::default_gateways() {
+            Ok(found) => {
+                let found = found.iter().map(ToString::to_string).chain([DOCKER_DESKTOP.into()]);
+                defaults.push(("ottla.gateway.addresses", found.collect::<Vec<_>>().join(",")));
+            }
+            Err(error) => warnings.push(format!("cannot find the container's gateway: {error}")),
+        }
+    }
+    for (key, value) in defaults.into_iter().filter(|(key, _)| !given.is_set(key)) {
+        let origin = SettingOrigin::Environment { variable: VARIABLE.into() };
+        settings.push(Setting { key: key.into(), value, origin });
+    }
+    warnings.extend(keep_stored_cluster_id(settings));
+    Ok(warnings)
+}
+
+/// Says what the node cannot know about its addresses, and how to tell it.
+pub(crate) fn address_notes(config: &BrokerConfig) -> Vec<String> {
+    if config.ottla.gateway_addresses.is_empty() {
+        return Vec::new();
+    }
+    let clients = config.listeners.iter().filter(|listener| !listener.is_controller);
+    let notes = clients.filter(|listener| listener.advertised == Advertised::Auto).map(|listener| {
+        let (name, inside) = (&listener.name, listener.port);
+        format!(
+            "listener {name} tells clients on the container's host localhost:{}, and other containers the address that \
+             they used. If the host publishes another port, set OTTLA_GATEWAY_PORTS=HOST_PORT:{inside}. For clients on \
+             other machines, or to reach several brokers from the host, set \
+             KAFKA_ADVERTISED_LISTENERS={name}://HOST:HOST_PORT",
+            config.ottla.published_port(inside)
+        )
+    });
+    notes.collect()
+}
+
+/// The entries of a data directory's `meta.properties`; `None` if the directory is not formatted.
+pub(crate) fn stored_identity(folder: &str) -> io::Result<Option<Layers>> {
+    let bytes = OsDisk.read_file_if_any(&Path::new(folder).join(META_PROPERTIES), 1 << 16)?;
+    // The node reports a damaged file when it opens the directory.
+    let parse = |bytes: Vec<u8>| properties::parse(folder, &String::from_utf8_lossy(&bytes));
+    Ok(bytes.map(|bytes| Layers::new(parse(bytes).unwrap_or_default())))
+}
+
+fn variable(setting: &Setting) -> Option<&str> {
+    match &setting.origin {
+        SettingOrigin::Environment { variable } => Some(variable),
+        SettingOrigin::File { .. } | SettingOrigin::Flag { .. } => None,
+    }
+}
+
+/// An empty value of these keys turns something off, or is a password.
+fn may_be_empty(setting: &Setting) -> bool {
+    ["ssl.", "sasl.", "ottla.gateway.", "ottla.http.", "cleanup.policy"]
+        .iter()
+        .any(|part| setting.key.contains(part))
+}
+
+/// The packaged files of the other images have a listener CONTROLLER at port 9093, and compose files rely on it.
+fn listener_defaults(given: &Layers) -> Vec<(&'static str, String)> {
+    let words = |key| list::elements(given.set_value(key).unwrap_or_default());
+    let roles = words("process.roles");
+    let mut defaults = Vec::new();
+    let is_packaged = roles.contains(&"controller")
+        && !given.is_set("listeners")
+        && words("advertised.listeners")
+            .iter()
+            .all(|word| *word == "auto" || word.starts_with("PLAINTEXT:"));
+    if is_packaged {
+        let clients = if roles.contains(&"broker") { "PLAINTEXT://:9092," } else { "" };
+        defaults.push(("listeners", format!("{clients}CONTROLLER://:9093")));
+    }
+    if is_packaged || words("listeners").iter().any(|word| word.starts_with("CONTROLLER:")) {
+        defaults.push(("controller.listener.names", "CONTROLLER".to_owned()));
+    }
+    defaults
+}
+
+/// The first of the known folders that has data, or else the first on a volume.
+fn volume() -> io::Result<&'static str> {
+    for folder in DATA_DIRS {
+        let path = Path::new(folder).join(META_PROPERTIES);
+        let named = |error| {
+            let advice = OsDisk.advice(&path, &error).unwrap_or_default();
+            io::Error::other(format!("{folder}: {error} ({advice})"))
+        };
+        if OsDisk.try_exists(&path).map_err(named)? {
+            return Ok(folder);
+        }
+    }
+    let mut mounts = os::mount_points()?;
+    // With a read-only root, /tmp is often in memory.
+    mounts.retain(|mount| mount != Path::new("/") && mount != Path::new("/tmp"));
+    let is_mounted =
+        |folder: &&str| mounts.iter().any(|mount| Path::new(folder).starts_with(mount));
+    let [.., ours] = DATA_DIRS;
+    Ok(DATA_DIRS.into_iter().find(is_mounted).unwrap_or(ours))
+}
+
+/// The other images use `CLUSTER_ID` only to format, and start scripts make a new one each time. Controllers still
+/// reject a node with another cluster's data.
+fn keep_stored_cluster_id(settings: &mut Vec<Setting>) -> Option<String> {
+    const KEY: &str = "ottla.cluster.id";
+    let given = Layers::new(settings.clone());
+    let set = given.fixed(KEY)?;
+    let name = variable(set).filter(|name| !name.starts_with("OTTLA_"))?;
+    let identity = stored_identity(&data_dir(&given)).ok()??;
+    let stored = identity.set_value("cluster.id").filter(|stored| *stored != set.value.trim())?;
+    settings.retain(|setting| setting.key != KEY);
+    Some(format!("{name}={} has no effect: the volume belongs to cluster {stored}", set.value))
+}

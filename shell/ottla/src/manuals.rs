@@ -1,0 +1,92 @@
+//! Shell completion and man pages. Both come from the definition of the command line.
+
+use std::path::Path;
+
+use clap::{Command, CommandFactory};
+use clap_complete::env::Shells;
+use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate};
+use ottla_env::Disk;
+use ottla_env::os::OsDisk;
+
+use crate::cli::Cli;
+use crate::commands::ClusterFlags;
+use crate::commands::names::LiveNames;
+use crate::exit::Exit;
+use crate::output;
+
+/// The shell sets this variable when it asks for completions.
+const VARIABLE: &str = "OTTLA_COMPLETE";
+
+/// If a shell asks for completions, answers and ends the process.
+pub(crate) fn complete() {
+    CompleteEnv::with_factory(|| with_live_names(Cli::command(), "")).var(VARIABLE).complete();
+}
+
+/// `ottla completion SHELL`: prints the script that makes the shell ask.
+pub(crate) fn completion(shell: &str) -> Exit {
+    let mut script = Vec::new();
+    let shells = Shells::builtins();
+    let shell = shells.completer(shell);
+    match shell
+        .map(|shell| shell.write_registration(VARIABLE, "ottla", "ottla", "ottla", &mut script))
+    {
+        Some(Ok(())) => {
+            output::print(&String::from_utf8_lossy(&script));
+            Exit::Done
+        }
+        _ => Exit::Failed,
+    }
+}
+
+/// `ottla man DIR`: writes a page for each command.
+pub(crate) fn man(folder: &Path) -> Exit {
+    match OsDisk
+        .create_dir_all(folder)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), folder))
+    {
+        Ok(()) => Exit::Done,
+        Err(error) => {
+            output::complain(&format!("error: cannot write to {}: {error}", folder.display()));
+            Exit::Failed
+        }
+    }
+}
+
+fn with_live_names(command: Command, parent: &str) -> Command {
+    let name = command.get_name().to_owned();
+    let command = command.mut_args(|argument| {
+        let names = match argument.get_id().as_str() {
+            _ if !argument.get_action().takes_values() => return argument,
+            "topic" | "topics" => LiveNames::Topics,
+            "name" | "names" if parent == "topic" && name != "create" => LiveNames::Topics,
+            "group" | "groups" => LiveNames::Groups,
+            _ => return argument,
+        };
+        argument.add(ArgValueCandidates::new(move || candidates(names)))
+    });
+    command.mut_subcommands(|subcommand| with_live_names(subcommand, &name))
+}
+
+fn candidates(names: LiveNames) -> Vec<CompletionCandidate> {
+    let bootstrap =
+        typed(&["-b", "--bootstrap", "--bootstrap-server", "--brokers"], "OTTLA_BOOTSTRAP");
+    let cluster = ClusterFlags {
+        bootstrap: bootstrap.unwrap_or_else(|| "localhost:9092".to_owned()),
+        timeout: 1,
+        command_config: typed(&["--command-config"], "OTTLA_COMMAND_CONFIG").map(Into::into),
+    };
+    // Anybody can name a group, and bash inserts a completion without quoting it.
+    let is_plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
+    let candidate = |name: String| CompletionCandidate::new(&name).hide(name.starts_with("__"));
+    names.ask(&cluster).into_iter().filter(is_plain).map(candidate).collect()
+}
+
+/// The value of a flag on the line being typed, or else of its variable.
+fn typed(flags: &[&str], variable: &str) -> Option<String> {
+    let words: Vec<String> =
+        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    // Bash splits words at colons and equals signs.
+    let line = words.join("\0").replace("\0:\0", ":").replace("\0=\0", "=");
+    let mut words = line.split(['\0', '=']).skip_while(|word| !flags.contains(word));
+    words.nth(1).map(str::to_owned).or_else(|| std::env::var(variable).ok())
+}

@@ -1,0 +1,40 @@
+//! Tells the program that has started a node how the node is: systemd by its socket, Testcontainers by a log line.
+
+use std::convert::Infallible;
+
+use ottla_env::Env;
+use ottla_env::os::{self, OsEnv};
+
+use crate::output::announce;
+
+/// The node accepts clients. With `as_kafka` it also prints the words that scripts look for in Kafka's log.
+pub(crate) fn ready(node_id: i32, as_kafka: bool) {
+    if as_kafka {
+        announce(&format!(
+            "In Kafka's words: Transitioning from RECOVERY to RUNNING; [KafkaServer id={node_id}] started \
+             (kafka.server.KafkaServer); [KafkaRaftServer nodeId={node_id}] Kafka Server started \
+             (kafka.server.KafkaRaftServer)\n"
+        ));
+    }
+    notify("READY=1");
+}
+
+/// The node begins to stop.
+pub(crate) fn stopping() {
+    notify("STOPPING=1");
+}
+
+/// Shows systemd that the node lives. The network threads drive the timer, so the messages end if all of them hang.
+pub(crate) async fn feed_watchdog(env: &OsEnv) -> Infallible {
+    let Some(limit) = os::systemd_watchdog() else { return std::future::pending().await };
+    loop {
+        env.sleep(limit / 3).await;
+        notify("WATCHDOG=1");
+    }
+}
+
+fn notify(state: &str) {
+    if let Err(error) = os::notify_systemd(state) {
+        tracing::warn!(%error, "cannot send {state} to systemd (NOTIFY_SOCKET)");
+    }
+}

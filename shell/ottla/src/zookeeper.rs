@@ -1,0 +1,9 @@
+//! Brokers whose settings name ZooKeeper and no other node. Ottla keeps no metadata in ZooKeeper: the brokers only meet
+//! there, to learn which of them is the controller (ADR 23).
+
+mod wire;
+
+mod session;
+
+pub(crate) mod meeting;
+pub(crate) mod stand_in;
