@@ -1,0 +1,76 @@
+"""The binary that goes into a package: how it is built, and what it needs to run."""
+
+import platform
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+PACKAGING = Path(__file__).resolve().parent.parent
+REPOSITORY = PACKAGING.parent
+DEBIAN_NAMES = {"x86_64": "amd64", "aarch64": "arm64"}
+ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64"}
+SUMMARY = "Event streaming broker that is compatible with Apache Kafka"
+
+
+class Binary:
+    """A build of Ottla for Linux."""
+
+    def __init__(self, path: Path, native: Path | None) -> None:
+        self.content = path.read_bytes()
+        if self.content[:4] != b"\x7fELF" or self.content[18:20] not in ELF_MACHINES:
+            sys.exit(f"{path} is not a Linux binary for x86_64 or aarch64")
+        self.machine = ELF_MACHINES[self.content[18:20]]
+        if self.machine != platform.machine() and not native:
+            sys.exit(f"{path} is for {self.machine}; add --native with the same version for this machine")
+        self.native = (native or path).resolve()
+        self.architecture = DEBIAN_NAMES[self.machine]
+        self.version = self.ask("version").split()[1]
+        # The minor version of the oldest glibc that runs it; None for a static binary.
+        self.glibc = max(map(int, re.findall(rb"\0GLIBC_2\.(\d+)", self.content)), default=None)
+
+    def ask(self, *arguments: str | Path) -> str:
+        return output(self.native, *arguments)
+
+    def link_scripts(self, folder: Path, target: str) -> None:
+        """Makes Kafka's script names in `folder` lead to `target`."""
+        made = fresh(folder / ".scripts")
+        self.ask("scripts", "link", made)
+        for script in made.iterdir():
+            (folder / script.name).symlink_to(target)
+        shutil.rmtree(made)
+
+
+def output(*command: str | Path, folder: Path | None = None) -> str:
+    return subprocess.run(command, cwd=folder, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def put(path: Path, content: str | bytes, mode: int = 0o644) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content.encode() if isinstance(content, str) else content)
+    path.chmod(mode)
+
+
+def fresh(folder: Path) -> Path:
+    if folder.exists():
+        shutil.rmtree(folder)
+    folder.mkdir(parents=True)
+    return folder
+
+
+def build_release() -> Path:
+    output("cargo", "build", "--release", "--locked", "-p", "ottla", "--target-dir", "target", folder=REPOSITORY)
+    return REPOSITORY / "target/release/ottla"
+
+
+def build_static(machine: str, profile: str, out: Path) -> Path:
+    """Zig compiles the parts in C, because it brings musl for both processors."""
+    if not shutil.which("cargo-zigbuild"):
+        sys.exit("static binaries need cargo-zigbuild and zig: pip install cargo-zigbuild ziglang")
+    target = f"{machine}-unknown-linux-musl"
+    output("rustup", "target", "add", target, folder=REPOSITORY)
+    flags = ["--profile", profile, "--target", target, "--target-dir", "target"]
+    output("cargo", "zigbuild", "--locked", "-p", "ottla", *flags, folder=REPOSITORY)
+    built = REPOSITORY / "target" / target / ("debug" if profile == "dev" else profile) / "ottla"
+    return Path(shutil.copy(built, out / f"ottla-{machine}-linux"))

@@ -1,0 +1,165 @@
+"""The image, used as compose files and start scripts use the images of Apache Kafka, Confluent and Bitnami."""
+
+import re
+import signal
+import subprocess
+from typing import Any
+
+from compose import READY, Project
+from containers import Container, Host, Spec, expect, run, until
+from installed import KAFKAJS, PACKAGING
+
+SHAPES = PACKAGING / "compose"
+MEETS = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper"}
+IMPATIENT = {"KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS": "300"}
+
+
+def start(host: Host, **flags: Any) -> Container:
+    return Container(host, Spec(**flags)).start()
+
+
+def on_host(host: Host, script: str) -> str:
+    return run("chroot", host.root, "sh", "-ec", script)
+
+
+def refused(container: Container, *texts: str) -> None:
+    expect(container.wait(), 1)
+    for text in texts:
+        container.wait_for(text)
+
+
+def kafkajs_uses_a_file_for_bitnami(host: Host) -> None:
+    project = Project(host, SHAPES / "with-zookeeper.yml").up()
+    run("node", KAFKAJS / "producer.js")
+    project.down()
+    project.up()
+    printed = host.scratch / "consumed"
+    with printed.open("w") as output, subprocess.Popen(["node", KAFKAJS / "consumer.js"], stdout=output, stderr=output) as consumer:
+        try:
+            until("the consumer's records", lambda: "hello world" in printed.read_text())
+        finally:
+            consumer.kill()
+    expect(re.findall("value: '(.*)'", printed.read_text()), ["Hello KafkaJS user!", "hello world"])
+
+
+def brokers_that_name_only_zookeeper_are_one_cluster(host: Host) -> None:
+    project = Project(host, SHAPES / "three-with-zookeeper.yml").up()
+    project.containers["green"].shell("echo one | ottla produce orders")
+    # The controller stops last, so that no broker waits for it.
+    project.containers = dict(sorted(project.containers.items(), key=lambda one: "this broker joins" in one[1].log()))
+    project.down()
+    # The new containers have other host names and addresses.
+    expect(project.up().containers["blue"].shell("ottla consume orders --num 1 --group readers"), "one\n")
+
+
+def brokers_never_become_separate_clusters(host: Host) -> None:
+    def broker(volume: str, variables: dict[str, str]) -> Container:
+        return start(host, variables=variables, volumes={"/var/lib/kafka/data": volume})
+
+    refused(broker("new", MEETS | IMPATIENT), "cannot ask ZooKeeper", "KAFKA_CONTROLLER_QUORUM_VOTERS=")
+    for number, name in enumerate(["zookeeper", "second"], 1):
+        ensemble = {"ZOO_SERVERS": "zookeeper:2888:3888,second:2888:3888", "ZOO_SERVER_ID": str(number)}
+        start(host, names=[name], variables=ensemble).wait_for("stands in")
+    first = broker("first", MEETS).wait_for(READY)
+    member = broker("member", {"KAFKA_ZOOKEEPER_CONNECT": "second"}).wait_for(READY).wait_for("joins 1001@")
+    refused(broker("new", MEETS | IMPATIENT | {"KAFKA_BROKER_ID": "1002"}), "has this broker.id")
+    broker("own", {}).wait_for(READY).stop()
+    refused(broker("own", MEETS | IMPATIENT), "has a cluster of its own")
+    first.stop(signal.SIGKILL)
+    refused(broker("new", MEETS | IMPATIENT), "metadata is not running")
+    member.stop(signal.SIGKILL)
+    refused(broker("member", MEETS | IMPATIENT), "metadata is not running")
+    refused(broker("member", {"KAFKA_BROKER_ID": "1002"}), "found its controller through ZooKeeper")
+    # A single broker may give ZooKeeper up, or take it on.
+    broker("first", {"KAFKA_BROKER_ID": "1001"}).wait_for(READY)
+    broker("own", MEETS).wait_for(READY)
+
+
+def a_cluster_survives_a_node(host: Host) -> None:
+    project = Project(host, SHAPES / "cluster.yml").up()
+    on_host(host, "ottla topic create t -b 127.0.0.1:19092; echo one | ottla produce t -b 127.0.0.1:19092")
+    expect(project.containers["kafka-1"].stop(), 0)
+    expect(project.containers["kafka-2"].shell("echo two | ottla produce t; ottla consume t --num 2"), "one\ntwo\n")
+
+
+def any_user_runs_it_read_only_in_64_mib_as_process_1(host: Host) -> str:
+    node = start(host, user="12345:54321", read_only=True, memory_mib=64, entrypoint=["/etc/kafka/docker/run"])
+    expect(node.wait_for(READY).shell("readlink /proc/1/exe; touch /tmp/file || echo no"), "/usr/bin/ottla\nno\n")
+    node.shell("ottla topic create t -p 6; ottla perf produce t --records 10000 --record-bytes 10000")
+    expect(node.shell("ottla consume t --exit --format '%o\\n' | wc -l"), "10000\n")
+    # Pages of the binary do not count: the kernel drops them at the limit, and a debug build has many.
+    peak = node.memory_kib("VmHWM") - node.memory_kib("RssFile")
+    expect(peak < 64 << 10, True)
+    expect(node.stop(signal.SIGINT), 0)
+    return f"peak {peak >> 10} MiB"
+
+
+def a_volume_keeps_its_cluster_and_names_its_owner(host: Host) -> None:
+    volumes = {"/bitnami/kafka": "records"}
+    start(host, tag="bitnami", volumes=volumes, variables={"CLUSTER_ID": "A" * 21 + "w"}).wait_for(READY).stop()
+    refused(start(host, volumes=volumes), "belongs to user 1001", "chown -R 1000")
+    again = start(host, tag="bitnami", volumes=volumes, variables={"CLUSTER_ID": "B" * 21 + "w"})
+    again.wait_for(READY).wait_for("the volume belongs to cluster AAAA")
+
+
+def init_scripts_run_once_and_a_mounted_file_counts(host: Host) -> None:
+    folder = host.scratch / "init"
+    folder.mkdir()
+    (folder / "1.sh").write_text("echo ran >> /bitnami/runs\nottla topic create early &\n")
+    (folder / "server.properties").write_text("num.partitions=7\r\n", "utf-16")
+    volumes = {"/docker-entrypoint-initdb.d": folder, "/mnt/shared/config": folder}
+    node = start(host, volumes={**volumes, "/bitnami": "records"}).wait_for(READY)
+    until("the topic", lambda: "early" in node.shell("ottla topic list"))
+    expect(node.stop(), 0)
+    described = "kafka-topics.sh --bootstrap-server localhost:9092 --describe | grep -o 'PartitionCount: .'"
+    expect(node.start().wait_for(READY).shell(f"cat /bitnami/runs; {described}"), "ran\nPartitionCount: 7\n")
+    (folder / "1.sh").write_text("false\n")
+    refused(start(host, volumes=volumes), "1.sh ended with code 1")
+
+
+def each_client_is_told_an_address_that_it_reaches(host: Host) -> None:
+    ask = "kafka-broker-api-versions --bootstrap-server"
+    node = start(host, names=["kafka"], ports=[(9092, 9092)]).wait_for("OTTLA_GATEWAY_PORTS=HOST_PORT:9092")
+    other = start(host, ports=[(29092, 9092)], variables={"OTTLA_GATEWAY_PORTS": "29092:9092"}).wait_for(READY)
+    for port in [9092, 29092]:
+        expect(on_host(host, f"{ask} 127.0.0.1:{port}").split()[0], f"localhost:{port}")
+    expect(other.shell(f"{ask} kafka:9092").split()[0], f"{node.address}:9092")
+    refused(start(host, variables={"OTTLA_GATEWAY_PORTS": "29092"}), "is not HOST_PORT:CONTAINER_PORT")
+
+
+def start_scripts_may_format_and_start_zookeeper(host: Host) -> None:
+    script = """echo clientPort=2999 > zoo.properties; zookeeper-server-start zoo.properties &
+        cd /etc/confluent/docker; . ./bash-config; sed -i /ZOOKEEPER/d configure; : > ensure
+        echo 'kafka-storage format -c /etc/kafka/kafka.properties -t $(kafka-storage random-uuid)' >> configure
+        export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://$(hostname -i):9092 KAFKA_ZOOKEEPER_CONNECT=localhost:2999
+        ./configure; ./launch"""
+    node = start(host, command=["sh", "-c", script], variables={"KAFKA_BROKER_ID": "5"})
+    node.wait_for("[KafkaServer id=5] started").wait_for("Transitioning from RECOVERY to RUNNING")
+
+
+def the_stop_script_stops_only_what_the_start_script_started(host: Host) -> None:
+    node = start(host, command=["ottla", "--set", "client.id=kafka-server-start"]).wait_for(READY)
+    for number in [2, 3]:
+        settings = [f"node.id={number}", f"log.dirs=/tmp/{number}", f"listeners=PLAINTEXT://:909{number + 2}"]
+        node.shell(f"bin/kafka-server-start.sh -daemon config/server.properties --override {' --override '.join(settings)}")
+        node.shell(f"ottla topic list -b localhost:909{number + 2}")
+    running = "pgrep -fl 'ottla kafka-[s]erver' | wc -l"
+    node.shell("kafka-server-stop.sh --node-id=2")
+    until("node 2 to stop", lambda: node.shell(running) == "1\n")
+    node.shell("ottla topic list -b localhost:9095; kafka-server-stop")
+    until("node 3 to stop", lambda: node.shell(running) == "0\n")
+    expect(node.shell("kafka-server-stop || echo $?; ottla topic list >&2"), "No kafka server to stop\n1\n")
+
+
+CASES = [
+    kafkajs_uses_a_file_for_bitnami,
+    brokers_that_name_only_zookeeper_are_one_cluster,
+    brokers_never_become_separate_clusters,
+    a_cluster_survives_a_node,
+    any_user_runs_it_read_only_in_64_mib_as_process_1,
+    a_volume_keeps_its_cluster_and_names_its_owner,
+    init_scripts_run_once_and_a_mounted_file_counts,
+    each_client_is_told_an_address_that_it_reaches,
+    start_scripts_may_format_and_start_zookeeper,
+    the_stop_script_stops_only_what_the_start_script_started,
+]

@@ -1,0 +1,115 @@
+"""The packages, installed in a temporary folder and used there."""
+
+import gzip
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from containers import WAIT_SECONDS, expect, run
+
+PACKAGING = Path(__file__).resolve().parent.parent
+KAFKAJS = PACKAGING.parent / "conformance/kafkajs"
+MAIN_JOB = """ottla topic create test-topic >&2
+echo 'Hello Ottla user!' | ottla produce test-topic
+ottla consume test-topic --exit"""
+# An application's variable that would stop a broker.
+HOSTILE = {"KAFKA_NUM_PARTITIONS": "many"}
+
+IN_NODE = """
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { binary, start } from 'ottla'
+const kafka = await start({ topics: { orders: 3 }, settings: { 'auto.create.topics.enable': false } })
+execFileSync(binary, ['produce', 'orders', '-b', kafka.bootstrapServers], { input: 'one' })
+process.stdout.write(execFileSync(binary, ['consume', 'orders', '--exit', '-b', kafka.bootstrapServers]))
+await kafka.stop()
+assert.match(kafka.log(), /stopped/)
+await assert.rejects(start({ settings: { 'num.partitions': 'few' } }), /few/)
+await assert.rejects(start({ topics: { 'no spaces': 1 } }), /no spaces/)
+"""
+IN_PYTHON = """
+import concurrent.futures, subprocess, unittest, ottla
+with concurrent.futures.ThreadPoolExecutor() as threads:
+    started = threads.submit(ottla.Broker, {"auto.create.topics.enable": False}, {"orders": 3})
+with started.result() as kafka:
+    subprocess.run([ottla.BINARY, "produce", "orders", "-b", kafka.bootstrap_servers], input=b"one", check=True)
+    subprocess.run([ottla.BINARY, "consume", "orders", "--exit", "-b", kafka.bootstrap_servers], check=True)
+assert "stopped" in kafka.log()
+unittest.TestCase().assertRaisesRegex(ottla.StartError, "few", ottla.Broker, {"num.partitions": "few"})
+"""
+
+
+def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -> None:
+    root = scratch / "debian"
+    run("dpkg-deb", "--extract", next(scratch.glob("*.deb")), root)
+    expect(b"partitions" in gzip.decompress((root / "usr/share/man/man1/ottla-topic-create.1.gz").read_bytes()), True)
+    unit = (root / "usr/lib/systemd/system/ottla.service").read_text()
+    command = [f"{root}{word}" if word[0] == "/" else word for word in unit.split("ExecStart=")[1].splitlines()[0].split()]
+    command += ["--data=data", "--listen=127.0.0.1:0", "--set=ottla.http.listen=off"]
+    systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    systemd.bind(f"{root}/notify")
+    systemd.settimeout(WAIT_SECONDS)
+    variables = {"NOTIFY_SOCKET": f"{root}/notify", "WATCHDOG_USEC": "1500000"}
+    with systemd, (root / "log").open("w") as log:
+        node = subprocess.Popen(command, cwd=root, env=variables, stdout=log, stderr=subprocess.DEVNULL)
+        try:
+            expect([systemd.recv(64), systemd.recv(64)], [b"READY=1", b"WATCHDOG=1"])
+            use_commands(root, (root / "log").read_text().splitlines()[1].split()[1])
+            node.terminate()
+            while (message := systemd.recv(64)) == b"WATCHDOG=1":
+                pass
+            expect((message, node.wait(WAIT_SECONDS)), (b"STOPPING=1", 0))
+        finally:
+            node.kill()
+
+
+def use_commands(root: Path, address: str) -> None:
+    def shell(script: str) -> str:
+        variables = {"PATH": f"{root}/usr/bin:{root}/usr/lib/ottla/bin:/usr/bin:/bin", "OTTLA_BOOTSTRAP": address}
+        return run("bash", "-c", script, cwd=root, env=variables)
+
+    def completed(line: str) -> str:
+        typed = f"COMP_WORDS=({line}); COMP_CWORD={len(line.split()) - 1}; COMP_TYPE=9"
+        asked = f"_clap_complete_ottla ottla {line.split()[-1]}; echo ${{COMPREPLY[@]}}"
+        return shell(f". usr/share/bash-completion/completions/ottla; {typed}; {asked}").strip()
+
+    expect(shell(MAIN_JOB), "Hello Ottla user!\n")
+    expect(shell(f"kafka-topics.sh --list --bootstrap-server {address}"), "test-topic\n")
+    shell("ottla consume test-topic -n 1 -g readers; ottla consume test-topic -n 1 -g 'read; exit'")
+    lines = ["ottla prod", f"ottla consume -b {address.replace(':', ' : ')} te", "ottla group describe re"]
+    expect([completed(line) for line in lines], ["produce", "test-topic", "readers"])
+
+
+def the_npm_package_runs_a_broker(scratch: Path) -> None:
+    folder = scratch / "node"
+    run("npm", "install", "--offline", "--no-audit", "--cache", folder / "cache", "--prefix", folder, next(scratch.glob("*.tgz")))
+    use_in(folder, "node", "--input-type=module", "--eval", IN_NODE)
+
+
+def the_wheel_runs_a_broker(scratch: Path) -> None:
+    folder = scratch / "python"
+    run(sys.executable, "-m", "pip", "install", "--no-index", "--target", folder, next(scratch.glob("*.whl")))
+    use_in(folder, sys.executable, "-c", IN_PYTHON)
+
+
+def use_in(folder: Path, *command: str) -> None:
+    (folder / "temporary").mkdir()
+    expect(run(*command, cwd=folder, env={**os.environ, **HOSTILE, "TMPDIR": f"{folder}/temporary"}), "one\n")
+    expect(os.listdir(folder / "temporary"), [])
+
+
+def the_helm_chart_is_well_formed(_scratch: Path) -> str:
+    if not shutil.which("helm"):
+        return "skipped: helm is not installed"
+    return run("helm", "lint", "--strict", PACKAGING / "helm/ottla").splitlines()[-1]
+
+
+CASES = [
+    the_debian_package_does_the_main_job_and_reports_to_systemd,
+    the_npm_package_runs_a_broker,
+    the_wheel_runs_a_broker,
+    the_helm_chart_is_well_formed,
+]
