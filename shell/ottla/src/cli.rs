@@ -12,6 +12,7 @@ use crate::commands::consume::Consume;
 use crate::commands::group::GroupCommand;
 use crate::commands::perf::PerfCommand;
 use crate::commands::produce::Produce;
+use crate::commands::scripts::ScriptsCommand;
 use crate::commands::topic::TopicCommand;
 use crate::commands::txn::TxnCommand;
 use crate::commands::user::UserCommand;
@@ -55,6 +56,9 @@ pub(crate) enum Command {
     /// Measure how fast a cluster takes and returns records.
     #[command(subcommand)]
     Perf(PerfCommand),
+    /// List and link the names of Kafka's scripts. `ottla kafka-topics …` runs one, and `ottla cat` takes kcat's flags.
+    #[command(subcommand)]
+    Scripts(ScriptsCommand),
     /// Make certificates for development, and check certificates.
     #[command(subcommand)]
     Cert(CertCommand),

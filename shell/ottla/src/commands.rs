@@ -10,17 +10,15 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ottla_client::{Client, ClientOptions, ClientSecurity};
 use ottla_env::os::OsEnv;
+use ottla_scripts::{position, template, text_input};
 
 use crate::exit::Exit;
 use crate::output;
 
 mod failure;
 mod login;
-mod position;
 mod record_json;
 mod table;
-mod template;
-mod text_input;
 
 pub(crate) mod acl;
 pub(crate) mod cluster;
@@ -29,6 +27,7 @@ pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod perf;
 pub(crate) mod produce;
+pub(crate) mod scripts;
 pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod user;

@@ -1,5 +1,6 @@
 //! The `ottla` binary: broker, controller and command-line tool in one program.
 
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -28,7 +29,10 @@ fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, output::log);
-    let cli = Cli::parse();
+    let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
+        ControlFlow::Break(exit) => return exit,
+        ControlFlow::Continue(line) => Cli::parse_from(line),
+    };
     let exit = match cli.command {
         None => server::run(&cli.server),
         Some(Command::Server(flags)) => server::run(&flags),
@@ -41,6 +45,7 @@ fn main() -> ExitCode {
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
+        Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Version) => {

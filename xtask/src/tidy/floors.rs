@@ -17,6 +17,7 @@ const FLOORS: [(&str, &str, u8); 20] = [
     ("shell", "ottla-tls", 0),
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 1),
+    ("shell", "ottla-scripts", 2),
     ("shell", "ottla-broker", 3),
     ("shell", "ottla", 4),
     ("shell", "ottla-sim", 4),

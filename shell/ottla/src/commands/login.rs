@@ -42,7 +42,7 @@ pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     Ok(security)
 }
 
-fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, String> {
+pub(super) fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, String> {
     let name = value("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
     let protocol = SecurityProtocol::parse(&name).ok_or_else(|| {
         format!(

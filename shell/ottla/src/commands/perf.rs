@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use ottla_scripts::schedule;
 
 use super::Format;
 use crate::exit::Exit;
 use crate::output;
 
-mod schedule;
 mod summary;
 
 mod meter;

@@ -7,6 +7,7 @@ use ottla_client::{Acks, Client, Delivery, Producer, ProducerOptions};
 use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
+use ottla_scripts::properties::{acks, compression};
 
 use super::topic::key_value;
 use super::{ClusterFlags, CommandResult};
@@ -143,18 +144,4 @@ async fn settle(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandResult<
         }
     }
     Ok(())
-}
-
-pub(super) fn compression(text: &str) -> Result<Compression, String> {
-    let known = Compression::from_name(text);
-    known.ok_or_else(|| format!("\"{text}\" is not none, gzip, snappy, lz4 or zstd"))
-}
-
-pub(super) fn acks(text: &str) -> Result<Acks, String> {
-    match text {
-        "0" => Ok(Acks::None),
-        "1" => Ok(Acks::Leader),
-        "all" | "-1" => Ok(Acks::All),
-        other => Err(format!("\"{other}\" is not 0, 1 or all")),
-    }
 }

@@ -9,11 +9,11 @@ use ottla_env::Env;
 use ottla_env::os::{OsEnv, shutdown_signal};
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
+use ottla_scripts::properties::{acks, compression};
 
 use super::load::{self, LoadPlan};
 use super::meter::Meter;
 use super::schedule::{Payload, SendSchedule};
-use crate::commands::produce::{acks, compression};
 use crate::commands::{ClusterFlags, CommandResult, Format};
 use crate::exit::Exit;
 

@@ -1,7 +1,6 @@
 //! Reads standard input and makes a record of each line.
 
 use std::collections::VecDeque;
-use std::io::BufRead;
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use ottla_protocol::Str;
 
 use super::{Input, Produce};
 use crate::commands::record_json::{self, KeptFields};
-use crate::commands::text_input::TextInput;
+use crate::commands::text_input::{TextInput, read_some};
 use crate::commands::{CommandResult, Failure};
 
 /// A read of standard input that has begun.
@@ -130,13 +129,4 @@ fn text_record(line: &[u8], topic: &Str, flags: &Produce) -> Result<ProducerReco
         value,
         ..ProducerRecord::default()
     })
-}
-
-/// Reads the input that is available, or waits for at least one byte; empty at the end. Lines typed by hand are sent at
-/// once, and pipes are read in large pieces.
-fn read_some() -> std::io::Result<Vec<u8>> {
-    let mut input = std::io::stdin().lock();
-    let some = input.fill_buf()?.to_vec();
-    input.consume(some.len());
-    Ok(some)
 }

@@ -7,11 +7,9 @@ use ottla_client::offsets::{Isolation, OffsetSpec};
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::os::OsEnv;
 
-use super::CommandResult;
-
 /// A position whose offset is not yet known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Position {
+pub enum Position {
     Beginning,
     End,
     Offset(i64),
@@ -46,13 +44,13 @@ impl FromStr for Position {
 }
 
 /// Finds the offset of a position in each partition. A time after the last record means the end.
-pub(super) async fn find(
+pub async fn find(
     admin: &Admin<OsEnv>,
     partitions: &[TopicPartition],
     position: Position,
     isolation: Isolation,
     now_ms: i64,
-) -> CommandResult<BTreeMap<TopicPartition, i64>> {
+) -> ottla_client::Result<BTreeMap<TopicPartition, i64>> {
     let ask = |spec: OffsetSpec| {
         let wanted: Vec<_> = partitions.iter().map(|p| (p.clone(), spec)).collect();
         async move { admin.list_offsets(&wanted, isolation).await }
@@ -113,7 +111,7 @@ fn ago_ms(text: &str) -> Result<i64, String> {
 }
 
 /// Milliseconds since 1970 of an RFC 3339 time. The time of day, its fraction and the zone (UTC) are optional.
-fn timestamp_ms(text: &str) -> Option<i64> {
+pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
     let (date, time) = match text.split_once(['T', ' ']) {
         Some((date, time)) => (date, time),
         None => (text, "00:00:00Z"),
@@ -154,7 +152,7 @@ fn zone_minutes(zone: &str) -> Option<i64> {
 }
 
 /// Days since 1970-01-01 in the Gregorian calendar. Years begin in March here, so that the leap day is the last day.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
+pub(crate) fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
     year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468

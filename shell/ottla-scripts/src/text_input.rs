@@ -1,6 +1,8 @@
 //! Splits standard input into lines. PowerShell writes UTF-16 with a byte order mark, which is converted to UTF-8.
 //! Input without a mark is passed on as bytes.
 
+use std::io::BufRead;
+
 const MARKS: [(&[u8], Encoding); 3] = [
     (b"\xef\xbb\xbf", Encoding::Bytes),
     (b"\xff\xfe", Encoding::Utf16(u16::from_le_bytes)),
@@ -10,16 +12,18 @@ const MARKS: [(&[u8], Encoding); 3] = [
 /// Longest line. No broker accepts a record of this size, and without a limit an endless line would fill the memory.
 const LINE_BYTES_MAX: usize = 128 << 20;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 enum Encoding {
     /// Too few bytes have arrived to decide.
+    #[default]
     Unknown,
     Bytes,
     Utf16(fn([u8; 2]) -> u16),
 }
 
 /// Input that arrives in pieces.
-pub(super) struct TextInput {
+#[derive(Default)]
+pub struct TextInput {
     encoding: Encoding,
     /// Bytes that are not yet decoded: part of a mark or of a character.
     raw: Vec<u8>,
@@ -28,8 +32,8 @@ pub(super) struct TextInput {
 }
 
 impl TextInput {
-    pub(super) fn new() -> Self {
-        TextInput { encoding: Encoding::Unknown, raw: Vec::new(), text: Vec::new() }
+    pub fn new() -> Self {
+        Self::default()
     }
 
     /// Adds a piece, and returns the completed lines without line ends. An empty piece marks the end of the input,
@@ -37,7 +41,7 @@ impl TextInput {
     ///
     /// # Errors
     /// The input has the mark of UTF-16 and is not valid UTF-16, or a line is too long.
-    pub(super) fn take(&mut self, piece: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
+    pub fn take(&mut self, piece: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
         let ended = piece.is_empty();
         if self.raw.is_empty() {
             self.raw = piece;
@@ -94,6 +98,15 @@ fn take_lines(buffer: &mut Vec<u8>, searched: usize) -> Vec<Vec<u8>> {
     let whole = std::mem::replace(buffer, rest);
     let lines = whole[..end].split(|byte| *byte == b'\n');
     lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line).to_vec()).collect()
+}
+
+/// Reads the input that is available, or waits for at least one byte; empty at the end. Lines typed by hand are sent at
+/// once, and pipes are read in large pieces.
+pub fn read_some() -> std::io::Result<Vec<u8>> {
+    let mut input = std::io::stdin().lock();
+    let some = input.fill_buf()?.to_vec();
+    input.consume(some.len());
+    Ok(some)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use ottla_client::ConsumedRecord;
 
 /// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Template {
+pub struct Template {
     parts: Vec<TemplatePart>,
 }
 
@@ -25,7 +25,7 @@ const TOKENS: &str = "tpoekvsKVSTdhHi";
 
 impl Template {
     /// Parses a format string.
-    pub(crate) fn parse(text: &str) -> Result<Template, String> {
+    pub fn parse(text: &str) -> Result<Template, String> {
         let mut characters = text.chars().peekable();
         let parts = parse_parts(&mut characters, TOKENS)?;
         match characters.next() {
@@ -35,7 +35,7 @@ impl Template {
     }
 
     /// Appends a record. `number` is its position in the output, counted from 1.
-    pub(super) fn write(&self, record: &ConsumedRecord, number: u64, into: &mut Vec<u8>) {
+    pub fn write(&self, record: &ConsumedRecord, number: u64, into: &mut Vec<u8>) {
         for part in &self.parts {
             match part {
                 TemplatePart::Text(text) => into.extend_from_slice(text),

@@ -6,19 +6,19 @@ use bytes::Bytes;
 
 /// Evenly spaced records.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct SendSchedule {
+pub struct SendSchedule {
     /// Records a second.
-    pub(super) rate: f64,
+    pub rate: f64,
 }
 
 impl SendSchedule {
     /// Time from the beginning of the run until a record is due. Records are numbered from 0.
-    pub(super) fn due(self, number: u64) -> Duration {
+    pub fn due(self, number: u64) -> Duration {
         Duration::try_from_secs_f64(number as f64 / self.rate).unwrap_or(Duration::MAX)
     }
 
     /// Number of records that are due within a time; at least one.
-    pub(super) fn count(self, within: Duration) -> u64 {
+    pub fn count(self, within: Duration) -> u64 {
         let exact = within.as_secs_f64() * self.rate;
         // Rounding errors of the product must not add a record.
         ((exact - exact * 1e-12).ceil() as u64).max(1)
@@ -26,29 +26,29 @@ impl SendSchedule {
 }
 
 /// Contents of records: random letters, which compress somewhat but not too well.
-pub(super) struct Payload {
+pub struct Payload {
     letters: Bytes,
     record_bytes: usize,
 }
 
 /// Bytes of the stamp: the run's number and the time when the record was due.
-pub(super) const STAMP_BYTES: usize = 16;
+pub const STAMP_BYTES: usize = 16;
 
 impl Payload {
     /// Random bytes that [`Payload::new`] needs for records of this size.
-    pub(super) fn random_bytes(record_bytes: usize) -> usize {
+    pub fn random_bytes(record_bytes: usize) -> usize {
         const VARIETY: usize = 1 << 16;
         record_bytes + VARIETY
     }
 
     /// Makes records of `record_bytes` from `random`, which must be at least as long.
-    pub(super) fn new(mut random: Vec<u8>, record_bytes: usize) -> Payload {
+    pub fn new(mut random: Vec<u8>, record_bytes: usize) -> Payload {
         random.iter_mut().for_each(|byte| *byte = b'A' + *byte % 26);
         Payload { record_bytes: record_bytes.min(random.len()), letters: random.into() }
     }
 
     /// The value of a record. All values share memory.
-    pub(super) fn value(&self, number: u64) -> Bytes {
+    pub fn value(&self, number: u64) -> Bytes {
         // A prime number, so that every position is used.
         const STEP: u64 = 7919;
         let places = (self.letters.len() - self.record_bytes + 1) as u64;
@@ -57,7 +57,7 @@ impl Payload {
     }
 
     /// The value of a record with a stamp over its first bytes.
-    pub(super) fn stamped(&self, number: u64, run: u64, due_ns: u64) -> Bytes {
+    pub fn stamped(&self, number: u64, run: u64, due_ns: u64) -> Bytes {
         let mut value = self.value(number).to_vec();
         value.resize(self.record_bytes.max(STAMP_BYTES), b'A');
         value[..8].copy_from_slice(&run.to_be_bytes());
@@ -67,7 +67,7 @@ impl Payload {
 }
 
 /// When a record of this run was due; `None` for records of other runs.
-pub(super) fn due_ns(value: &[u8], run: u64) -> Option<u64> {
+pub fn due_ns(value: &[u8], run: u64) -> Option<u64> {
     let (of, rest) = value.split_first_chunk::<8>()?;
     let due = rest.first_chunk::<8>()?;
     (u64::from_be_bytes(*of) == run).then(|| u64::from_be_bytes(*due))

@@ -1,0 +1,110 @@
+//! Requests that several scripts send, where the admin of `ottla-client` tells less than they print.
+
+use ottla_client::{Error, Target, TopicPartition};
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest};
+use ottla_protocol::{ErrorCode, Request, Str};
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::call::OsAdmin;
+use crate::error::{ScriptResult, fail};
+
+/// Kafka's codes of the resources that have settings.
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+
+/// Time that a broker gets for a change.
+pub(crate) const TIMEOUT_MS: i32 = 30_000;
+
+/// Sends a request with retries. `errors` picks the codes and messages from the answer, and the first error counts.
+pub(crate) async fn ask<R: Request>(
+    admin: &OsAdmin,
+    target: Target,
+    request: &R,
+    errors: impl Fn(&R::Response) -> Vec<(i16, Option<&str>)>,
+) -> ScriptResult<R::Response> {
+    let doing = || format!("complete {}", R::KEY.name());
+    let check = |answer: &R::Response| {
+        errors(answer).into_iter().try_for_each(|(code, text)| Error::check(code, doing, text))
+    };
+    let answered = admin.client().retry(target, request, |answer| match check(answer) {
+        // Kafka calls this error retriable, but a mistyped name stays wrong.
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+        other => other,
+    });
+    let answer = answered.await?;
+    check(&answer)?;
+    Ok(answer)
+}
+
+pub(crate) async fn api_versions(
+    admin: &OsAdmin,
+    target: Target,
+) -> ScriptResult<ApiVersionsResponse> {
+    let request = ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    };
+    ask(admin, target, &request, |answer| vec![(answer.error_code, None)]).await
+}
+
+/// All settings of a resource, with their synonyms.
+pub(crate) async fn settings(
+    admin: &OsAdmin,
+    resource_type: i8,
+    name: &str,
+) -> ScriptResult<Vec<DescribeConfigsResourceResult>> {
+    let resource_name = Str::copy_from(name);
+    let resource = DescribeConfigsResource {
+        resource_type,
+        resource_name,
+        configuration_keys: None,
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![resource],
+        include_synonyms: true,
+        ..Default::default()
+    };
+    let answered = ask(admin, Target::Any, &request, |answer| {
+        answer.results.iter().map(|one| (one.error_code, one.error_message.as_deref())).collect()
+    });
+    Ok(answered.await?.results.into_iter().flat_map(|one| one.configs).collect())
+}
+
+/// The partitions of topics that must exist.
+pub(crate) async fn partitions(
+    admin: &OsAdmin,
+    names: &[Str],
+) -> ScriptResult<Vec<TopicPartition>> {
+    let cluster = admin.client().topics(names, false).await?;
+    let topics = names.iter().filter_map(|name| cluster.topic(name));
+    Ok(topics
+        .flat_map(|topic| {
+            topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index))
+        })
+        .collect())
+}
+
+/// A regular expression for whole names of topics.
+pub(crate) struct TopicPattern(Regex);
+
+impl TopicPattern {
+    pub(crate) fn new(text: &str) -> ScriptResult<Self> {
+        let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
+        // The text must be valid alone: `a)|(b` would break out of the anchors.
+        let whole = build(text).and_then(|_| build(&format!("^(?:{text})$")));
+        whole.map(Self).or_else(|_| fail(format!("{text} is an invalid regex.")))
+    }
+
+    /// As `--topic` takes it: a comma means "or", and spaces and surrounding quotes are dropped.
+    pub(crate) fn of_list(text: &str) -> ScriptResult<Self> {
+        Self::new(text.trim().replace(',', "|").replace(' ', "").trim_matches(['"', '\'']))
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name.as_bytes())
+    }
+}
