@@ -35,11 +35,7 @@ class Binary:
 
     def link_scripts(self, folder: Path, target: str) -> None:
         """Makes Kafka's script names in `folder` lead to `target`."""
-        made = fresh(folder / ".scripts")
-        self.ask("scripts", "link", made)
-        for script in made.iterdir():
-            (folder / script.name).symlink_to(target)
-        shutil.rmtree(made)
+        self.ask("scripts", "link", folder, "--target", target)
 
 
 def output(*command: str | Path, folder: Path | None = None) -> str:

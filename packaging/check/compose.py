@@ -148,7 +148,7 @@ def try_file(host: Host, file: Path, top: Path | None) -> str:
 
 
 def tag_of(service: dict[str, Any]) -> str:
-    image = service.get("image", "")
+    image = str(service.get("image"))
     return next((tag for pattern, tag in TAGS.items() if re.search(f"(^|/)({pattern})(:|@|$)", image)), "")
 
 

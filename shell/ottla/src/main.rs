@@ -1,5 +1,6 @@
 //! The `ottla` binary: broker, controller and command-line tool in one program.
 
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -37,7 +38,10 @@ fn main() -> ExitCode {
         return exit.into();
     }
     manuals::complete();
-    let cli = Cli::parse();
+    let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
+        ControlFlow::Break(exit) => return exit,
+        ControlFlow::Continue(line) => Cli::parse_from(line),
+    };
     let exit = match cli.command {
         None => server::run(&cli.server),
         Some(Command::Server(flags)) => server::run(&flags),
@@ -50,6 +54,7 @@ fn main() -> ExitCode {
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
+        Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Completion { shell }) => manuals::completion(&shell),

@@ -8,18 +8,17 @@ use ottla_env::Disk;
 use ottla_env::os::{self, OsDisk, OsProcess, Sibling};
 
 use crate::cli::ServerFlags;
+use crate::commands::scripts::SERVER_SCRIPTS;
 use crate::exit::Exit;
 use crate::zookeeper::stand_in;
 use crate::{loading, output, server};
 
-const KAFKA_START: &str = "kafka-server-start";
-const KAFKA_STOP: &str = "kafka-server-stop";
-const ZOOKEEPER_START: &str = "zookeeper-server-start";
-const ZOOKEEPER_STOP: &str = "zookeeper-server-stop";
-/// The scripts of this module, without `.sh`.
-pub(crate) const NAMES: [&str; 4] = [KAFKA_START, KAFKA_STOP, ZOOKEEPER_START, ZOOKEEPER_STOP];
+const KAFKA_START: &str = SERVER_SCRIPTS[0];
+const KAFKA_STOP: &str = SERVER_SCRIPTS[1];
+const ZOOKEEPER_START: &str = SERVER_SCRIPTS[2];
+const ZOOKEEPER_STOP: &str = SERVER_SCRIPTS[3];
 
-/// Runs the script that this process was called as, if it is one of [`NAMES`].
+/// Runs the script that this process was called as, if it is one of [`SERVER_SCRIPTS`].
 pub(crate) fn run() -> Option<Exit> {
     let words: Vec<String> =
         std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -39,7 +38,7 @@ pub(crate) fn run() -> Option<Exit> {
 /// The script and its arguments. The name is the program's, or the first argument as `-daemon` passes it.
 fn called(words: &[String]) -> Option<(&'static str, &[String])> {
     let program = Path::new(words.first()?).file_name()?.to_str()?;
-    let known = |word: &str| NAMES.into_iter().find(|name| *name == word.trim_end_matches(".sh"));
+    let known = |word: &str| SERVER_SCRIPTS.into_iter().find(|name| *name == word.trim_end_matches(".sh"));
     known(program)
         .map(|name| (name, &words[1..]))
         .or_else(|| Some((known(words.get(1)?)?, &words[2..])))
