@@ -4,6 +4,7 @@
 //!
 //! | node | cluster id |
 //! |--|--|
+//! | has data, and `CLUSTER_ID` or `KAFKA_KRAFT_CLUSTER_ID` | the id in the data directory, with a warning if they differ |
 //! | has `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` or `ottla.cluster.id` | this one. Data of another cluster is rejected |
 //! | has data | the id in the data directory |
 //! | has no other nodes in its configuration | a random id |
@@ -18,8 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ClientOptions;
-use ottla_config::{BrokerConfig, VoterAddress};
+use ottla_config::{BrokerConfig, SettingOrigin, VoterAddress};
 use ottla_env::{Disk, Env};
+use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::META_PROPERTIES;
 use ottla_protocol::messages::DescribeClusterRequest;
@@ -34,7 +36,7 @@ mod founder;
 mod porter;
 
 /// Folder of the metadata log in the data directory.
-const METADATA_FOLDER: &str = "__cluster_metadata-0";
+pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// File in that folder once the node has taken part in a quorum.
 pub(crate) const QUORUM_STATE: &str = "quorum-state";
 /// File in that folder once the node was formatted with the first voters.
@@ -106,9 +108,33 @@ pub(crate) async fn begin<E: Env>(
     };
     tokio::select! {
         biased;
-        begun = deciding => begun,
+        begun = deciding => prefer_disk(env, config, begun?),
         never = porter::answer(env, cell, doors) => match never {},
     }
+}
+
+/// The id on the disk wins over the variables of Kafka's images: they may have a new value in each container, while the
+/// volume stays.
+fn prefer_disk<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    begun: Beginning,
+) -> Result<Beginning, FormatError> {
+    let origin = config.layers.fixed("ottla.cluster.id").map(|set| &set.origin);
+    let variable = match origin {
+        Some(SettingOrigin::Environment { variable }) if !variable.contains("OTTLA_") => variable,
+        _ => return Ok(begun),
+    };
+    let found = read_identity(env.disk(), Path::new(&config.data_dir));
+    let found = found.map_err(|error| FormatError::DataDir(error.advised(env.disk())))?;
+    let Some(on_disk) = found.map(|found| found.cluster_id) else { return Ok(begun) };
+    if begun.cluster_id.as_ref() != Some(&on_disk) {
+        tracing::warn!(
+            "{variable} is ignored, because the data directory belongs to cluster {on_disk}; set it to this id, or \
+             use an empty directory for a new cluster"
+        );
+    }
+    Ok(Beginning { cluster_id: Some(on_disk), ..begun })
 }
 
 /// Whether this node has taken part in a metadata quorum, or was formatted for one. Also true if the disk cannot be

@@ -30,6 +30,8 @@ mod crew;
 
 mod broker;
 
+pub mod storage;
+
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 

@@ -166,6 +166,12 @@ pub trait Disk: Clone + Send + Sync + 'static {
         LARGE_WRITE_BYTES
     }
 
+    /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
+    /// uses a simulated disk.
+    fn is_shared(&self) -> bool {
+        false
+    }
+
     /// Tells an operator how to solve an error that a call on `path` returned: which limit to
     /// raise, or whose file to change. `None` if the disk has nothing to add to the error.
     fn advice(&self, _path: &Path, _error: &io::Error) -> Option<String> {

@@ -17,9 +17,8 @@ use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::flusher::{Flusher, run_retention};
 use crate::handles::Handles;
-use crate::kafka_dir::META_PROPERTIES;
 use crate::kafka_dir::dir_name;
-use crate::kafka_dir::meta_properties::{self, MetaProperties};
+use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
@@ -29,6 +28,11 @@ use crate::removal::remove_leftovers;
 use crate::space;
 use crate::volume::{CheckpointCount, CleanerNotes, Volume};
 use crate::wal::{Wal, WalSession};
+
+mod identity;
+
+use identity::identify;
+pub use identity::{random_id, read_identity, write_identity};
 
 /// Pause after a sync that failed for a reason that passes by itself, such as a full disk.
 const SYNC_PAUSE: Duration = Duration::from_millis(200);
@@ -472,60 +476,6 @@ fn run_needed<E: Env>(
         work.await;
         if volume.wal.check().is_ok() && !volume.wal.is_sealed() {
             volume.env.fail_node(&format!("the thread {name} has stopped unexpectedly"));
-        }
-    }
-}
-
-/// Reads `meta.properties`. In a new directory, writes it.
-fn identify<E: Env>(env: &E, options: &DataDirOptions) -> Result<MetaProperties, OpenError> {
-    let path = options.path.join(META_PROPERTIES);
-    let bytes =
-        env.disk().read_file_if_any(&path, 1 << 16).map_err(DiskError::at("read", &path))?;
-    let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-    let found = if text.is_empty() { None } else { Some(meta_properties::parse(&text)) };
-    let known = match found {
-        None => None,
-        Some(Ok(known)) => Some(known),
-        Some(Err(error)) => return Err(OpenError::Corrupt { path, what: error.to_string() }),
-    };
-    if let Some(known) = &known {
-        let cluster = options.cluster_id.as_ref().filter(|id| **id != known.cluster_id);
-        if known.node_id != options.node_id || cluster.is_some() {
-            let what = format!(
-                "it belongs to node {} of cluster {}, but this is node {}{}; choose another directory or correct the \
-                 configuration",
-                known.node_id,
-                known.cluster_id,
-                options.node_id,
-                cluster.map_or(String::new(), |id| format!(" of cluster {id}"))
-            );
-            return Err(OpenError::Foreign { path, what });
-        }
-        if known.directory_id.is_some() {
-            return Ok(known.clone());
-        }
-    }
-    let cluster_id = known.map(|known| known.cluster_id).or_else(|| options.cluster_id.clone());
-    let identity = MetaProperties {
-        cluster_id: cluster_id.unwrap_or_else(|| random_id(env).to_string()),
-        node_id: options.node_id,
-        directory_id: Some(random_id(env)),
-    };
-    let text = meta_properties::format(&identity, &format!("{}", env.wall_ms()));
-    env.disk().replace_file(&path, text.as_bytes()).map_err(DiskError::at("write", &path))?;
-    Ok(identity)
-}
-
-/// A random id. Like Kafka's ids, its text does not begin with a dash.
-fn random_id<E: Env>(env: &E) -> Uuid {
-    loop {
-        let mut bytes = [0; 16];
-        env.fill_random(&mut bytes);
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        let id = Uuid(bytes);
-        if !id.to_string().starts_with('-') {
-            return id;
         }
     }
 }

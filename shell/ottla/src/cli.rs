@@ -61,6 +61,12 @@ pub(crate) enum Command {
     /// Explain, list and check settings.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Format and inspect data directories, and hand them back to Apache Kafka.
+    #[command(disable_help_flag = true)]
+    Storage {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
     /// Print the version.
     Version,
 }

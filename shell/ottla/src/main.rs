@@ -17,6 +17,7 @@ mod logging;
 
 mod config_command;
 mod server;
+mod storage;
 
 use cli::{Cli, Command};
 use exit::Exit;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Cert(command)) => commands::cert::run(command),
         Some(Command::Config(command)) => config_command::run(&command),
+        Some(Command::Storage { words }) => storage::run(&words),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
             Exit::Done

@@ -36,6 +36,7 @@ mod describe;
 mod election_file;
 mod endpoints;
 mod fetch;
+pub(crate) mod first_snapshot;
 mod insist;
 mod links;
 mod metadata_log;

@@ -8,7 +8,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
+use rustix::io::Errno;
 
 use super::advice;
 use super::calls::watched;
@@ -20,7 +21,7 @@ use crate::disk::{Disk, Entry, FileKind, LockError, Metadata, OpenOptions};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsDisk;
 
-/// A flock(2) lock. The kernel releases it when the process ends.
+/// A lock of flock(2), and one of fcntl(2) for Apache Kafka. The kernel releases them when the process ends.
 #[derive(Debug)]
 pub struct OsLock(#[allow(dead_code)] fs::File);
 
@@ -108,9 +109,18 @@ impl Disk for OsDisk {
             .truncate(false)
             .open(path)
             .map_err(LockError::Io)?;
-        let locked = uninterrupted(|| Ok(flock(&file, FlockOperation::NonBlockingLockExclusive)?));
-        match locked {
-            Ok(()) => Ok(OsLock(file)),
+        // Java locks with fcntl(2). On most file systems the two kinds of lock do not see each other. On NFS they
+        // do, even in one process: there the last call fails, and the lock of flock(2) keeps Java out.
+        let exclusive = FlockOperation::NonBlockingLockExclusive;
+        if matches!(fcntl_lock(&file, exclusive), Err(Errno::AGAIN | Errno::ACCESS)) {
+            return Err(LockError::Held);
+        }
+        let _not_held = fcntl_lock(&file, FlockOperation::NonBlockingUnlock);
+        match uninterrupted(|| Ok(flock(&file, exclusive)?)) {
+            Ok(()) => {
+                let _same_lock = fcntl_lock(&file, exclusive);
+                Ok(OsLock(file))
+            }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(LockError::Held),
             Err(error) => Err(LockError::Io(error)),
         }
@@ -124,6 +134,10 @@ impl Disk for OsDisk {
         }
         let free = found.f_bavail.saturating_mul(found.f_frsize);
         Ok((free, found.f_blocks.saturating_mul(found.f_frsize)))
+    }
+
+    fn is_shared(&self) -> bool {
+        true
     }
 
     fn advice(&self, path: &Path, error: &io::Error) -> Option<String> {

@@ -23,6 +23,7 @@ use crate::log::{DataDir, LogError};
 mod write;
 
 pub(super) use write::format;
+pub(crate) use write::write_first;
 
 const SUFFIX: &str = ".checkpoint";
 const PART: &str = ".part";

@@ -1,5 +1,6 @@
 //! Writes snapshots, and deletes the records and older snapshots that a new one replaces.
 
+use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
@@ -12,7 +13,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_raft::{OffsetAndEpoch, RaftEvent, VoterSet};
 
 use super::super::{RaftDriver, voters};
-use super::{BOOTSTRAP, PART, name};
+use super::{BOOTSTRAP, BYTES_MAX, Contents, PART, name};
 use crate::log::LogError;
 
 /// A batch is closed once its records have this many bytes.
@@ -85,13 +86,34 @@ impl<E: Env> RaftDriver<E> {
 }
 
 /// Writes the bootstrap snapshot for a quorum that begins with this node and that others may join, like Kafka's
-/// `format --standalone`. It may be repeated after a crash.
+/// `format --standalone`. It may be repeated after a crash. It keeps the records and voters that a storage tool wrote.
 pub(in super::super) fn format<E: Env>(
     env: &E,
     folder: &Path,
     first: &VoterSet,
 ) -> std::io::Result<()> {
-    let whole = encode(BOOTSTRAP, env.wall_ms(), Some(first), &[])?;
+    let (disk, path) = (env.disk(), folder.join(name(BOOTSTRAP)));
+    let mut known = Contents { voters: None, records: Vec::new() };
+    if disk.is_shared()
+        && let Some(whole) = disk.read_file_if_any(&path, BYTES_MAX)?
+    {
+        let damaged =
+            |error| Error::new(ErrorKind::InvalidData, format!("its first snapshot: {error}"));
+        known = Contents::of(&whole.into()).map_err(damaged)?;
+    }
+    let voters = known.voters.as_ref().unwrap_or(first);
+    disk.replace_file(&path, &encode(BOOTSTRAP, env.wall_ms(), Some(voters), &known.records)?)
+}
+
+/// Makes the folder of the metadata log, and writes the bootstrap snapshot.
+pub(crate) fn write_first<E: Env>(
+    env: &E,
+    folder: &Path,
+    voters: Option<&VoterSet>,
+    records: &[MetadataRecord],
+) -> std::io::Result<()> {
+    let whole = encode(BOOTSTRAP, env.wall_ms(), voters, records)?;
+    env.disk().create_dir_all(folder)?;
     env.disk().replace_file(&folder.join(name(BOOTSTRAP)), &whole)
 }
 

@@ -1,0 +1,93 @@
+//! The node and the cluster that a data directory belongs to.
+
+use std::path::Path;
+
+use ottla_env::{Disk, Env};
+use ottla_protocol::Uuid;
+
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::kafka_dir::META_PROPERTIES;
+use crate::kafka_dir::meta_properties::{self, MetaProperties};
+use crate::options::DataDirOptions;
+
+/// Reads `meta.properties`. In a new directory, writes it.
+pub(super) fn identify<E: Env>(
+    env: &E,
+    options: &DataDirOptions,
+) -> Result<MetaProperties, OpenError> {
+    let path = options.path.join(META_PROPERTIES);
+    let known = read_identity(env.disk(), &options.path)?;
+    if let Some(known) = &known {
+        let cluster = options.cluster_id.as_ref().filter(|id| **id != known.cluster_id);
+        if known.node_id != options.node_id || cluster.is_some() {
+            let what = format!(
+                "it belongs to node {} of cluster {}, but this is node {}{}; choose another directory or correct the \
+                 configuration",
+                known.node_id,
+                known.cluster_id,
+                options.node_id,
+                cluster.map_or(String::new(), |id| format!(" of cluster {id}"))
+            );
+            return Err(OpenError::Foreign { path, what });
+        }
+        if known.directory_id.is_some() {
+            return Ok(known.clone());
+        }
+    }
+    let cluster_id = known.map(|known| known.cluster_id).or_else(|| options.cluster_id.clone());
+    let identity = MetaProperties {
+        cluster_id: cluster_id.unwrap_or_else(|| random_id(env).to_string()),
+        node_id: options.node_id,
+        directory_id: Some(random_id(env)),
+    };
+    write_identity(env, &options.path, &identity)?;
+    Ok(identity)
+}
+
+/// A random id. Like Kafka's ids, its text does not begin with a dash.
+pub fn random_id<E: Env>(env: &E) -> Uuid {
+    loop {
+        let mut bytes = [0; 16];
+        env.fill_random(&mut bytes);
+        bytes[6] = bytes[6] & 0x0f | 0x40;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
+        let id = Uuid(bytes);
+        if !id.to_string().starts_with('-') {
+            return id;
+        }
+    }
+}
+
+/// Reads `meta.properties`. `None` if the directory is not formatted.
+///
+/// # Errors
+/// If the file cannot be read, is damaged, or is that of a broker with ZooKeeper.
+pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProperties>, OpenError> {
+    let path = root.join(META_PROPERTIES);
+    let bytes = disk.read_file_if_any(&path, 1 << 16).map_err(DiskError::at("read", &path))?;
+    let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    if text.lines().any(|line| line.trim() == "version=0") {
+        let what = "Apache Kafka wrote it in ZooKeeper mode, so the settings of its topics, their replicas and the ACLs \
+                    are in ZooKeeper and not here. Its data is untouched. To keep it, migrate the cluster to KRaft with \
+                    Kafka 3.9, then start Ottla on this directory. To begin without it, choose an empty directory or \
+                    volume";
+        return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
+    }
+    let found = (!text.is_empty()).then(|| meta_properties::parse(&text)).transpose();
+    found.map_err(|error| OpenError::Corrupt { path, what: error.to_string() })
+}
+
+/// Replaces `meta.properties`.
+///
+/// # Errors
+/// Those of the disk.
+pub fn write_identity<E: Env>(
+    env: &E,
+    root: &Path,
+    identity: &MetaProperties,
+) -> Result<(), DiskError> {
+    let path = root.join(META_PROPERTIES);
+    let text = meta_properties::format(identity, &format!("{}", env.wall_ms()));
+    env.disk().replace_file(&path, text.as_bytes()).map_err(DiskError::at("write", &path))
+}

@@ -1,0 +1,91 @@
+//! `ottla storage`: work on a node's data directories. It takes the verbs and flags of `kafka-storage.sh`, and has its
+//! output and exit codes.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Parser};
+use ottla_config::BrokerConfig;
+use ottla_env::os::{self, OsEnv};
+use ottla_log::data_dir::random_id;
+
+use crate::cli::ServerFlags;
+use crate::exit::Exit;
+use crate::{loading, output};
+
+mod features;
+mod format;
+mod info;
+mod scram;
+
+/// Format and inspect data directories, and hand them back to Apache Kafka.
+#[derive(Debug, Parser)]
+#[command(name = "ottla storage", no_binary_name = true, bin_name = "ottla storage")]
+#[command(infer_long_args = true, args_override_self = true)]
+enum StorageCommand {
+    /// Prepare empty directories for a cluster. A node also does this by itself.
+    Format(format::FormatFlags),
+    /// Show the directories of a node, and its ids.
+    Info(StorageSources),
+    /// Print a new id for a cluster or a directory.
+    RandomUuid,
+}
+
+/// Sources of the node's configuration. Environment variables count as they do for `ottla server`.
+#[derive(Debug, Args)]
+struct StorageSources {
+    /// The node's configuration file.
+    #[arg(short, long, value_name = "FILE", env = "OTTLA_CONFIG")]
+    config: Option<PathBuf>,
+    /// Data directory (log.dirs).
+    #[arg(short, long, value_name = "DIR")]
+    data: Option<String>,
+    /// A setting; repeat the flag for more.
+    #[arg(long = "set", value_name = "KEY=VALUE", alias = "override")]
+    settings: Vec<String>,
+}
+
+/// Runs the command with the words after its name. Every failure exits with 1, as in Kafka's tool: wrong flags too.
+pub(crate) fn run(words: &[OsString]) -> Exit {
+    let outcome = match StorageCommand::try_parse_from(words) {
+        Ok(command) => os::run(Some(1), |env| carry_out(env, command))
+            .unwrap_or_else(|error| Err(format!("cannot start threads: {error}"))),
+        Err(error) if error.use_stderr() => Err(error.to_string()),
+        Err(help) => {
+            output::print(&help.to_string());
+            Ok(Exit::Done)
+        }
+    };
+    outcome.unwrap_or_else(|message| {
+        output::complain(message.trim_end());
+        Exit::Failed
+    })
+}
+
+async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> {
+    match command {
+        StorageCommand::Format(flags) => format::run(&env, &flags).await?,
+        StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),
+        StorageCommand::RandomUuid => output::print(&format!("{}\n", random_id(&env))),
+    }
+    Ok(Exit::Done)
+}
+
+impl StorageSources {
+    fn load(&self) -> Result<BrokerConfig, String> {
+        let flags = ServerFlags {
+            config: self.config.clone(),
+            data: self.data.clone(),
+            settings: self.settings.clone(),
+            ..ServerFlags::default()
+        };
+        let loaded = loading::load(&flags).map_err(|errors| errors.join("\n"))?;
+        BrokerConfig::build(loaded.layers)
+            .map_err(|errors| errors.iter().map(|error| format!("{error}\n")).collect())
+    }
+}
+
+/// All directories of a node. The first has the metadata log.
+fn directories(config: &BrokerConfig) -> Vec<&Path> {
+    std::iter::once(&config.data_dir).chain(&config.more_data_dirs).map(Path::new).collect()
+}
