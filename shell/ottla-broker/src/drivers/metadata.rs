@@ -189,8 +189,11 @@ impl<E: Env> MetadataDriver<E> {
                 return Err(MetadataError::Batch { offset: from, error });
             }
         }
-        // The high watermark is 0 until a leader has committed a record.
-        if high_watermark > 0 && !loader.is_loaded {
+        // The high watermark is the log start until a leader has reported one. The snapshot alone may be older than the
+        // logs on this node: it would take the log of a topic that was created again for that of a deleted one.
+        let offsets = log.offsets();
+        let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
+        if high_watermark > 0 && is_current && !loader.is_loaded {
             let image = Arc::new(loader.machine.image().clone());
             self.replica.open(&image, &loader.removed_topics).await?;
             loader.is_loaded = true;
