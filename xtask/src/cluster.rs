@@ -19,7 +19,7 @@ use node::{ClusterNode, Software};
 /// Limit for a cluster to answer after a start.
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// Any sixteen bytes, in base64 as Kafka writes them.
-const CLUSTER_ID: &str = "b3R0bGEtY2hhb3MtMDAwMQ";
+pub(crate) const CLUSTER_ID: &str = "b3R0bGEtY2hhb3MtMDAwMQ";
 /// Release version for formatting Kafka's data directories.
 const RELEASE: &str = "4.3";
 

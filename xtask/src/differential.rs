@@ -47,7 +47,7 @@ fn play(args: &[String]) -> Result<(), String> {
 }
 
 /// Removes an option and its value from the arguments, and returns the value.
-fn take(args: &mut Vec<String>, name: &str) -> Option<String> {
+pub(crate) fn take(args: &mut Vec<String>, name: &str) -> Option<String> {
     let at = args.iter().position(|word| word == name)?;
     let value = args.get(at + 1).cloned();
     args.drain(at..(at + 2).min(args.len()));

@@ -11,6 +11,7 @@ mod differential;
 mod faults;
 mod fuzz;
 mod instructions;
+mod migration;
 mod oracle;
 mod released;
 mod sim;
@@ -42,6 +43,8 @@ const USAGE: &str = "usage: cargo xtask COMMAND
                           kill, pause and disconnect nodes of a real cluster under load, then check all records
   mixed [--layout A,B,C] [--kafka VERSION] [--help]
                           the same for clusters of Ottla and Apache Kafka
+  migration [--nodes 3] [--steps N] [--kafka VERSION] [--help]
+                          replace nodes of Apache Kafka by Ottla on their own data, and back
   faults [--every K] [--only CALL:PART] [--at N] [--error E] [--help]
                           make each system call of the real binary on its data fail in turn, then check all records
   sim [--seconds S] [--only NAME] [--start X] [--short]
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
         Some("instructions") => instructions::run(rest),
         Some("chaos") => chaos::run(rest),
         Some("mixed") => chaos::run_mixed(rest),
+        Some("migration") => migration::run(rest),
         Some("sim") => sim::run(rest),
         Some("torture") => torture::run(rest),
         Some("suites") => suites::run(rest),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
-use ottla_env::{Env, Task};
+use ottla_env::{Disk, Env, Task};
 use ottla_metadata::authorizer::Authorizer;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -164,7 +164,7 @@ impl<E: Env> Broker<E> {
         let Beginning { cluster_id, founds_quorum } = beginning.map_err(StartError::Format)?;
         let shares = shares(&env, &config);
         crew.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
-        let options = data_dir_options(&config, cluster_id.as_deref(), &shares);
+        let options = data_dir_options(env.disk(), &config, cluster_id.as_deref(), &shares);
         let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut crew).await?;
         let bound: Vec<(String, SocketAddr)> =
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
@@ -475,6 +475,7 @@ fn shares<E: Env>(env: &E, config: &BrokerConfig) -> Shares {
 
 /// The options for each data directory. The first has the metadata log.
 fn data_dir_options(
+    disk: &impl Disk,
     config: &BrokerConfig,
     cluster_id: Option<&str>,
     shares: &Shares,
@@ -487,6 +488,7 @@ fn data_dir_options(
         },
         node_id: config.node_id,
         cluster_id: cluster_id.map(str::to_owned),
+        expects_kafka: disk.is_shared(),
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),

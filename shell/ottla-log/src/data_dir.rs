@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ottla_env::{Disk, Env, LockError, Task};
+use ottla_env::{Disk, Env, Task};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
@@ -17,12 +17,12 @@ use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::flusher::{Flusher, run_retention};
 use crate::handles::Handles;
-use crate::kafka_dir::dir_name;
+use crate::handover::{self, KafkaStop};
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::recovery::{RecoveryCase, RecoveryPlan, SessionStart, apply, plan, survey};
+use crate::recovery::{RecoveryCase, RecoveryPlan, SessionStart, Survey, apply, plan, survey};
 use crate::registry::LogRegistry;
 use crate::removal::remove_leftovers;
 use crate::space;
@@ -69,6 +69,8 @@ struct DataDirInner<E: Env> {
     names: Mutex<TopicNames>,
     tasks: Mutex<Vec<Task>>,
     lock: Mutex<Option<<E::Disk as Disk>::Lock>>,
+    /// Set if this start has adopted the directory.
+    adopted: Option<KafkaStop>,
 }
 
 impl<E: Env> Drop for DataDirInner<E> {
@@ -94,17 +96,13 @@ impl<E: Env> DataDir<E> {
     fn recover(env: E, options: DataDirOptions) -> Result<(DataDir<E>, RecoveryReport), OpenError> {
         let root = options.path.clone();
         env.disk().create_dir_all(&root).map_err(DiskError::at("create", &root))?;
-        let lock_path = root.join(".lock");
-        let lock = env.disk().lock(&lock_path).map_err(|error| match error {
-            LockError::Held => OpenError::Locked { path: root.clone() },
-            LockError::Io(error) => DiskError::at("lock", &lock_path)(error).into(),
-        })?;
+        let lock = handover::lock(env.disk(), &root)?;
         // If the disk does not report its size, assume a large one.
         let total = env.disk().space(&root).map_or(u64::MAX, |(_, total)| total);
         let options = options.on_disk_of(total);
         let identity = identify(&env, &options)?;
         let directory_id = identity.directory_id.unwrap_or(Uuid::ZERO);
-        let survey = survey(env.disk(), &root, directory_id)?;
+        let (survey, adopted) = survey_as_own(env.disk(), &options, directory_id)?;
         let (case, groups, end_lsn, lost_groups) = match plan(&survey) {
             RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
                 (case, groups, end_lsn, lost_groups)
@@ -117,9 +115,6 @@ impl<E: Env> DataDir<E> {
                 return Err(OpenError::Corrupt { path: root, what: why });
             }
         };
-        if case == RecoveryCase::New {
-            refuse_kafka(&env, &root)?;
-        }
         let known_epoch = survey.checkpoint.as_ref().map_or(0, |c| c.header.epoch);
         let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
         // Files are named by position. A position above all existing names keeps new names unique.
@@ -151,6 +146,9 @@ impl<E: Env> DataDir<E> {
         let (files, found) = (&survey.files, &survey.groups);
         space::clear_for_start(volume.env.disk(), &volume.options, files, found, covered);
         let recovered = apply(&volume, &registry, survey, case, groups, &begin, directory_id)?;
+        if volume.options.expects_kafka && volume.options.dir_index.is_first() {
+            handover::fence(volume.env.disk(), &root)?;
+        }
         let report = RecoveryReport {
             case: format!("{case:?}"),
             partitions: registry.all().len(),
@@ -158,7 +156,7 @@ impl<E: Env> DataDir<E> {
             replayed_bytes: recovered.bytes,
             lost_groups,
         };
-        let data_dir = DataDir::start(volume, registry, identity, session, lock);
+        let data_dir = DataDir::start(volume, registry, identity, session, lock, adopted);
         Ok((data_dir, report))
     }
 
@@ -168,6 +166,7 @@ impl<E: Env> DataDir<E> {
         identity: MetaProperties,
         session: WalSession,
         lock: <E::Disk as Disk>::Lock,
+        adopted: Option<KafkaStop>,
     ) -> DataDir<E> {
         let mut tasks = Vec::new();
         let writer = run_needed(&volume, "ottla-wal", volume.wal.clone().run_writer());
@@ -185,8 +184,23 @@ impl<E: Env> DataDir<E> {
         let names = Mutex::new(names);
         let (tasks, lock) = (Mutex::new(tasks), Mutex::new(Some(lock)));
         let directory_id = session.directory;
-        let inner = DataDirInner { volume, registry, identity, directory_id, names, tasks, lock };
+        let inner =
+            DataDirInner { volume, registry, identity, directory_id, names, tasks, lock, adopted };
         DataDir { inner: Arc::new(inner) }
+    }
+
+    pub(crate) fn env(&self) -> &E {
+        &self.inner.volume.env
+    }
+
+    pub(crate) fn follows_kafkas_crash(&self) -> bool {
+        self.inner.adopted == Some(KafkaStop::Crash)
+    }
+
+    /// See [`handover::is_on_trial`].
+    pub(crate) fn is_on_trial(&self) -> Result<bool, DiskError> {
+        Ok(self.inner.volume.options.expects_kafka
+            && handover::is_on_trial(self.env().disk(), self.path())?)
     }
 
     /// The cluster that the directory belongs to.
@@ -480,21 +494,20 @@ fn run_needed<E: Env>(
     }
 }
 
-/// Refuses a directory of Apache Kafka: it has partitions and no checkpoint.
-fn refuse_kafka<E: Env>(env: &E, root: &Path) -> Result<(), OpenError> {
-    let entries = env.disk().read_dir(root).map_err(DiskError::at("list", root))?;
-    let partition = entries.into_iter().find(|entry| {
-        entry.kind == ottla_env::FileKind::Dir && dir_name::parse(&entry.name).is_ok()
-    });
-    match partition {
-        None => Ok(()),
-        Some(entry) => {
-            let what = format!(
-                "it holds the partition {} of Apache Kafka, whose directories cannot be opened yet; choose an empty \
-                 directory",
-                entry.name
-            );
-            Err(OpenError::Foreign { path: root.to_path_buf(), what })
-        }
+/// Surveys the directory. Adopts it first if it is Kafka's.
+fn survey_as_own<D: Disk>(
+    disk: &D,
+    options: &DataDirOptions,
+    directory_id: Uuid,
+) -> Result<(Survey, Option<KafkaStop>), OpenError> {
+    let mut found = survey(disk, &options.path, directory_id)?;
+    let is_new = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::New, .. });
+    let adopted = if is_new { handover::adopt(disk, options, directory_id)? } else { None };
+    if adopted.is_some() {
+        found = survey(disk, &options.path, directory_id)?;
     }
+    if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
+        handover::settle(disk, &options.path, checkpoint)?;
+    }
+    Ok((found, adopted))
 }

@@ -18,6 +18,8 @@ use crate::fault::{Failed, LogError, OpenError};
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
 
+mod hand_back;
+
 /// Limit for partitions that have a preferred directory and do not exist yet.
 const PREFERRED_MAX: usize = 100_000;
 
@@ -366,13 +368,6 @@ impl<E: Env> DataDirs<E> {
             if is_ready { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
-    }
-
-    /// Stops all directories in order; see [`DataDir::close`].
-    pub async fn close(&self) {
-        for dir in self.iter() {
-            dir.close().await;
-        }
     }
 
     /// Stops all directories at once; see [`DataDir::abandon`].

@@ -33,6 +33,7 @@ mod registry;
 mod names;
 mod flusher;
 mod recovery;
+pub mod handover;
 pub mod data_dir;
 pub mod data_dirs;
 #[cfg(feature = "fuzzing")]

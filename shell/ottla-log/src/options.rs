@@ -75,6 +75,8 @@ pub struct DataDirOptions {
     pub node_id: i32,
     /// The cluster's id. `None` takes the one in `meta.properties`, or a random one in a new directory.
     pub cluster_id: Option<String>,
+    /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
+    pub expects_kafka: bool,
     /// Size of one preallocated file of the write-ahead log.
     pub wal_file_bytes: u64,
     /// Limit for all files of the write-ahead log. Appends are refused as busy before it is reached.
@@ -115,6 +117,7 @@ impl DataDirOptions {
             flush: FlushMode::Wal,
             node_id: 1,
             cluster_id: None,
+            expects_kafka: false,
             wal_file_bytes: 64 << 20,
             wal_cap_bytes: 1 << 30,
             is_wal_cap_fixed: false,

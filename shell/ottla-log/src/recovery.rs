@@ -11,4 +11,4 @@ mod survey;
 
 pub(crate) use apply::{SessionStart, apply};
 pub(crate) use plan::{RecoveryCase, RecoveryPlan, plan};
-pub(crate) use survey::survey;
+pub(crate) use survey::{Survey, survey};

@@ -15,6 +15,7 @@ use crate::{loading, output};
 
 mod features;
 mod format;
+mod handover;
 mod info;
 mod scram;
 
@@ -29,6 +30,10 @@ enum StorageCommand {
     Info(StorageSources),
     /// Print a new id for a cluster or a directory.
     RandomUuid,
+    /// Prepare the directories of a stopped node for Apache Kafka. Ottla can start on them too.
+    Export(StorageSources),
+    /// Keep directories that came from Apache Kafka: the node does not export them at each stop.
+    Stay(StorageSources),
 }
 
 /// Sources of the node's configuration. Environment variables count as they do for `ottla server`.
@@ -66,6 +71,8 @@ async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> 
     match command {
         StorageCommand::Format(flags) => format::run(&env, &flags).await?,
         StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),
+        StorageCommand::Export(sources) => handover::export(&env, &sources.load()?).await?,
+        StorageCommand::Stay(sources) => handover::stay(&sources.load()?)?,
         StorageCommand::RandomUuid => output::print(&format!("{}\n", random_id(&env))),
     }
     Ok(Exit::Done)

@@ -80,12 +80,24 @@ pub(crate) fn format(
     cluster_id: &str,
     release: &str,
 ) -> Result<(), String> {
+    let mut flags = vec!["-t", cluster_id, "--release-version", release];
+    flags.extend(ABSENT.iter().flat_map(|feature| ["--feature", feature]));
+    format_with(libs, folder, properties, &flags)
+}
+
+/// Runs `format` of Kafka's storage tool with these flags.
+pub(crate) fn format_with(
+    libs: &Path,
+    folder: &Path,
+    properties: &Path,
+    flags: &[&str],
+) -> Result<(), String> {
     let mut errors = String::new();
     for tool in STORAGE_TOOLS {
         let output = Command::new("java")
             .args(words(libs, folder)?)
-            .args([tool, "format", "-t", cluster_id, "--release-version", release])
-            .args(ABSENT.iter().flat_map(|feature| ["--feature", feature]))
+            .args([tool, "format"])
+            .args(flags)
             .arg("-c")
             .arg(properties)
             .output()

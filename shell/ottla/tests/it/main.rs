@@ -12,5 +12,6 @@ mod node;
 mod perf;
 mod released;
 mod server;
+mod storage;
 mod tls;
 mod transactions;

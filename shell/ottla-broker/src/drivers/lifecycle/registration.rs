@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_config::FlushMode;
 use ottla_env::Env;
-use ottla_metadata::image::{Features, ListenerEndpoint, SUPPORTED};
+use ottla_metadata::image::{Features, ListenerEndpoint, MetadataImage, SUPPORTED};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
 use ottla_protocol::{ErrorCode, Str};
@@ -60,6 +60,11 @@ impl<E: Env> LifecycleDriver<E> {
                 RegistrationOutcome::Registered => {
                     self.broker_epoch.send_replace(epoch);
                     tracing::info!(node_id, epoch, "registered this broker with the controller");
+                    for Feature { name, .. } in idle_features(&self.metadata.image()) {
+                        tracing::warn!(
+                            "the cluster has {name} on, but this node does not serve such groups; no client may use them"
+                        );
+                    }
                     return Ok(());
                 }
                 RegistrationOutcome::Duplicate if self.env.now() - began >= patience => {
@@ -137,7 +142,8 @@ impl<E: Env> LifecycleDriver<E> {
         let log_dirs = self.data_dirs.online();
         // A log that survives a crash makes every stop an orderly one (KIP-966), if this process has all data
         // directories of the previous one.
-        let survives_crashes = config.ottla.flush != FlushMode::None;
+        let survives_crashes =
+            config.ottla.flush != FlushMode::None && !self.data_dirs.follows_kafkas_crash();
         let previous = image.brokers.get(self.node.node_id).filter(|previous| {
             survives_crashes && previous.log_dirs.iter().all(|dir| log_dirs.contains(dir))
         });
@@ -146,13 +152,27 @@ impl<E: Env> LifecycleDriver<E> {
             cluster_id: Str::copy_from(&self.node.cluster_id),
             incarnation_id: self.incarnation_id,
             listeners: listeners.collect(),
-            features: features.collect(),
+            features: features.chain(idle_features(&image)).collect(),
             rack: config.node.broker_rack.as_deref().map(Str::copy_from),
             log_dirs,
             previous_broker_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch),
             ..Default::default()
         }
     }
+}
+
+/// Features that Kafka 4.2 and later turn on in every new cluster, and that Ottla lacks. The broker accepts their
+/// levels, because it could not start on Kafka's data otherwise. It does not if share groups have stored state.
+fn idle_features(image: &MetadataImage) -> impl Iterator<Item = Feature> {
+    let has_shares = image.topics.contains("__share_group_state");
+    let is_idle =
+        move |name: &str| name == "streams.version" || name == "share.version" && !has_shares;
+    let idle = image.features.finalized().filter(move |(name, _)| is_idle(name));
+    idle.map(|(name, level)| Feature {
+        name: name.clone(),
+        max_supported_version: level,
+        ..Default::default()
+    })
 }
 
 /// Names the cluster's feature levels that this node does not support, and the command that lowers them. The

@@ -35,7 +35,7 @@ impl Scenario {
 }
 
 /// Appends, cleans and changes a compacted log. Its name tells `fingerprint` to compare only the last values.
-fn script(seed: u64, flush: FlushMode, stored_bytes_min: usize) -> Script {
+pub(super) fn script(seed: u64, flush: FlushMode, stored_bytes_min: usize) -> Script {
     let mut at = Scenario::new(seed, flush, stored_bytes_min);
     let id = id("latest", 1, 0);
     at.create(&id);

@@ -1,0 +1,96 @@
+//! Exports all directories of a node for Apache Kafka.
+
+use std::path::PathBuf;
+
+use ottla_env::Env;
+
+use super::{DataDirs, finish_moves, forget};
+use crate::data_dir::DataDir;
+use crate::fault::OpenError;
+use crate::handover;
+use crate::options::DataDirOptions;
+
+impl<E: Env> DataDirs<E> {
+    /// Recovers the directories of a node that does not run, and exports them. Returns the number of logs. Directories
+    /// that are Kafka's already stay as they are.
+    ///
+    /// # Errors
+    /// Those of [`DataDirs::open`], and of the disk. The export can be repeated, and Ottla can still start.
+    pub async fn export(env: &E, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
+        let roots: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
+        let mut own = Vec::new();
+        for one in options {
+            if handover::is_ottlas(env.disk(), &one.path)? {
+                own.push(one);
+            }
+        }
+        if let Some(other) = own.first().filter(|first| first.path != roots[0]) {
+            let what = "it is Ottla's, but the node's first directory is not. Start Ottla with all directories, stop \
+                        it, and export again";
+            return Err(OpenError::Foreign { path: other.path.clone(), what: what.to_owned() });
+        }
+        let dirs = DataDirs::open(env, own, false)?;
+        dirs.end_moves();
+        dirs.close_each().await;
+        handover::export(env.disk(), &roots).map_err(|error| error.advised(env.disk()))
+    }
+
+    /// Whether this start has adopted logs that Kafka left by a crash. They may lack acknowledged records.
+    pub fn follows_kafkas_crash(&self) -> bool {
+        self.iter().any(DataDir::follows_kafkas_crash)
+    }
+
+    /// Stops all directories in order; see [`DataDir::close`]. Exports them if they came from Kafka, until the node is
+    /// told to stay.
+    pub async fn close(&self) {
+        let is_on_trial = self.main().is_on_trial();
+        if !matches!(is_on_trial, Ok(false)) {
+            self.end_moves();
+        }
+        self.close_each().await;
+        let exported = match is_on_trial {
+            Ok(false) => return,
+            Ok(true) => self.export_closed().await,
+            Err(error) => Err(error.to_string()),
+        };
+        match exported {
+            Ok(logs) => tracing::info!(
+                logs,
+                "exported the data: Apache Kafka or Ottla can start on it. To stay with Ottla and skip this step, run \
+                 `ottla storage stay`"
+            ),
+            Err(error) => tracing::warn!(
+                error,
+                "cannot export the data: Ottla can start on it, but Apache Kafka needs `ottla storage export` first"
+            ),
+        }
+    }
+
+    async fn export_closed(&self) -> Result<usize, String> {
+        if self.has_offline_dirs() {
+            return Err("a log directory is offline".to_owned());
+        }
+        let roots: Vec<PathBuf> = self.iter().map(|dir| dir.path().to_path_buf()).collect();
+        let env = self.main().env();
+        let disk = env.disk().clone();
+        let exported = env.run_blocking(move || handover::export(&disk, &roots)).await;
+        exported.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    async fn close_each(&self) {
+        for dir in self.iter() {
+            dir.close().await;
+        }
+    }
+
+    /// Leaves one log of each partition. Kafka would take a copy for a second replica.
+    fn end_moves(&self) {
+        if self.has_offline_dirs() {
+            return;
+        }
+        finish_moves(&self.dirs, false);
+        for dir in self.iter() {
+            dir.copies().iter().for_each(|copy| forget(dir, copy.id()));
+        }
+    }
+}

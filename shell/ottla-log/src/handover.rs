@@ -1,0 +1,133 @@
+//! Passes a data directory from Apache Kafka to Ottla (adoption) and back (export). Both use the same segments. They
+//! differ in where they keep the rest of a log's state: Kafka in many small files, Ottla in its checkpoint.
+//!
+//! The directory is Ottla's exactly while it has a checkpoint. Two empty files guard the change (ADR 22):
+//!
+//! | adoption | export |
+//! |--|--|
+//! | repair the logs as Kafka's start would, and sync them | create [`UNDER_WAY`] |
+//! | create [`UNDER_WAY`], then [`FENCE`] | write Kafka's files |
+//! | **write the checkpoint** | remove the write-ahead log, then **the checkpoint** |
+//! | remove Kafka's files, then [`UNDER_WAY`] | remove [`FENCE`], then [`UNDER_WAY`] |
+
+use std::path::{Path, PathBuf};
+
+use ottla_env::Disk;
+
+use crate::checkpoint::{Checkpoint, FILE_NAME};
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::kafka_dir::{
+    CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LEADER_EPOCH_CHECKPOINT, LOG_START_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
+};
+use crate::segment::names::SegmentFileKind;
+
+mod adopt;
+mod export;
+mod folder;
+mod kafka_log;
+mod leftovers;
+mod segments;
+
+pub(crate) use adopt::{KafkaStop, adopt};
+pub(crate) use export::export;
+use folder::DiskFolder;
+pub(crate) use folder::lock;
+
+const METADATA_FOLDER: &str = "__cluster_metadata-0";
+/// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
+/// ends before it has touched a log, and its error shows the name.
+const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";
+/// An adoption or an export has not ended. Kafka's files beside a checkpoint are its leftovers.
+const UNDER_WAY: &str = "ottla.handover";
+/// The node came from Kafka: each orderly stop exports its directories, unless there is [`STAY`].
+const ADOPTED: &str = "ottla.adopted";
+const STAY: &str = "ottla.stay";
+/// Kafka's files with state of all logs of a directory.
+const KAFKAS_FILES: [&str; 5] = [
+    CLEAN_SHUTDOWN,
+    RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_OFFSET_CHECKPOINT,
+    LOG_START_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT,
+];
+
+/// Ends the exports at each stop. `root` is the directory of the metadata log. The node may be running.
+///
+/// # Errors
+/// Those of the disk.
+pub fn stay<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    DiskFolder::new(disk, root).mark(STAY)
+}
+
+/// Whether an orderly stop exports the node's directories.
+pub(crate) fn is_on_trial<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
+    let root = DiskFolder::new(disk, root);
+    Ok(root.has(ADOPTED)? && !root.has(STAY)?)
+}
+
+/// Whether the directory has a checkpoint.
+pub(crate) fn is_ottlas<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
+    DiskFolder::new(disk, root).has(FILE_NAME)
+}
+
+/// Keeps Kafka from starting. It would not see the records in the write-ahead log.
+pub(crate) fn fence<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    let root = DiskFolder::new(disk, root);
+    root.make(METADATA_FOLDER)?.mark(FENCE)
+}
+
+/// Finishes an adoption, or takes back an interrupted export. Refuses a checkpoint that Kafka has made stale.
+pub(crate) fn settle<D: Disk>(
+    disk: &D,
+    root: &Path,
+    checkpoint: &Checkpoint,
+) -> Result<(), OpenError> {
+    let root = DiskFolder::new(disk, root);
+    if root.has(UNDER_WAY)? {
+        return Ok(remove_kafkas_files(&root, checkpoint)?);
+    }
+    // A start of Kafka that ends at the fence leaves an empty file.
+    let epochs = root.join(METADATA_FOLDER).look(LEADER_EPOCH_CHECKPOINT)?;
+    if epochs.is_some_and(|file| file.len > 0) || root.has(RECOVERY_POINT_CHECKPOINT)? {
+        let what = format!(
+            "Apache Kafka has run on it without `ottla storage export`, so {FILE_NAME} does not describe its logs. \
+             Nothing was changed. To go on with the logs as Kafka left them, move {FILE_NAME}, wal and \
+             {METADATA_FOLDER}/{FENCE} out of the directory. Unless Ottla had stopped in order, this loses the records \
+             that only wal has: if other replicas have them, start with an empty directory instead"
+        );
+        return Err(refusal(root.path(), what));
+    }
+    Ok(())
+}
+
+/// Removes the files that go stale while Ottla runs. A producer snapshot at the beginning of a segment stays true, and
+/// is removed with the segment.
+fn remove_kafkas_files<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    checkpoint: &Checkpoint,
+) -> Result<(), DiskError> {
+    // A killed process may not have synced the checkpoint's name.
+    root.sync()?;
+    for record in &checkpoint.partitions {
+        let name = record.id.to_string();
+        if !root.has(&name)? {
+            continue;
+        }
+        let folder = root.join(&name);
+        folder.remove(LEADER_EPOCH_CHECKPOINT)?;
+        folder.remove_where(|file| {
+            file.kind == SegmentFileKind::Snapshot && !file.is_in(&record.segments)
+        })?;
+        folder.sync()?;
+    }
+    KAFKAS_FILES.iter().try_for_each(|name| root.remove(name))?;
+    root.sync()?;
+    root.remove(UNDER_WAY)?;
+    root.sync()
+}
+
+fn refusal(path: impl Into<PathBuf>, what: impl Into<String>) -> OpenError {
+    OpenError::Foreign { path: path.into(), what: what.into() }
+}

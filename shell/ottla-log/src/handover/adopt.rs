@@ -1,0 +1,254 @@
+//! Makes a checkpoint from the files of Apache Kafka. Until it is written, Kafka's start would make the same changes.
+
+use std::collections::BTreeMap;
+
+use ottla_env::{Disk, FileKind};
+use ottla_protocol::{Str, Uuid};
+
+use super::folder::DiskFolder;
+use super::kafka_log::{FlushedPart, KafkaLog};
+use super::{ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, refusal};
+use crate::checkpoint::{Builder, CheckpointHeader, CopyState, FILE_NAME, PartitionRecord};
+use crate::config::LogConfig;
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::kafka_dir::dir_name::{self, DirName, DirRole};
+use crate::kafka_dir::{
+    CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LOG_START_CHECKPOINT, PARTITION_METADATA,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, offset_checkpoint,
+    partition_metadata,
+};
+use crate::options::{DataDirOptions, TopicIdPartition};
+use crate::segment::names::{FileStage, SegmentFileKind};
+
+/// Kafka makes this folder if tiered storage is on.
+const TIERED_FOLDER: &str = "remote-log-index-cache";
+
+/// How Kafka left a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KafkaStop {
+    Orderly,
+    /// The logs may lack records that Kafka had acknowledged.
+    Crash,
+}
+
+/// Adopts a directory without a checkpoint. `None` if it has nothing of Kafka's.
+pub(crate) fn adopt<D: Disk>(
+    disk: &D,
+    options: &DataDirOptions,
+    directory: Uuid,
+) -> Result<Option<KafkaStop>, OpenError> {
+    let root = DiskFolder::new(disk, &options.path);
+    let names = root.names()?;
+    let is_kafkas =
+        |name: &String| dir_name::parse(name).is_ok() || KAFKAS_FILES.contains(&&**name);
+    if !names.iter().any(is_kafkas) {
+        return Ok(None);
+    }
+    let is_first = options.dir_index.is_first();
+    let folders = folders(&root, &names)?;
+    check(&root, &folders, is_first)?;
+    let offsets = KafkaOffsets::read(&root)?;
+    let (mut builder, mut logs) = (Builder::new(), 0);
+    for (name, parsed) in folders {
+        if parsed.role == DirRole::Future {
+            set_aside(&root, name)?;
+        } else if let Some(record) = partition(&root, name, &parsed, &offsets)? {
+            logs += 1;
+            builder.push(&PartitionRecord { number: logs, ..record });
+        }
+    }
+    root.mark(UNDER_WAY)?;
+    if is_first && logs > 0 {
+        root.mark(ADOPTED)?;
+        super::fence(disk, root.path())?;
+    }
+    let header = CheckpointHeader {
+        directory,
+        epoch: 0,
+        wal_start_lsn: 0,
+        next_number: logs + 1,
+        clean: true,
+    };
+    root.write(FILE_NAME, &builder.finish(&header))?;
+    if logs > 0 {
+        tracing::info!(path = %root.path().display(), logs, "adopted a data directory of Apache Kafka");
+    }
+    // Kafka leaves no sign of an orderly stop in a directory that has only the metadata log.
+    let is_whole = offsets.is_clean || logs <= u64::from(is_first);
+    Ok(Some(if is_whole { KafkaStop::Orderly } else { KafkaStop::Crash }))
+}
+
+/// The folders of replicas and of their copies. A folder may be a link to another disk.
+fn folders<'a, D: Disk>(
+    root: &DiskFolder<'_, D>,
+    names: &'a [String],
+) -> Result<Vec<(&'a str, DirName)>, DiskError> {
+    let mut folders = Vec::new();
+    for name in names {
+        if let Ok(parsed @ DirName { role: DirRole::Current | DirRole::Future, .. }) =
+            dir_name::parse(name)
+            && root.look(name)?.is_none_or(|found| found.kind == FileKind::Dir)
+        {
+            folders.push((name.as_str(), parsed));
+        }
+    }
+    Ok(folders)
+}
+
+/// Refuses a directory whose records Ottla would not all serve.
+fn check<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    folders: &[(&str, DirName)],
+    is_first: bool,
+) -> Result<(), OpenError> {
+    let metadata = root.join(METADATA_FOLDER);
+    if metadata.has(FENCE)? && !root.has(UNDER_WAY)? {
+        let what =
+            format!("Ottla has used it last, but {FILE_NAME} and the write-ahead log are missing");
+        return Err(OpenError::Corrupt { path: root.path().to_path_buf(), what });
+    }
+    let has_metadata = root.has(METADATA_FOLDER)? && !metadata.files()?.is_empty();
+    let what = if root.has(TIERED_FOLDER)? {
+        "Kafka has used tiered storage here, and Ottla cannot read remote segments. If no topic has \
+         remote.storage.enable=true, remove the folder remote-log-index-cache and start again"
+    } else if is_first && !has_metadata && folders.iter().any(|(name, _)| *name != METADATA_FOLDER)
+    {
+        "it has partitions of Apache Kafka, but no metadata log that names their topics. Set log.dirs and \
+         metadata.log.dir as Kafka had them. If Kafka ran with ZooKeeper, migrate it to KRaft with Kafka 3.9 first"
+    } else if !is_first && has_metadata {
+        "it has Kafka's metadata log, but is neither metadata.log.dir nor the first of log.dirs. Set both as Kafka had \
+         them"
+    } else {
+        return Ok(());
+    };
+    Err(refusal(root.path(), what))
+}
+
+/// Gives up a move between directories. The copy would go stale, and a later start of Kafka could take it for the
+/// replica.
+fn set_aside<D: Disk>(root: &DiskFolder<'_, D>, name: &str) -> Result<(), DiskError> {
+    let stray = format!("{}-stray", name.trim_end_matches("-future"));
+    tracing::warn!(
+        path = %root.path().join(&stray).display(),
+        "Kafka was moving a replica to this directory; the replica stays where it is, and this copy can be deleted"
+    );
+    root.rename(name, &stray)
+}
+
+/// The state of a partition, without its number. `None` if Kafka had not finished making the folder.
+fn partition<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    name: &str,
+    parsed: &DirName,
+    offsets: &KafkaOffsets,
+) -> Result<Option<PartitionRecord>, OpenError> {
+    let (folder, is_metadata) = (root.join(name), name == METADATA_FOLDER);
+    leftovers::clear(&folder)?;
+    let bases = folder.offsets(SegmentFileKind::Log, FileStage::Live)?;
+    let (Some(&first), Some(&last)) = (bases.first(), bases.last()) else { return Ok(None) };
+    let of = |file: &BTreeMap<String, i64>| file.get(name).copied().unwrap_or(0);
+    let recovery_point = if offsets.is_clean { i64::MAX } else { of(&offsets.recovery_points) };
+    // The files of the directory say nothing about the metadata log.
+    let flushed = match is_metadata {
+        true => FlushedPart { indexes: 0, records: last },
+        false => FlushedPart { indexes: recovery_point, records: recovery_point },
+    };
+    let mut log = KafkaLog::read(&folder, &bases, flushed)?;
+    let topic_id = match partition_metadata::parse(&folder.text(PARTITION_METADATA)?) {
+        _ if is_metadata => Uuid::ONE,
+        Ok(topic_id) => topic_id,
+        Err(_) if log.log_end == 0 => return Ok(None),
+        Err(_) => {
+            let what = "it is missing or damaged, so the topic of these records is unknown. Restore it from another \
+                        partition of the topic, or move the folder away";
+            return Err(refusal(folder.path().join(PARTITION_METADATA), what));
+        }
+    };
+    let log_start = match is_metadata {
+        true => metadata_start(&folder, first, log.log_end)?,
+        false => of(&offsets.log_starts).max(first),
+    };
+    if log_start > log.log_end {
+        // A crash has taken the end of the log, and all records before it were deleted.
+        log = KafkaLog::default();
+        log.log_end = log_start;
+    }
+    let high_watermark = of(&offsets.high_watermarks).clamp(log_start, log.log_end);
+    log.epochs.truncate_from_start(log_start);
+    log.aborted.truncate_from_start(log_start);
+    log.producers.on_high_watermark(high_watermark);
+    Ok(Some(PartitionRecord {
+        number: 0,
+        id: TopicIdPartition {
+            topic: Str::copy_from(&parsed.topic),
+            topic_id,
+            partition: parsed.partition,
+        },
+        applied_lsn: 0,
+        log_start,
+        high_watermark,
+        log_end: log.log_end,
+        segment_bytes: LogConfig::default().segment_bytes,
+        has_folder: true,
+        index_saved: !log.segments.is_empty(),
+        // Until the broker knows better. Otherwise records above the high watermark would count as committed.
+        replicated: true,
+        copying: CopyState::default(),
+        epochs: log.epochs.entries().to_vec(),
+        aborted: log.aborted.entries().to_vec(),
+        cleaned_end: Some(of(&offsets.cleaned))
+            .filter(|end| (0..=log.log_end).contains(end))
+            .unwrap_or(0),
+        segments: log.segments,
+        producers: log.producers,
+    }))
+}
+
+/// The metadata log begins at 0, or at its oldest snapshot.
+fn metadata_start<D: Disk>(
+    folder: &DiskFolder<'_, D>,
+    first: i64,
+    log_end: i64,
+) -> Result<i64, DiskError> {
+    let end_of = |name: String| name.strip_suffix(".checkpoint")?.split_once('-')?.0.parse().ok();
+    let oldest =
+        folder.names()?.into_iter().filter_map(end_of).find(|end| (first..=log_end).contains(end));
+    Ok(oldest.filter(|_| first > 0).unwrap_or(first))
+}
+
+/// Kafka's offsets of all partitions, by the name of the folder.
+struct KafkaOffsets {
+    is_clean: bool,
+    recovery_points: BTreeMap<String, i64>,
+    high_watermarks: BTreeMap<String, i64>,
+    log_starts: BTreeMap<String, i64>,
+    cleaned: BTreeMap<String, i64>,
+}
+
+impl KafkaOffsets {
+    fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, DiskError> {
+        let read = |name: &str| -> Result<BTreeMap<String, i64>, DiskError> {
+            let text = root.text(name)?;
+            let offsets = offset_checkpoint::parse(&text).unwrap_or_else(|error| {
+                // Kafka creates these files empty.
+                if !text.is_empty() {
+                    let path = root.path().join(name);
+                    tracing::warn!(path = %path.display(), %error, "ignores a damaged file: its offsets count as 0");
+                }
+                Vec::new()
+            });
+            Ok(offsets
+                .iter()
+                .map(|one| (dir_name::current(&one.topic, one.partition), one.offset))
+                .collect())
+        };
+        Ok(KafkaOffsets {
+            is_clean: root.has(CLEAN_SHUTDOWN)?,
+            recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
+            high_watermarks: read(REPLICATION_OFFSET_CHECKPOINT)?,
+            log_starts: read(LOG_START_CHECKPOINT)?,
+            cleaned: read(CLEANER_OFFSET_CHECKPOINT)?,
+        })
+    }
+}

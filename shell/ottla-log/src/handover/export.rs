@@ -1,0 +1,176 @@
+//! Turns a clean checkpoint into the files that Apache Kafka leaves at an orderly stop. The checkpoint stays true until
+//! it is removed.
+
+use std::path::{Path, PathBuf};
+
+use ottla_env::Disk;
+use ottla_protocol::Uuid;
+
+use super::folder::{DiskFolder, lock};
+use super::{FENCE, METADATA_FOLDER, UNDER_WAY, refusal, segments};
+use crate::checkpoint::{FILE_NAME, PartitionRecord, SegmentRecord};
+use crate::epochs::EpochCache;
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::index::TimeIndex;
+use crate::kafka_dir::dir_name::{self, DirRole};
+use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
+use crate::kafka_dir::{
+    self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, epoch_checkpoint, partition_metadata,
+};
+use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
+use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
+
+/// Without a broker epoch, the controller does not count on this replica until it has caught up (KIP-966).
+const CLEAN_SHUTDOWN_TEXT: &str = r#"{"version":0,"brokerEpoch":-1}"#;
+
+/// Exports all directories of a node, which were closed in order. The first has the fence, so it comes last. Returns
+/// the number of logs.
+pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, OpenError> {
+    let _locks = roots.iter().map(|root| lock(disk, root)).collect::<Result<Vec<_>, _>>()?;
+    roots.iter().rev().map(|root| directory(disk, root)).sum()
+}
+
+fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
+    let root = DiskFolder::new(disk, path);
+    // The directory's id only serves to find groups, and a clean directory has none.
+    let found = survey(disk, path, Uuid::ZERO)?;
+    let is_clean = matches!(
+        plan(&found),
+        RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
+    );
+    let records = found.checkpoint.map(|checkpoint| checkpoint.partitions);
+    let metadata = root.join(METADATA_FOLDER);
+    let is_lost = records.is_none() && metadata.has(FENCE)? && !root.has(UNDER_WAY)?;
+    if !is_clean || is_lost || records.iter().flatten().any(|record| record.copying.is_copy) {
+        let what = "its segments may lack records, because it was not closed in order. Start Ottla on it, solve the \
+                    problem that its log names, stop it, and run `ottla storage export`";
+        return Err(refusal(path, what));
+    }
+    if let Some(records) = &records {
+        root.mark(UNDER_WAY)?;
+        for record in records {
+            partition(&root.make(&record.id.to_string())?, record)?;
+        }
+        write_offsets(&root, records)?;
+        for name in root.names()? {
+            if name == "wal"
+                || dir_name::parse(&name).is_ok_and(|name| name.role == DirRole::Deleted)
+            {
+                root.remove_folder(&name)?;
+            }
+        }
+        root.sync()?;
+        root.remove(FILE_NAME)?;
+    }
+    root.sync()?;
+    if root.has(METADATA_FOLDER)? {
+        metadata.remove(FENCE)?;
+        metadata.sync()?;
+    }
+    root.remove(UNDER_WAY)?;
+    root.sync()?;
+    Ok(records.map_or(0, |records| records.len()))
+}
+
+fn partition<D: Disk>(
+    folder: &DiskFolder<'_, D>,
+    record: &PartitionRecord,
+) -> Result<(), OpenError> {
+    for SegmentRecord { base_offset, .. } in record.segments.iter().filter(|one| one.is_swap) {
+        for kind in SegmentFileKind::ALL {
+            folder
+                .rename(&staged(*base_offset, kind, FileStage::Swap), &name(*base_offset, kind))?;
+        }
+    }
+    folder.remove_where(|file| file.stage != FileStage::Live || !file.is_in(&record.segments))?;
+    let mut next_offset = None;
+    for (index, one) in record.segments.iter().enumerate() {
+        let has_indexes = record.index_saved || index + 1 < record.segments.len();
+        next_offset = Some(segment(folder, one, has_indexes)?);
+    }
+    if let Some(last) = record.segments.last() {
+        seal_time_index(folder, last)?;
+    }
+    // Kafka takes the end of the log from its last segment.
+    if next_offset != Some(record.log_end) {
+        segment(folder, &SegmentRecord::empty(record.log_end, 0), false)?;
+    }
+    segments::save_aborted(folder, &record.segments, &record.aborted)?;
+    let topic_id = partition_metadata::format(record.id.topic_id);
+    if folder.text(PARTITION_METADATA)? != topic_id {
+        folder.write(PARTITION_METADATA, topic_id.as_bytes())?;
+    }
+    if record.log_end > 0 {
+        folder.write(
+            &name(record.log_end, SegmentFileKind::Snapshot),
+            &record.producers.to_snapshot(),
+        )?;
+    }
+    let epochs = EpochCache::from_entries(record.epochs.clone()).unwrap_or_default();
+    Ok(folder.write(LEADER_EPOCH_CHECKPOINT, epoch_checkpoint::format(&epochs).as_bytes())?)
+}
+
+/// Gives a segment's log the size in the checkpoint, and indexes that fit. Returns the offset after its last batch.
+fn segment<D: Disk>(
+    folder: &DiskFolder<'_, D>,
+    record: &SegmentRecord,
+    has_indexes: bool,
+) -> Result<i64, OpenError> {
+    let log = name(record.base_offset, SegmentFileKind::Log);
+    match folder.look(&log)?.map(|found| found.len) {
+        None if record.size == 0 => folder.mark(&log)?,
+        Some(size) if size == record.size => {}
+        Some(size) if size > record.size => folder.keep(&log, record.size)?,
+        size => {
+            let what =
+                format!("it has {} bytes, but {} were synced", size.unwrap_or(0), record.size);
+            return Err(OpenError::Corrupt { path: folder.path().join(log), what });
+        }
+    }
+    if has_indexes && let Some(found) = segments::glance(folder, record.base_offset)? {
+        return Ok(found.next_offset);
+    }
+    let scanned = segments::scan(folder, record.base_offset, |_, _| {})?;
+    scanned.check(folder)?;
+    scanned.save(folder)?;
+    Ok(scanned.found.next_offset)
+}
+
+/// Kafka takes the age of a segment from the last entry of its time index. With an older entry, its retention would
+/// delete records too early.
+fn seal_time_index<D: Disk>(
+    folder: &DiskFolder<'_, D>,
+    last: &SegmentRecord,
+) -> Result<(), DiskError> {
+    let file = name(last.base_offset, SegmentFileKind::TimeIndex);
+    let before = folder.read(&file)?.unwrap_or_default();
+    let index = TimeIndex::decode_checked(&before, last.base_offset, i64::MAX);
+    let mut index = index.unwrap_or(TimeIndex::new(last.base_offset));
+    index.append(last.max_timestamp, last.max_timestamp_offset);
+    let bytes = index.encode();
+    if bytes == before { Ok(()) } else { folder.write(&file, &bytes) }
+}
+
+fn write_offsets<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    records: &[PartitionRecord],
+) -> Result<(), DiskError> {
+    let write = |file: &str, offset: fn(&PartitionRecord) -> i64| {
+        let listed =
+            records.iter().filter(|record| record.id.topic_id != Uuid::ONE && offset(record) > 0);
+        let lines = listed.map(|record| PartitionOffset {
+            topic: record.id.topic.to_string(),
+            partition: record.id.partition,
+            offset: offset(record),
+        });
+        root.write(file, offset_checkpoint::format(&lines.collect::<Vec<_>>()).as_bytes())
+    };
+    write(kafka_dir::RECOVERY_POINT_CHECKPOINT, |record| record.log_end)?;
+    write(kafka_dir::REPLICATION_OFFSET_CHECKPOINT, |record| {
+        if record.replicated { record.high_watermark } else { record.log_end }
+    })?;
+    write(kafka_dir::LOG_START_CHECKPOINT, |record| record.log_start)?;
+    write(kafka_dir::CLEANER_OFFSET_CHECKPOINT, |record| record.cleaned_end)?;
+    root.write(kafka_dir::CLEAN_SHUTDOWN, CLEAN_SHUTDOWN_TEXT.as_bytes())
+}

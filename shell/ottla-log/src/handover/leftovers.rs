@@ -1,0 +1,52 @@
+//! Ends the work that Kafka's cleaner and retention left half done in a partition's folder, by Kafka's rules.
+
+use ottla_env::Disk;
+
+use super::folder::DiskFolder;
+use crate::error::DiskError;
+use crate::index::FileView;
+use crate::segment::HeaderWalk;
+use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
+
+/// Leaves only files that are in use.
+pub(super) fn clear<D: Disk>(folder: &DiskFolder<'_, D>) -> Result<(), DiskError> {
+    let files = folder.files()?;
+    if files.iter().all(|file| file.stage == FileStage::Live) {
+        return Ok(());
+    }
+    // Kafka renames from `.cleaned` to `.swap` by falling offset. While a `.cleaned` is left, the old segments are whole
+    // and the new ones are not.
+    if let Some(first) = files.iter().find(|file| file.stage == FileStage::Cleaned) {
+        folder.remove_where(|file| {
+            file.stage == FileStage::Swap && file.base_offset >= first.base_offset
+        })?;
+    }
+    folder.remove_where(|file| matches!(file.stage, FileStage::Cleaned | FileStage::Deleted))?;
+    for base_offset in folder.offsets(SegmentFileKind::Log, FileStage::Swap)? {
+        swap_log(folder, base_offset)?;
+    }
+    for file in folder.files()?.iter().filter(|file| file.stage == FileStage::Swap) {
+        folder.rename(&file.name(), &name(file.base_offset, file.kind))?;
+    }
+    folder.sync()
+}
+
+/// Removes the segments that a cleaned one replaces. Its log gets the final name before its indexes, as in Kafka: so
+/// all files in its range with a final name are old ones.
+fn swap_log<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<(), DiskError> {
+    let swap = staged(base_offset, SegmentFileKind::Log, FileStage::Swap);
+    let last_offset = folder.with_file(&swap, |file, found| {
+        let source = FileView { file, size: found.len };
+        let (mut walk, mut last_offset) = (HeaderWalk::new(&source, 0), base_offset);
+        while let Some((_, header)) = walk.next_batch()? {
+            last_offset = header.last_offset();
+        }
+        Ok(last_offset)
+    })?;
+    folder.remove_where(|file| {
+        let is_replaced = (base_offset..=last_offset).contains(&file.base_offset);
+        is_replaced && file.stage == FileStage::Live && file.kind != SegmentFileKind::Snapshot
+    })?;
+    folder.rename(&swap, &name(base_offset, SegmentFileKind::Log))?;
+    folder.sync()
+}

@@ -1,0 +1,282 @@
+//! Goal: a data directory passes from Apache Kafka to Ottla and back without loss, wherever the process or the power
+//! fails. Kafka 4.4.0 wrote the directories (`cargo xtask migration --save`).
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+use ottla_env::sim::{DiskFault, Errno, LossPlan, Sim, SimDisk, SimEnv};
+use ottla_env::{Disk, FileKind};
+use ottla_log::{AppendOptions, DataDirOptions, DataDirs, OpenError, ReadOptions};
+
+use crate::cleaner::Log;
+use crate::world::{batch, small};
+
+const ROOTS: [&str; 3] = ["/metadata", "/data", "/data-2"];
+const FENCE: &str =
+    "/metadata/__cluster_metadata-0/run-ottla-storage-export-before-starting-kafka.snapshot";
+
+type Dirs = DataDirs<SimEnv>;
+/// See [`state`].
+type States = BTreeMap<String, (String, Vec<u8>)>;
+
+/// The disk of a node that was "killed" or "stopped".
+fn kafkas_disk(ending: &str) -> SimDisk {
+    static DISKS: [OnceLock<SimDisk>; 2] = [OnceLock::new(), OnceLock::new()];
+    let unpack = || {
+        let folder = std::env::temp_dir().join(format!("ottla-{ending}-{}", std::process::id()));
+        let archive =
+            format!("{}/../ottla/tests/kafka/{ending}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        std::fs::create_dir_all(&folder).unwrap();
+        assert!(
+            Command::new("tar")
+                .args(["-xzf", &archive, "-C"])
+                .arg(&folder)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let disk = SimDisk::new(1);
+        copy(&folder, &disk, Path::new("/"));
+        std::fs::remove_dir_all(folder).unwrap();
+        disk
+    };
+    DISKS[usize::from(ending == "killed")].get_or_init(unpack).after(&LossPlan::kill())
+}
+
+fn copy(from: &Path, disk: &SimDisk, to: &Path) {
+    disk.create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        match from.is_dir() {
+            true => copy(&from, disk, &to),
+            false => disk.replace_file(&to, &std::fs::read(from).unwrap()).unwrap(),
+        }
+    }
+    disk.sync_dir(to).unwrap();
+}
+
+fn options() -> Vec<DataDirOptions> {
+    ROOTS.map(|root| DataDirOptions { expects_kafka: true, ..small(Path::new(root)) }).to_vec()
+}
+
+fn open(disk: &SimDisk) -> Result<(Sim, Dirs), OpenError> {
+    let sim = Sim::new(1);
+    let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options(), true)?;
+    Ok((sim, dirs))
+}
+
+pub(crate) fn export(disk: &SimDisk, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
+    let sim = Sim::new(1);
+    sim.block_on(DataDirs::export(&sim.node_on("n", disk.clone()), options))
+}
+
+/// All that Kafka's files keep of each log, and its batches.
+pub(crate) fn state(logs: &[Log]) -> States {
+    let each = logs.iter().map(|log| {
+        let offsets = log.offsets();
+        let (mut from, mut bytes) = (offsets.log_start, Vec::new());
+        let all = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: offsets.log_end };
+        while let Some(slices) =
+            Some(log.read_blocking(from, &all).unwrap()).filter(|read| read.bytes > 0)
+        {
+            from = slices.next_offset;
+            bytes.extend_from_slice(&slices.into_bytes());
+        }
+        let mut epochs = log.epochs();
+        epochs.retain(|(_, start)| *start < offsets.log_end);
+        let producers = log.producers();
+        let producers = producers
+            .iter()
+            .map(|(id, one)| (id, one.epoch, one.last_sequence(), one.transaction_start));
+        let facts = (
+            (log.id().topic_id, offsets.log_start, offsets.high_watermark, offsets.log_end),
+            (epochs, producers.collect::<Vec<_>>(), log.aborted_transactions(0, i64::MAX)),
+            log.max_timestamp_offset(offsets.log_end).unwrap(),
+        );
+        (log.id().to_string(), (format!("{facts:?}"), bytes))
+    });
+    each.collect()
+}
+
+/// The state that a start finds on a copy of the disk.
+fn found(disk: &SimDisk) -> Result<States, String> {
+    let (_sim, dirs) = open(&disk.after(&LossPlan::kill())).map_err(|error| error.to_string())?;
+    Ok(state(&dirs.partitions()))
+}
+
+pub(crate) fn assert_same(found: &States, expected: &States, case: &str) {
+    assert!(found.keys().eq(expected.keys()), "{case}: {:?}", found.keys());
+    for (name, (facts, bytes)) in found {
+        assert_eq!(*facts, expected[name].0, "{case}: {name}");
+        assert!(*bytes == expected[name].1, "{case}: {name} has other batches");
+    }
+}
+
+/// The files of a partition whose names end with `suffix`, in order.
+fn files(disk: &SimDisk, partition: &str, suffix: &str) -> Vec<PathBuf> {
+    let folders = ROOTS.map(|root| Path::new(root).join(partition));
+    let folder = folders.iter().find(|folder| disk.try_exists(folder).unwrap()).unwrap();
+    let entries = disk.read_dir(folder).unwrap().into_iter();
+    let fitting =
+        entries.filter(|entry| entry.kind == FileKind::File && entry.name.ends_with(suffix));
+    fitting.map(|entry| folder.join(entry.name)).collect()
+}
+
+fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
+    disk.read_file(path, 1 << 24).unwrap()
+}
+
+/// Runs `work`, and starts after a crash at each of its effects.
+fn crash_everywhere(disk: &SimDisk, expected: &States, work: impl FnOnce()) {
+    let recording = disk.record();
+    work();
+    assert!(recording.len() > 100);
+    for prefix in 0..=recording.len() {
+        let other = [LossPlan::kill(), LossPlan::lose_all()][prefix % 2];
+        for plan in [LossPlan::seeded(prefix as u64).in_flight(), other] {
+            let case = format!("effect {prefix} of {}, {plan:?}", recording.len());
+            let disk = recording.state_at(prefix, &plan);
+            let has = |path: &str| disk.try_exists(Path::new(path)).unwrap();
+            let is_ottlas = |root: &&str| {
+                has(&format!("{root}/ottla.checkpoint")) || has(&format!("{root}/wal"))
+            };
+            assert!(has(FENCE) || !ROOTS.iter().any(is_ottlas), "{case}: Kafka could start");
+            assert_same(&found(&disk).expect(&case), expected, &case);
+        }
+    }
+}
+
+/// Adds a torn batch, a swap that has begun, a swap that has not, and a move between directories.
+fn interrupt_kafka(disk: &SimDisk) {
+    let write = |path: &Path, parts: &[&[u8]]| disk.replace_file(path, &parts.concat()).unwrap();
+    let logs = files(disk, "trimmed-0", ".log");
+    let [.., first, second, last] = &logs[..] else { panic!("too few segments: {logs:?}") };
+    write(last, &[&read(disk, last), &batch(&[b"torn"], 1)[..65]]);
+    write(&first.with_extension("log.swap"), &[&read(disk, first), &read(disk, second)]);
+    disk.rename(first, &first.with_extension("log.deleted")).unwrap();
+    disk.sync_dir(first.parent().unwrap()).unwrap();
+    let paid = &files(disk, "paid-0", ".log")[0];
+    write(&paid.with_extension("log.swap"), &[]);
+    write(&paid.with_extension("index.cleaned"), &[]);
+    disk.create_dir_all(Path::new("/data/load-0.0123456789abcdef0123456789abcdef-future")).unwrap();
+}
+
+#[test]
+fn a_crash_during_an_adoption_loses_nothing() {
+    let disk = kafkas_disk("killed");
+    let expected = found(&disk).unwrap();
+    assert_eq!(expected.len(), 14);
+    interrupt_kafka(&disk);
+    crash_everywhere(&disk, &expected, || assert!(open(&disk).unwrap().1.follows_kafkas_crash()));
+}
+
+/// The disk of an adopted node that was killed with records in its write-ahead logs, and its state.
+fn used_by_ottla() -> (SimDisk, States) {
+    let disk = kafkas_disk("killed");
+    let (sim, dirs) = open(&disk).unwrap();
+    for dir in dirs.of_partitions() {
+        for log in dir.partitions().iter().step_by(3) {
+            let appended = log.append(batch(&[b"new"], 5), &AppendOptions::client(50, 5)).unwrap();
+            sim.block_on(dir.wait_durable(appended.lsn)).unwrap();
+        }
+    }
+    (disk.after(&LossPlan::lose_all()), state(&dirs.partitions()))
+}
+
+#[test]
+fn a_crash_during_an_export_loses_nothing() {
+    let (disk, expected) = used_by_ottla();
+    crash_everywhere(&disk, &expected, || assert_eq!(export(&disk, options()).unwrap(), 14));
+    assert!(!disk.try_exists(Path::new(FENCE)).unwrap());
+}
+
+#[test]
+fn a_failed_call_costs_only_one_adoption_or_export() {
+    let kafkas = kafkas_disk("killed");
+    for (exports, (disk, expected)) in
+        [(false, (kafkas.clone(), found(&kafkas).unwrap())), (true, used_by_ottla())]
+    {
+        for call in (0..).step_by(13) {
+            let disk = disk.after(&LossPlan::kill());
+            disk.plan(DiskFault::new(Errno::InputOutput).after(call));
+            let _may_fail =
+                if exports { export(&disk, options()).is_ok() } else { open(&disk).is_ok() };
+            if disk.struck_calls() == 0 {
+                assert!(call > 300);
+                break;
+            }
+            let (disk, case) =
+                (disk.after(&LossPlan::kill()), format!("call {call}, export: {exports}"));
+            export(&disk, options()).expect(&case);
+            assert!(!disk.try_exists(Path::new(FENCE)).unwrap(), "{case}");
+            assert_same(&found(&disk).expect(&case), &expected, &case);
+        }
+    }
+}
+
+#[test]
+fn the_records_give_the_same_state_as_kafkas_small_files() {
+    let expected = found(&kafkas_disk("stopped")).unwrap();
+    for suffix in [".index", ".timeindex", ".txnindex", ".snapshot", "leader-epoch-checkpoint"] {
+        let disk = kafkas_disk("stopped");
+        let damaged = [files(&disk, "paid-0", suffix), files(&disk, "load-1", suffix)].concat();
+        assert!(!damaged.is_empty(), "{suffix}");
+        damaged.iter().for_each(|path| disk.replace_file(path, b"wrong").unwrap());
+        assert_same(&found(&disk).unwrap(), &expected, suffix);
+    }
+}
+
+#[test]
+fn flushed_records_are_not_read_and_never_cut() {
+    let disk = kafkas_disk("stopped");
+    let log = &files(&disk, "load-1", ".log")[0];
+    disk.flip_bit(log, 65, 0).unwrap();
+    assert!(!open(&disk.after(&LossPlan::kill())).unwrap().1.follows_kafkas_crash());
+    disk.remove_file(&log.with_extension("index")).unwrap();
+    let before = read(&disk, log);
+    assert!(matches!(open(&disk), Err(OpenError::Corrupt { path, .. }) if path == *log));
+    assert_eq!(read(&disk, log), before);
+}
+
+#[test]
+fn a_directory_that_ottla_cannot_serve_is_refused() {
+    let refused = |words: &str, change: &dyn Fn(&SimDisk) -> std::io::Result<()>| {
+        let disk = kafkas_disk("killed");
+        change(&disk).unwrap();
+        let error = found(&disk).err().unwrap_or_default();
+        assert!(error.contains(words), "{words}: {error}");
+    };
+    refused("tiered storage", &|disk| {
+        disk.create_dir_all(Path::new("/data/remote-log-index-cache"))
+    });
+    refused("topic of these records", &|disk| {
+        disk.remove_file(&files(disk, "paid-0", "metadata")[0])
+    });
+    refused("ZooKeeper", &|disk| {
+        disk.replace_file(Path::new("/data/meta.properties"), b"version=0\nbroker.id=1\n")
+    });
+    refused("before Kafka 0.11", &|disk| {
+        // Format 0, without a key and a value.
+        let message = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
+        let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &message) as u32;
+        let entry = [&[0; 11][..], &[14], &crc.to_be_bytes(), &message].concat();
+        disk.replace_file(&files(disk, "empty-0", ".log")[0], &entry)
+    });
+}
+
+#[test]
+fn a_checkpoint_that_kafka_has_made_stale_is_refused() {
+    for trace in [
+        "/data/recovery-point-offset-checkpoint",
+        "/metadata/__cluster_metadata-0/leader-epoch-checkpoint",
+    ] {
+        let (disk, _) = used_by_ottla();
+        disk.replace_file(Path::new(trace), b"0\n0\n").unwrap();
+        for error in [found(&disk).unwrap_err(), export(&disk, options()).unwrap_err().to_string()]
+        {
+            assert!(error.contains("Apache Kafka has run on it"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! `cargo xtask migration`: replaces nodes of Apache Kafka by Ottla on the same data directories, and back, under load.
+//! After each replacement `conformance/java/Migration.java` compares the cluster with all that it has written.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::time::Duration;
+
+use crate::cluster::network::TestNetwork;
+use crate::cluster::node::Software;
+use crate::cluster::{CLUSTER_ID, NodeSeat, TestCluster, kafka};
+use crate::differential::take;
+use crate::source;
+use crate::torture::node;
+
+const USAGE: &str = "usage: cargo xtask migration [--nodes 1|3] [--steps N] [--kafka VERSION] [--first kafka|ottla] \
+[--binary PATH] [--save DIR]
+
+  --steps N      end after N replacements; 2 is there and back for one node
+  --first ottla  Ottla makes the directories
+  --save DIR     pack the directories that Kafka left, for shell/ottla/tests/kafka";
+const CLIENT_VERSION: &str = "4.4.0";
+/// Limit for a node to come back into all ISRs.
+const SETTLE_LIMIT: Duration = Duration::from_secs(180);
+/// Logs roll and are cleaned within seconds, and so is the metadata log.
+const SETTINGS: [&str; 14] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+    "auto.create.topics.enable=false",
+    "transaction.state.log.num.partitions=2",
+    "broker.heartbeat.interval.ms=500",
+    "log.index.size.max.bytes=4096",
+    "log.initial.task.delay.ms=1000",
+    "log.flush.offset.checkpoint.interval.ms=1000",
+    "log.flush.start.offset.checkpoint.interval.ms=100",
+    "log.cleaner.backoff.ms=200",
+    "log.cleaner.dedupe.buffer.size=4194304",
+    "metadata.log.max.record.bytes.between.snapshots=4096",
+    "metadata.log.segment.ms=5000",
+    "metadata.max.retention.ms=1000",
+];
+
+/// How a node ends before the other software takes its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NodeEnding {
+    Stopped,
+    Killed,
+}
+
+struct Migration {
+    cluster: TestCluster,
+    binary: PathBuf,
+    libs: PathBuf,
+    /// The directories came from Kafka, so Ottla exports them when it stops.
+    is_adopted: bool,
+    save: Option<PathBuf>,
+}
+
+pub(crate) fn run(args: &[String]) -> Result<(), String> {
+    use NodeEnding::{Killed, Stopped};
+    let args = &mut args.to_vec();
+    let (nodes, mut steps) = match take(args, "--nodes").as_deref() {
+        None | Some("1") => (1, vec![(1, Killed), (1, Stopped), (1, Stopped), (1, Killed)]),
+        Some("3") => (3, [(1, Stopped), (2, Killed), (3, Stopped)].repeat(2)),
+        Some(_) => return Err(USAGE.to_string()),
+    };
+    if let Some(count) = take(args, "--steps") {
+        steps.truncate(count.parse().map_err(|_| USAGE)?);
+    }
+    let version = take(args, "--kafka").unwrap_or(CLIENT_VERSION.to_string());
+    let first = take(args, "--first").unwrap_or("kafka".to_string());
+    let (binary, save) = (take(args, "--binary"), take(args, "--save").map(PathBuf::from));
+    if !args.is_empty() || !["kafka", "ottla"].contains(&first.as_str()) {
+        return Err(USAGE.to_string());
+    }
+    let binary = binary.map_or_else(node::build, |path| Ok(path.into()))?;
+    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
+    let folder = std::env::temp_dir().join(format!("ottla-migration-{}", std::process::id()));
+    let seat = NodeSeat::new(Software::Ottla { binary: binary.clone() }, true, true);
+    let seats = vec![NodeSeat { has_two_directories: true, ..seat }; usize::from(nodes)];
+    let mut settings = SETTINGS.map(str::to_string).to_vec();
+    if nodes == 1 {
+        settings.push(format!("metadata.log.dir={}/node-1/disk/metadata", folder.display()));
+    }
+    let cluster =
+        TestCluster::prepare(&seats, TestNetwork::loopback(nodes)?, &folder, &settings, false)?;
+    let (libs, is_adopted) = (kafka::jars(&version)?, first == "kafka");
+    let outcome = Migration { cluster, binary, libs, is_adopted, save }.play(&folder, &steps);
+    outcome.map_err(|error| {
+        format!("migration: {error}\nlogs and data are in {}", folder.display())
+    })?;
+    std::fs::remove_dir_all(&folder).map_err(|error| error.to_string())
+}
+
+impl Migration {
+    fn play(mut self, folder: &Path, steps: &[(u16, NodeEnding)]) -> Result<(), String> {
+        for node in self.cluster.nodes.iter_mut().filter(|_| self.is_adopted) {
+            // With Kafka's default features, as users have them.
+            kafka::format_with(&self.libs, folder, &node.properties(), &["-t", CLUSTER_ID])?;
+            node.software = Software::Kafka { libs: self.libs.clone() };
+        }
+        self.cluster.start()?;
+        let mut client = MigrationClient::start(&self.cluster, folder)?;
+        println!("before: {}", client.round()?);
+        for (id, ending) in steps.iter().copied() {
+            let (from, to) = if self.cluster.node(id).is_ottla() {
+                self.hand_to_kafka(id, ending, folder)?;
+                ("Ottla", "Kafka")
+            } else {
+                self.hand_to_ottla(id, ending)?;
+                ("Kafka", "Ottla")
+            };
+            self.cluster.spawn(id)?;
+            self.cluster.await_brokers(SETTLE_LIMIT)?;
+            self.cluster.await_in_sync(SETTLE_LIMIT)?;
+            println!("node {id}, {from} ({ending:?}) to {to}: {}", client.round()?);
+        }
+        self.cluster.check()
+    }
+
+    fn hand_to_ottla(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
+        expect(
+            "an export beside a running Kafka",
+            &self.export(id)?,
+            false,
+            "in use by another process",
+        )?;
+        self.end(id, ending)?;
+        if let Some(save) = &self.save {
+            let archive = save.join(format!("{ending:?}.tar.gz").to_lowercase());
+            let mut tar = Command::new("tar");
+            tar.args(["--sparse", "--numeric-owner", "-czf"]).arg(archive).arg("-C");
+            expect("tar", &output(tar.arg(self.cluster.node(id).disk()).arg("."))?, true, "")?;
+        }
+        self.cluster.node(id).software = Software::Ottla { binary: self.binary.clone() };
+        Ok(())
+    }
+
+    fn hand_to_kafka(&mut self, id: u16, ending: NodeEnding, folder: &Path) -> Result<(), String> {
+        self.end(id, ending)?;
+        if ending == NodeEnding::Killed || !self.is_adopted {
+            let server = kafka::server(&self.libs, folder, &self.cluster.node(id).properties())?;
+            let ended =
+                output(Command::new("timeout").args(["-s", "KILL", "120", "java"]).args(server))?;
+            expect("Kafka's start without an export", &ended, false, "run-ottla-storage-export")?;
+            expect("the export", &self.export(id)?, true, "Exported")?;
+        }
+        self.cluster.node(id).software = Software::Kafka { libs: self.libs.clone() };
+        Ok(())
+    }
+
+    fn end(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
+        if ending == NodeEnding::Stopped {
+            self.cluster.node(id).stop()?;
+        }
+        self.cluster.node(id).kill();
+        Ok(())
+    }
+
+    fn export(&mut self, id: u16) -> Result<Output, String> {
+        let properties = self.cluster.node(id).properties();
+        output(Command::new(&self.binary).args(["storage", "export", "-c"]).arg(properties))
+    }
+}
+
+fn output(command: &mut Command) -> Result<Output, String> {
+    command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))
+}
+
+/// Checks how a command has ended, and that its output has `words`.
+fn expect(what: &str, ended: &Output, succeeds: bool, words: &str) -> Result<(), String> {
+    let text = String::from_utf8_lossy(&ended.stdout) + String::from_utf8_lossy(&ended.stderr);
+    if ended.status.code() == Some(i32::from(!succeeds)) && text.contains(words) {
+        return Ok(());
+    }
+    Err(format!("{what} ended with {}, and should say \"{words}\":\n{text}", ended.status))
+}
+
+/// The process of `Migration.java`. All of its waits have limits.
+struct MigrationClient {
+    child: Child,
+    lines: BufReader<ChildStdout>,
+}
+
+impl MigrationClient {
+    fn start(cluster: &TestCluster, folder: &Path) -> Result<MigrationClient, String> {
+        let log =
+            std::fs::File::create(folder.join("client.log")).map_err(|error| error.to_string())?;
+        let mut child = Command::new("java")
+            .args(["-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=log.properties", "-cp"])
+            .arg(kafka::jars(CLIENT_VERSION)?.join("*"))
+            .args(["Migration.java", &cluster.bootstrap(), &cluster.len().to_string()])
+            .current_dir(source::root().join("conformance/java"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .spawn()
+            .map_err(|error| format!("java: {error}"))?;
+        let lines = BufReader::new(child.stdout.take().ok_or("the client has no output")?);
+        Ok(MigrationClient { child, lines })
+    }
+
+    /// Lets the client compare the cluster and change it.
+    fn round(&mut self) -> Result<String, String> {
+        let input = self.child.stdin.as_mut().ok_or("the client has no input")?;
+        let mut line = String::new();
+        let answered = writeln!(input).and_then(|()| self.lines.read_line(&mut line));
+        answered.map_err(|error| format!("the client has ended: {error}"))?;
+        let line = line.trim_end().to_string();
+        if line.starts_with("ok") { Ok(line) } else { Err(format!("the client failed: {line}")) }
+    }
+}
+
+impl Drop for MigrationClient {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
