@@ -23,6 +23,7 @@ mod zookeeper;
 mod config_command;
 mod server;
 mod server_scripts;
+mod storage;
 
 use cli::{Cli, Command};
 use exit::Exit;
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Completion { shell }) => manuals::completion(&shell),
         Some(Command::Man { dir }) => manuals::man(&dir),
+        Some(Command::Storage { words }) => storage::run(&words),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
             Exit::Done
