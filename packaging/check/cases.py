@@ -75,6 +75,27 @@ def brokers_never_become_separate_clusters(host: Host) -> None:
     broker("own", MEETS).wait_for(READY)
 
 
+def the_refusal_of_brokers_with_logins_has_settings_that_work(host: Host) -> None:
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="n" password="p" user_n="p";'
+    secured = MEETS | {
+        "KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092",
+        "KAFKA_INTER_BROKER_LISTENER_NAME": "SASL_PLAINTEXT",
+        "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN",
+        "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_SASL_JAAS_CONFIG": login,
+        "KAFKA_AUTHORIZER_CLASS_NAME": "kafka.security.authorizer.AclAuthorizer",
+        "KAFKA_SUPER_USERS": "User:n",
+    }
+    start(host, tag="zookeeper", names=["zookeeper"])
+    expect(start(host, variables=secured).wait_for(READY).shell("nc -z localhost 9390 || echo closed"), "closed\n")
+    second = start(host, variables=secured | IMPATIENT)
+    refused(second, "must name their controllers")
+    added = dict(re.findall(r"(KAFKA_\w+)=(\S+)", second.log().splitlines()[-1].replace("ID", "")))
+    nodes = [start(host, names=[f"HOST{one}"], variables=secured | added | {"KAFKA_BROKER_ID": one}) for one in "123"]
+    for node in nodes:
+        node.wait_for(READY)
+
+
 def a_cluster_survives_a_node(host: Host) -> None:
     project = Project(host, SHAPES / "cluster.yml").up()
     on_host(host, "ottla topic create t -b 127.0.0.1:19092; echo one | ottla produce t -b 127.0.0.1:19092")
@@ -155,6 +176,7 @@ CASES = [
     kafkajs_uses_a_file_for_bitnami,
     brokers_that_name_only_zookeeper_are_one_cluster,
     brokers_never_become_separate_clusters,
+    the_refusal_of_brokers_with_logins_has_settings_that_work,
     a_cluster_survives_a_node,
     any_user_runs_it_read_only_in_64_mib_as_process_1,
     a_volume_keeps_its_cluster_and_names_its_owner,

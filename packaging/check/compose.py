@@ -130,9 +130,9 @@ def try_file(host: Host, file: Path, top: Path | None) -> str:
         clusters.setdefault(next(iter(meets), node.id), set()).update(re.findall(r"(?m)^  cluster +(\S+)", node.log()))
     expect({len(ids) for ids in clusters.values()}, {1})
     for node in nodes:
-        settings = node.shell("ottla config explain listener.security.protocol.map") + str(node.spec.variables)
+        settings = node.shell("ottla config explain listener.security.protocol.map | grep '^  value'")
         for name, address in re.findall(r"(?m)^  ([A-Z][-\w]*) +(\S+:\d+)$", node.log()):
-            if "CONTROLLER" not in name and f"{name}:PLAINTEXT" in settings and f"{name}:S" not in settings:
+            if "CONTROLLER" not in name and re.search(f"[ ,]{name}:PLAINTEXT", settings):
                 flags = f"compose-check -b {address.replace('0.0.0.0', '127.0.0.1')} --timeout 15"
                 job = f"ottla topic create {flags} >&2; echo one | ottla produce {flags}; "
                 job += f"ottla consume {flags} --group check --from beginning --num 1"

@@ -39,6 +39,7 @@ pub(crate) fn complete(settings: &mut Vec<Setting>) -> Result<Vec<String>, Strin
         .retain(|set| variable(set).is_none() || !set.value.trim().is_empty() || may_be_empty(set));
     let given = Layers::new(settings.clone());
     let mut defaults = listener_defaults(&given);
+    defaults.push(("ottla.http.listen", "0.0.0.0:9404".to_owned()));
     if !given.is_set("log.dirs") && !given.is_set("log.dir") {
         let found = volume().map_err(|error| {
             format!("cannot find out which volume has the data: {error}; set KAFKA_LOG_DIRS")
@@ -63,8 +64,14 @@ pub(crate) fn complete(settings: &mut Vec<Setting>) -> Result<Vec<String>, Strin
         let origin = SettingOrigin::Environment { variable: VARIABLE.into() };
         settings.push(Setting { key: key.into(), value, origin });
     }
+    warnings.extend(replace_old_authorizer(settings));
     warnings.extend(keep_stored_cluster_id(settings));
     Ok(warnings)
+}
+
+/// Whether the image has set this key, and not the user.
+pub(crate) fn is_default(config: &BrokerConfig, key: &str) -> bool {
+    config.layers.fixed(key).and_then(variable) == Some(VARIABLE)
 }
 
 /// Says what the node cannot know about its addresses, and how to tell it.
@@ -103,7 +110,7 @@ fn variable(setting: &Setting) -> Option<&str> {
 
 /// An empty value of these keys turns something off, or is a password.
 fn may_be_empty(setting: &Setting) -> bool {
-    ["ssl.", "sasl.", "ottla.gateway.", "ottla.http.", "cleanup.policy"]
+    ["ssl.", "sasl.", "ottla.gateway.", "cleanup.policy"]
         .iter()
         .any(|part| setting.key.contains(part))
 }
@@ -147,6 +154,14 @@ fn volume() -> io::Result<&'static str> {
         |folder: &&str| mounts.iter().any(|mount| Path::new(folder).starts_with(mount));
     let [.., ours] = DATA_DIRS;
     Ok(DATA_DIRS.into_iter().find(is_mounted).unwrap_or(ours))
+}
+
+/// The authorizers of ZooKeeper mode have the same rules as Kafka's standard one.
+fn replace_old_authorizer(settings: &mut [Setting]) -> Option<String> {
+    let old = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+    let set = settings.iter_mut().rfind(|set| set.key == "authorizer.class.name" && old.contains(&set.value.trim()))?;
+    let class = std::mem::replace(&mut set.value, "org.apache.kafka.metadata.authorizer.StandardAuthorizer".into());
+    Some(format!("{}: {class} is read as StandardAuthorizer; ACLs that ZooKeeper stores do not apply", set.origin))
 }
 
 /// The other images use `CLUSTER_ID` only to format, and start scripts make a new one each time. Controllers still

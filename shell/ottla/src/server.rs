@@ -112,7 +112,7 @@ async fn meet_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Se
             return Served::Ended(refuse(&[format!("cannot listen for signals: {error}")]));
         }
     };
-    let Some(connect) = &loaded.zookeeper else {
+    let Some(connect) = loaded.zookeeper.as_ref().filter(|_| !meeting::has_old_data(&config)) else {
         return match meeting::check_alone(&config) {
             Ok(()) => Box::pin(serve(env, config, loaded, signals)).await,
             Err(error) => Served::Ended(refuse(&[error])),

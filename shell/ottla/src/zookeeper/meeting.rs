@@ -23,7 +23,7 @@ use super::session::ZooKeeperSession;
 use super::wire;
 use crate::container;
 
-/// The controller holds this node. Its text is a list of `id@host:port`, empty if nobody can join.
+/// The controller holds this node. Its text is a list of `id@host:port`, or only the id if nobody can join.
 const CONTROLLER: &str = "controller";
 /// One of the other brokers holds this node.
 const MEMBER: &str = "member";
@@ -188,7 +188,7 @@ impl Meeting {
                 );
             }
             let own = self.own_addresses(id, session).await?;
-            if session.hold(CONTROLLER, &listed(&own)).await? {
+            if session.hold(CONTROLLER, &listed(id, &own)).await? {
                 return Ok(Ok(MeetingRole::Controller(own)));
             }
             return wait("another broker has just become the controller");
@@ -196,10 +196,11 @@ impl Meeting {
         if self.past == PastRole::Controller {
             return wait(
                 "this broker's data directory has a cluster of its own, but another broker is the controller; \
-                 start this one first, and the other with an empty data directory",
+                 two clusters cannot be merged. If the other broker is new, start this one first, and then the other \
+                 with an empty data directory",
             );
         }
-        if text.is_empty() {
+        if !text.contains('@') {
             return wait(
                 "another broker names this ZooKeeper, but brokers with TLS or logins between them must name their controllers",
             );
@@ -267,8 +268,9 @@ impl Meeting {
         self.claim_id(&mut session).await?;
         let known = match &self.role {
             Some(MeetingRole::Controller(own)) => {
-                session.hold(CONTROLLER, &listed(own)).await?;
-                own.first().map(ToString::to_string)
+                let text = listed(self.id.unwrap_or_default(), own);
+                session.hold(CONTROLLER, &text).await?;
+                text.split(',').next().map(str::to_owned)
             }
             Some(MeetingRole::Member(controller)) => {
                 session.hold(MEMBER, "").await?;
@@ -316,6 +318,12 @@ impl Meeting {
     }
 }
 
+/// Whether Apache Kafka wrote the data directory in ZooKeeper mode. The node rejects it, and says how to keep the data.
+pub(crate) fn has_old_data(config: &BrokerConfig) -> bool {
+    let stored = container::stored_identity(&config.data_dir).ok().flatten();
+    stored.is_some_and(|stored| stored.set_value("version") == Some("0"))
+}
+
 /// Rejects a member's data directory on a node that would be its own controller: it would begin a second cluster.
 pub(crate) fn check_alone(config: &BrokerConfig) -> Result<(), String> {
     // The node reports an unreadable directory when it opens it.
@@ -329,7 +337,8 @@ pub(crate) fn check_alone(config: &BrokerConfig) -> Result<(), String> {
     ))
 }
 
-fn listed(addresses: &[VoterAddress]) -> String {
+fn listed(id: i32, addresses: &[VoterAddress]) -> String {
+if addresses.is_empty() { return id.to_string(); }
     addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -344,7 +353,7 @@ fn remembered(config: &BrokerConfig) -> io::Result<(PastRole, Option<i32>)> {
     let Some(stored) = container::stored_identity(&config.data_dir)? else {
         return Ok((PastRole::Nothing, given));
     };
-    let id = stored.set_value("node.id").or(stored.set_value("broker.id"));
+    let id = stored.set_value("node.id");
     let past = if OsDisk.try_exists(&member_file(config))? {
         PastRole::Member
     } else {
