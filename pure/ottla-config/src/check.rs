@@ -23,6 +23,19 @@ pub enum Check {
     ThrottledReplicas,
     /// `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration.
     AutoOffsetReset,
+    /// See [`listen_address`]; or `off`.
+    ListenAddress,
+}
+
+/// The host and port of an address to listen on. An empty host means all IPv4 addresses, and port 0 a free port.
+pub fn listen_address(text: &str) -> Option<(String, u16)> {
+    if let Ok(address) = text.trim().parse::<std::net::SocketAddr>() {
+        return Some((address.ip().to_string(), address.port()));
+    }
+    let (host, port) = text.trim().split_once(':')?;
+    let host = if host.is_empty() { "0.0.0.0" } else { host };
+    let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    is_name.then_some((host.to_owned(), port.parse().ok()?))
 }
 
 pub(crate) const fn at_least(least: i64) -> Check {
@@ -53,6 +66,7 @@ impl Check {
             Check::ThrottledReplicas => {
                 "[partitionId]:[brokerId],[partitionId]:[brokerId],...".into()
             }
+            Check::ListenAddress => "[host:port, off]".into(),
             Check::AutoOffsetReset => "[latest, earliest, by_duration:PnDTnHnMn.nS]".into(),
         }
     }
@@ -90,6 +104,15 @@ impl Check {
             Check::GzipLevel if text == "-1" || out_of_range(text, 1, 9).is_none() => Ok(()),
             Check::GzipLevel => rejected("Value must be between 1 and 9 or equal to -1".into()),
             Check::ThrottledReplicas => throttled_replicas(key, text),
+            Check::ListenAddress
+                if text.eq_ignore_ascii_case("off") || listen_address(text).is_some() =>
+            {
+                Ok(())
+            }
+            Check::ListenAddress => rejected(format!(
+                "Invalid value `{text}` for configuration {key}. Write host:port, for example \
+                 0.0.0.0:9404, or off."
+            )),
             Check::AutoOffsetReset if is_offset_reset(text) => Ok(()),
             Check::AutoOffsetReset => rejected(format!(
                 "Invalid value `{text}` for configuration {key}. The value must be either \

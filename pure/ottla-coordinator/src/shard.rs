@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::leave_group_response::MemberResponse;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
@@ -42,6 +43,11 @@ impl Shard {
 
     pub fn hard(&self) -> &Hard {
         &self.hard
+    }
+
+    /// All groups with their states and types. Changes that are not committed yet are included.
+    pub fn groups(&self, soft: &GroupSoftState) -> Vec<ListedGroup> {
+        list::list(&soft.groups, &self.hard, &[], &[])
     }
 
     /// Applies the record at `record_offset` of the shard's log. `producer_id` is the batch's if the batch is

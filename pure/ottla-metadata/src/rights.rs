@@ -66,6 +66,7 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::ListTransactions => row![listed(Describe, TransactionalId)],
 
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
+        K::GetTelemetrySubscriptions | K::PushTelemetry => row![],
         K::ListConfigResources => row![whole(DescribeConfigs, Cluster)],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
         | K::DescribeQuorum => row![whole(Describe, Cluster)],

@@ -31,6 +31,7 @@ use crate::drivers::replica::ReplicaDriver;
 use crate::format::{self, Beginning, FormatError};
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{self, DataDirOptions, DataDirs, OpenError};
+use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
 use crate::net::budget::Budget;
 use crate::net::gate::{Gate, GateLimits};
@@ -62,6 +63,7 @@ const CONTROLLER_REQUESTS: usize = 64 << 20;
 pub struct Broker<E: Env> {
     node: Arc<Node<E>>,
     gate: Arc<Gate>,
+    budget: Arc<Budget>,
     phase: PhaseSender,
     /// The phase of the controller listeners. They stay open until this node has left the quorum.
     controller_phase: PhaseSender,
@@ -174,7 +176,7 @@ impl<E: Env> Broker<E> {
         let (node, mut crew) = crew.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let doorway = Doorway::new(&node, Arc::clone(&gate), budget, &phase);
+        let doorway = Doorway::new(&node, Arc::clone(&gate), Arc::clone(&budget), &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
         let controller_doorway = Doorway::new(
             &node,
@@ -217,12 +219,22 @@ impl<E: Env> Broker<E> {
         crew.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&doorway))));
         crew.tasks.extend(start_coordinators(&node));
         crew.drivers.extend(node.markers.start());
-        Ok(Broker { node, gate, phase, controller_phase, bound, crew })
+        Ok(Broker { node, gate, budget, phase, controller_phase, bound, crew })
     }
 
     /// The name and address of each listener, with its real port. If it has several addresses, the first.
     pub fn local_addrs(&self) -> &[(String, SocketAddr)] {
         &self.bound
+    }
+
+    /// Gives access to this node's metrics and health. The node measures times only after the first call.
+    pub fn monitor(&self) -> Monitor<E> {
+        Monitor::new(Arc::clone(&self.node), Arc::clone(&self.budget))
+    }
+
+    /// Lets clients read and change the levels of this log. Only the first call has an effect.
+    pub fn attach_loggers(&self, loggers: Box<dyn crate::Loggers>) {
+        let _first_stays = self.node.loggers.set(loggers);
     }
 
     /// The id of this node's cluster.
@@ -375,8 +387,8 @@ async fn create_parts<E: Env>(
         cluster_id: Arc::from(data_dirs.main().cluster_id()),
         directory_id: data_dirs.main().directory_id(),
     };
-    let handles = NodeHandles { env, identity, config, data_dirs };
-    let NodeHandles { env, identity, config, data_dirs } = &handles;
+    let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
+    let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
     let office = Office::new(env.clone(), identity.node_id, config.clone());
     let partitions = PartitionRegistry::new(data_dirs.clone(), office);
     let raft = RaftDriver::open(&handles, bound, founds_quorum).await;
@@ -401,7 +413,7 @@ async fn create_parts<E: Env>(
     let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
     let Coordinators { groups, transactions, markers, membership } =
         Coordinators::new(&handles, &partitions, &metadata, &channel);
-    let NodeHandles { env, identity, config, data_dirs } = handles;
+    let NodeHandles { env, identity, config, data_dirs, meters } = handles;
     Ok(Arc::new(Node {
         authorizer: Authorizer::of(&config.get()),
         env,
@@ -410,6 +422,10 @@ async fn create_parts<E: Env>(
         data_dirs,
         partitions,
         sessions,
+        meters,
+        loggers: Default::default(),
+        telemetry: Default::default(),
+        record_times: Default::default(),
         refusals: Refusals::default(),
         raft,
         replica,

@@ -35,6 +35,7 @@ pub fn connection(bytes: &[u8], step: usize) -> usize {
         version: 0,
         correlation_id: 0,
         client_id: None,
+        traits: Default::default(),
         peer,
         local: peer,
         listener: Arc::from("PLAINTEXT"),

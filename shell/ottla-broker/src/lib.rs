@@ -14,6 +14,12 @@ mod log;
 
 mod shares;
 
+mod meters;
+
+mod loggers;
+
+mod telemetry;
+
 mod format;
 
 mod partition;
@@ -26,6 +32,8 @@ mod api;
 
 mod net;
 
+mod metrics;
+
 mod crew;
 
 mod broker;
@@ -36,4 +44,6 @@ pub mod fuzzing;
 pub use broker::{Broker, Claim, StartError, check_security};
 pub use drivers::lifecycle::LifecycleError;
 pub use format::FormatError;
+pub use loggers::Loggers;
+pub use metrics::{Dialects, Monitor, PageOptions, metrics_reference};
 pub use security::sources::security_towards_brokers;

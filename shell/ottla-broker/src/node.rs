@@ -1,6 +1,6 @@
 //! `Node`: the parts of this node, for request handlers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
@@ -20,9 +20,13 @@ use crate::drivers::transactions::markers::MarkerDriver;
 use crate::drivers::transactions::membership::TransactionMembership;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
+use crate::loggers::Loggers;
+use crate::meters::NodeMeters;
+use crate::partition::record_times::RecordTimes;
 use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
 use crate::partition::session::FetchSessions;
+use crate::telemetry::ClientTelemetry;
 
 /// The parts of this node. Handlers borrow it for one request.
 pub(crate) struct Node<E: Env> {
@@ -32,6 +36,11 @@ pub(crate) struct Node<E: Env> {
     pub(crate) data_dirs: DataDirs<E>,
     pub(crate) partitions: Arc<PartitionRegistry<E>>,
     pub(crate) sessions: Arc<FetchSessions>,
+    pub(crate) meters: Arc<NodeMeters>,
+    /// Empty if the program that runs this node keeps its log to itself.
+    pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
+    pub(crate) telemetry: ClientTelemetry,
+    pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
     pub(crate) refusals: Refusals,
     /// `None` if this node enforces no ACLs.
@@ -66,6 +75,7 @@ impl<E: Env> Node<E> {
             identity: self.identity.clone(),
             config: self.config.clone(),
             data_dirs: self.data_dirs.clone(),
+            meters: Arc::clone(&self.meters),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -36,6 +36,8 @@ pub struct Connection<E: Env> {
     request_timeout: Duration,
     versions: ServedVersions,
     correlation: AtomicI32,
+    sent_bytes: AtomicUsize,
+    received_bytes: AtomicUsize,
     waiting: Arc<ResponseWaiters>,
     frames: mpsc::Sender<Vec<Bytes>>,
     reader: Task,
@@ -171,6 +173,8 @@ impl<E: Env> Connection<E> {
             request_timeout: options.request_timeout,
             versions: ServedVersions::unknown(options.topics_by_id),
             correlation: AtomicI32::new(0),
+            sent_bytes: AtomicUsize::new(0),
+            received_bytes: AtomicUsize::new(0),
             waiting,
             frames,
             reader,
@@ -258,7 +262,14 @@ impl<E: Env> Connection<E> {
             Ok(Err(_)) => return Err(self.failure()),
             Err(_) => return Err(self.timed_out(R::NAME, limit)),
         };
+        self.received_bytes.fetch_add(body.len(), Ordering::Relaxed);
         self.decode::<R>(body, version)
+    }
+
+    /// The bytes of requests and of responses since the last call. For the broker's metrics.
+    #[doc(hidden)]
+    pub fn take_traffic(&self) -> (usize, usize) {
+        (self.sent_bytes.swap(0, Ordering::Relaxed), self.received_bytes.swap(0, Ordering::Relaxed))
     }
 
     /// Sends a request that has no answer (produce with acks 0).
@@ -326,6 +337,7 @@ impl<E: Env> Connection<E> {
         request.encode(&mut encoder, version).map_err(invalid)?;
         let length = i32::try_from(encoder.len())
             .map_err(|_| Error::Invalid(format!("{} is larger than a frame can be", R::NAME)))?;
+        self.sent_bytes.fetch_add(encoder.len(), Ordering::Relaxed);
         let mut chunks = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
         chunks.extend(encoder.into_chunks());
         Ok(chunks)

@@ -20,6 +20,10 @@ pub mod time;
 
 pub mod task;
 
+mod distribution;
+
+mod usage;
+
 mod failure;
 
 pub mod disk;
@@ -34,10 +38,12 @@ pub mod sim;
 
 pub use buffer::{AlignedBuffer, BufferWriter, SharedBuffer};
 pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOptions};
+pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
 pub use net::{Listener, Stream};
 pub use task::{Stopped, Task};
 pub use time::MonoTime;
+pub use usage::ProcessUsage;
 
 /// The environment of one node. Cheap to clone; all clones belong to the same node.
 pub trait Env: Clone + Send + Sync + 'static {
@@ -117,6 +123,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// if unknown. Reads files under /proc and /sys, so call it only once, at the start.
     fn memory_bytes(&self) -> Option<u64> {
         None
+    }
+    /// The resources that this process uses. Reads files under /proc.
+    fn usage(&self) -> ProcessUsage {
+        ProcessUsage::default()
     }
 
     /// Runs `future` like [`Env::spawn`], for work the node cannot do without: if it ends before

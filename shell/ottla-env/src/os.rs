@@ -18,6 +18,7 @@ mod process;
 mod processors;
 mod signals;
 mod stable;
+mod usage;
 mod watchdog;
 
 #[cfg(test)]

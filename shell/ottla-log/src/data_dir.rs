@@ -425,6 +425,16 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.writes()
     }
 
+    /// The same writes by their time in microseconds, and by their size in bytes.
+    pub fn write_spread(&self) -> (ottla_env::BucketCounts, ottla_env::BucketCounts) {
+        self.inner.volume.wal.write_spread()
+    }
+
+    /// Memory of the staging buffers that hold records.
+    pub fn buffer_bytes(&self) -> usize {
+        self.inner.volume.wal.live_bytes()
+    }
+
     /// Number of open files.
     pub fn open_files(&self) -> usize {
         self.inner.volume.handles.len()

@@ -61,6 +61,8 @@ pub(crate) enum Command {
     /// Explain, list and check settings.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Ask a node whether it is ready for clients; the exit code is 0 if it is.
+    Health(HealthFlags),
     /// Print the version.
     Version,
 }
@@ -93,6 +95,22 @@ pub(crate) struct ServerFlags {
     /// Stop when the process with this id has ended.
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) with_parent: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct HealthFlags {
+    /// The node's HTTP address. By default ottla.http.listen, from the environment or the configuration file.
+    #[arg(value_name = "HOST:PORT")]
+    pub(crate) address: Option<String>,
+    /// The node's configuration file.
+    #[arg(short, long, value_name = "FILE", env = "OTTLA_CONFIG")]
+    pub(crate) config: Option<PathBuf>,
+    /// Succeed also while the node starts or stops.
+    #[arg(long)]
+    pub(crate) live: bool,
+    /// Give up after this many seconds without an answer.
+    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    pub(crate) timeout: u64,
 }
 
 #[derive(Debug, Subcommand)]

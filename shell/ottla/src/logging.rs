@@ -1,36 +1,71 @@
-//! The server's log: lines on standard error, coloured only in a terminal. Logging never fails and never waits for a
-//! reader.
+//! The server's log: one line for each event on standard error, as text or JSON, coloured only in a terminal. Logging
+//! never fails and never waits for a reader.
 
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
 
-use tracing_subscriber::EnvFilter;
+use ottla_broker::Broker;
+use ottla_env::os::OsEnv;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, fmt, reload};
 
 use crate::output;
 
-/// Variable with the log level or filter, as `tracing` defines it (`debug`, `ottla_log=trace,info`).
-const VARIABLE: &str = "OTTLA_LOG";
+mod levels;
+mod lines;
 
-/// Starts logging. An invalid filter is reported once logging works.
+use levels::LogLevels;
+
+/// Variable with the log level or filter, as `tracing` defines it (`debug`, `ottla_log=trace,info`).
+const FILTER: &str = "OTTLA_LOG";
+/// Variable with `text` or `json`.
+const FORMAT: &str = "OTTLA_LOG_FORMAT";
+
+/// A process has one log.
+static LEVELS: OnceLock<LogLevels> = OnceLock::new();
+
+/// Starts logging. Invalid variables are reported once logging works.
 pub(crate) fn start() {
-    let wanted = std::env::var(VARIABLE).ok().filter(|wanted| !wanted.trim().is_empty());
-    let parsed = wanted.as_deref().map(EnvFilter::try_new);
-    let (filter, complaint) = match parsed {
-        Some(Ok(filter)) => (filter, None),
-        Some(Err(error)) => (EnvFilter::new("info"), Some(error)),
-        None => (EnvFilter::new("info"), None),
-    };
-    let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    let colours = io::stderr().is_terminal() && !no_colour;
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| LogLines)
-        .log_internal_errors(false)
-        .with_ansi(colours)
-        .with_target(false)
-        .init();
-    if let Some(error) = complaint {
-        tracing::warn!("{VARIABLE} is not a valid filter, logging at info: {error}");
+    let wanted = variable(FILTER);
+    let complaint = wanted.as_ref().and_then(|wanted| EnvFilter::try_new(wanted).err());
+    let directives = wanted.filter(|_| complaint.is_none()).unwrap_or_else(|| "info".to_owned());
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(&directives));
+    LEVELS.get_or_init(|| LogLevels::new(directives, handle));
+    let filtered = tracing_subscriber::registry().with(filter);
+    let layer = fmt::layer().with_writer(|| LogLines).log_internal_errors(false);
+    if is_json() {
+        filtered.with(layer.event_format(lines::JsonLines)).init();
+    } else {
+        let colours = io::stderr().is_terminal() && variable("NO_COLOR").is_none();
+        let fields = fmt::format::debug_fn(lines::text_field).delimited(" ");
+        filtered.with(layer.with_ansi(colours).with_target(false).fmt_fields(fields)).init();
     }
+    if let Some(error) = complaint {
+        tracing::warn!("{FILTER} is not a valid filter, logging at info: {error}");
+    }
+    if !is_json() && variable(FORMAT).is_some_and(|format| !format.eq_ignore_ascii_case("text")) {
+        tracing::warn!("{FORMAT} must be text or json, logging text");
+    }
+}
+
+/// Lets the node's clients change the levels.
+pub(crate) fn attach(broker: &Broker<OsEnv>) {
+    if let Some(levels) = LEVELS.get() {
+        broker.attach_loggers(Box::new(levels));
+    }
+}
+
+/// Logs an error of several lines, whatever the level is. It works in a panic, and before [`start`].
+pub(crate) fn report(text: &str) {
+    output::log(&if is_json() { lines::json_report(text) } else { lines::text_report(text) });
+}
+
+fn is_json() -> bool {
+    variable(FORMAT).is_some_and(|format| format.eq_ignore_ascii_case("json"))
+}
+
+fn variable(name: &str) -> Option<String> {
+    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 /// Writes complete lines, each in one call.

@@ -16,6 +16,7 @@ mod loading;
 mod logging;
 
 mod config_command;
+mod health;
 mod server;
 
 use cli::{Cli, Command};
@@ -27,7 +28,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
-    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, output::log);
+    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     let cli = Cli::parse();
     let exit = match cli.command {
         None => server::run(&cli.server),
@@ -42,6 +43,7 @@ fn main() -> ExitCode {
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Cert(command)) => commands::cert::run(command),
+        Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));

@@ -15,8 +15,8 @@ use crate::exit::Exit;
 use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
-use crate::logging;
-use crate::output::{announce, log};
+use crate::logging::{self, report as log};
+use crate::output::announce;
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
@@ -113,6 +113,10 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
+    let http = match ottla_http::HttpServer::start(&env, &config).await {
+        Ok(http) => http,
+        Err(error) => return Served::Ended(refuse(&[error])),
+    };
     let claim = if joining == Joining::Now { Claim::FirstCome } else { Claim::Own };
     let starting = Broker::start_as(claim, env.clone(), config.layers.clone());
     let broker = tokio::select! {
@@ -127,6 +131,8 @@ async fn serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Served {
         Ok(broker) => broker,
         Err(error) => return not_started(&error, &config, joining),
     };
+    logging::attach(&broker);
+    http.iter().for_each(|http| http.attach(&broker));
     if joining != Joining::Done
         && let Err(error) = join::keep(&config)
     {

@@ -3,7 +3,7 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 20] = [
+const FLOORS: [(&str, &str, u8); 21] = [
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
@@ -18,7 +18,8 @@ const FLOORS: [(&str, &str, u8); 20] = [
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 1),
     ("shell", "ottla-broker", 3),
-    ("shell", "ottla", 4),
+    ("shell", "ottla-http", 4),
+    ("shell", "ottla", 5),
     ("shell", "ottla-sim", 4),
     ("bench", "ottla-bench", 5),
     ("bench", "hot-paths", 5),

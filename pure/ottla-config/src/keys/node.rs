@@ -1,7 +1,7 @@
 //! Keys of the node itself: id, roles and rack.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{FAST_START, NO_JVM, NO_TELEMETRY, OWN_METRICS, OWN_THREADS, STABLE};
+use crate::keys::reason::{FAST_START, NO_JVM, OWN_METRICS, OWN_THREADS, STABLE};
 
 keys! {
     /// The node itself: id, roles and rack.
@@ -30,6 +30,8 @@ keys! {
             ReadOnly, Medium;
         /// Threads that serve requests. If it is not set, Ottla uses the number of processors.
         num_io_threads: i32 = "8", at_least(1), "num.io.threads", ClusterWide, High;
+        /// Largest payload of metrics a client may push.
+        telemetry_max_bytes: i32 = "1048576", at_least(1), "telemetry.max.bytes", ReadOnly, Low;
     }
     shared {
     }
@@ -56,8 +58,6 @@ keys! {
         String "metrics.recording.level" = "INFO", Check::Any, ReadOnly, Low => OWN_METRICS;
         /// Length of the window of a windowed metric.
         Long "metrics.sample.window.ms" = "30000", at_least(1), ReadOnly, Low => OWN_METRICS;
-        /// Largest payload of metrics a client may push.
-        Int "telemetry.max.bytes" = "1048576", at_least(1), ReadOnly, Low => NO_TELEMETRY;
         /// Whether API versions in development are served.
         Boolean "unstable.api.versions.enable" = "false", Check::Any,
             ReadOnly, High internal => STABLE;

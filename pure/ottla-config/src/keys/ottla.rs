@@ -17,6 +17,13 @@ pub fn metadata_version_level(name: &str) -> Option<i16> {
     i16::try_from(at).ok().map(|at| at + METADATA_VERSION_FIRST)
 }
 
+/// Name of a metadata.version, by its level.
+pub fn metadata_version_name(level: i16) -> Option<&'static str> {
+    METADATA_VERSIONS
+        .get(usize::try_from(level.checked_sub(METADATA_VERSION_FIRST)?).ok()?)
+        .copied()
+}
+
 const METADATA_VERSION_FIRST: i16 = 7;
 
 keys! {
@@ -39,6 +46,10 @@ keys! {
             ReadOnly, Medium;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
+        /// Address for metrics and health checks over HTTP, or `off`. If the key is not set and the port is taken, the
+        /// node runs without HTTP.
+        http_listen: String = "127.0.0.1:9404", Check::ListenAddress, "ottla.http.listen",
+            ReadOnly, Medium;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

@@ -19,7 +19,6 @@ pub(crate) const NO_SECURITY: &str =
     "this version does not support Kerberos, OAuth and delegation tokens";
 pub(crate) const NO_SHARE: &str = "this version does not support share groups";
 pub(crate) const NO_STREAMS: &str = "this version does not support streams groups";
-pub(crate) const NO_TELEMETRY: &str = "this version does not request metrics from clients";
 pub(crate) const NO_TIERS: &str = "this version does not support tiered storage";
 pub(crate) const NO_TWO_PHASE_COMMIT: &str =
     "this version does not support two-phase commit with other systems";

@@ -199,7 +199,8 @@ fn resource_of(
             }
         },
         (ResourceType::BrokerLogger, _) => {
-            return refuse("Log levels cannot be changed through this API in this version.");
+            // Each node changes its own log levels, and only through IncrementalAlterConfigs.
+            return refuse("Unknown resource type 8");
         }
         _ => {}
     }

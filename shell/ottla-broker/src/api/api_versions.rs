@@ -57,11 +57,24 @@ fn response<E: Env>(
     if let Some(error) = find_error(node, context.version, request) {
         return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() };
     }
+    if context.version >= 3 {
+        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let connections = &node.meters.connections;
+        context
+            .traits
+            .software
+            .get_or_init(|| connections.introduce(&context.listener, name, version));
+    }
     let served = table::rows::<E>().iter();
     let served = served.filter(|row| row.served_on.includes(context.is_controller));
     let mut api_keys: Vec<ApiVersion> = served.map(advertised).collect();
     api_keys.sort_by_key(|api| api.api_key);
     let image = node.metadata.image();
+    // Kafka lists these only if a plugin wants the metrics.
+    if !node.telemetry.is_wanted(&image) {
+        let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::code);
+        api_keys.retain(|api| !hidden.contains(&api.api_key));
+    }
     let is_listed = |feature: &&Supported| context.version >= 4 || feature.min > 0;
     ApiVersionsResponse {
         api_keys,

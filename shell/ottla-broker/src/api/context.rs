@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ottla_protocol::Str;
+use ottla_protocol::{Str, Uuid};
 
 use super::principal::Principal;
+use crate::meters::PeerTraits;
+use crate::telemetry::TelemetryClient;
 
 /// Everything that a handler learns about a request besides its body. Each connection has one and updates it with each
 /// request.
@@ -19,6 +21,7 @@ pub(crate) struct RequestContext {
     /// This node's address as the client reached it. Clients get it as the node's address if none is advertised.
     pub(crate) local: SocketAddr,
     pub(crate) listener: Arc<str>,
+    pub(crate) traits: Arc<PeerTraits>,
     /// The listener is named in `controller.listener.names`.
     pub(crate) is_controller: bool,
     /// The client's identity. It is `ANONYMOUS` without a login.
@@ -29,6 +32,18 @@ impl RequestContext {
     /// The client's id, or an empty string if the client sent none.
     pub(crate) fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or_default()
+    }
+
+    /// The client as subscriptions to its metrics see it.
+    pub(crate) fn telemetry_client(&self, instance_id: Uuid) -> TelemetryClient<'_> {
+        let software = self.traits.software.get();
+        TelemetryClient {
+            instance_id,
+            client_id: self.client_id(),
+            software: software.map_or(["unknown"; 2], |one| [&one.name, &one.version]),
+            peer: self.peer,
+            user: &self.principal.name,
+        }
     }
 
     /// The client's host as Kafka writes it into group metadata: `/127.0.0.1`.

@@ -17,6 +17,7 @@ use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
+use crate::loggers::Loggers;
 use crate::node::Node;
 
 type DescribeError = (ErrorCode, Option<String>);
@@ -31,6 +32,7 @@ pub(crate) async fn handle<E: Env>(
     let describer = Describer {
         image: &image,
         config: &config,
+        loggers: node.loggers.get().map(Box::as_ref),
         node_id: node.identity.node_id,
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
@@ -44,6 +46,7 @@ struct Describer<'a> {
     image: &'a MetadataImage,
     config: &'a BrokerConfig,
     node_id: i32,
+    loggers: Option<&'a dyn Loggers>,
     synonyms: bool,
     documentation: bool,
 }
@@ -82,14 +85,16 @@ impl Describer<'_> {
             Some(ResourceType::Broker) if name.is_empty() => resolve::cluster_default_keys(layers),
             Some(ResourceType::Broker) => {
                 self.check_node(name, "expected {} or empty string")?;
-                resolve::broker_keys(layers)
+                self.broker_keys()
             }
             Some(ResourceType::BrokerLogger) => {
                 if name.is_empty() {
                     return Err(invalid("Broker id must not be empty"));
                 }
                 self.check_node(name, "expected {}")?;
-                vec![root_logger()]
+                let levels = self.loggers.map(Loggers::levels).unwrap_or_default();
+                let source = ConfigSourceCode::DynamicBrokerLogger;
+                levels.iter().map(|(name, level)| undeclared(name, level, source)).collect()
             }
             Some(ResourceType::ClientMetrics) => {
                 if name.is_empty() {
@@ -129,6 +134,17 @@ impl Describer<'_> {
         }
     }
 
+    /// Kafka 4.0 removed `inter.broker.protocol.version`. Without it, kafbat UI takes a metadata.version that it does
+    /// not know for a very old broker, and changes settings with AlterConfigs.
+    fn broker_keys(&self) -> Vec<Resolved> {
+        const VERSION: &str = "inter.broker.protocol.version";
+        let mut all = resolve::broker_keys(&self.config.layers);
+        all.retain(|key| key.name != VERSION);
+        let version = keys::ottla::metadata_version_name(self.image.features.metadata_version());
+        all.extend(version.map(|version| undeclared(VERSION, version, ConfigSourceCode::Default)));
+        all
+    }
+
     fn client_metrics(&self, name: &str) -> Vec<Resolved> {
         let resource = ottla_metadata::image::ConfigResource::client_metrics(name);
         let overrides = self.image.configs.get(&resource);
@@ -166,15 +182,15 @@ fn invalid(message: &str) -> DescribeError {
     (ErrorCode::InvalidRequest, Some(message.to_owned()))
 }
 
-/// Ottla has one logger. Its level is set at startup.
-fn root_logger() -> Resolved {
+/// An entry that is not a configuration key.
+fn undeclared(name: &str, value: &str, source: ConfigSourceCode) -> Resolved {
     Resolved {
-        name: "root".into(),
-        value: Some("INFO".into()),
-        source: ConfigSourceCode::DynamicBrokerLogger,
+        name: name.into(),
+        value: Some(value.into()),
+        source,
         synonyms: Vec::new(),
         def: None,
-        read_only: true,
+        read_only: source != ConfigSourceCode::DynamicBrokerLogger,
         sensitive: false,
     }
 }

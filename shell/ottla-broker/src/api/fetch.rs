@@ -39,6 +39,7 @@ use crate::phase::{NodePhase, PhaseWatch, reached};
 
 mod leaders;
 mod left_out;
+mod measure;
 mod pass;
 mod request;
 
@@ -80,6 +81,7 @@ pub(crate) async fn serve<E: Env>(
         }
         Turn::Next(lease) => lease.id(),
     };
+    measure::count(node, context, reader.sight(), &pass.fetched);
     let leaders = leaders::nodes(node, context, &pass.fetched);
     Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders))?)
 }

@@ -19,6 +19,7 @@ use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
 use super::guard::{self, Guarded};
+use super::local_configs;
 use super::table::{CallFuture, ControllerCall};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
@@ -37,9 +38,15 @@ pub(crate) fn serve<'a, E: Env>(
     call: ControllerCall<E>,
     body: Bytes,
 ) -> CallFuture<'a, ControllerAnswer> {
-    match context.is_controller {
+    let decide = move |body| match context.is_controller {
         true => call(node, context, body, None),
         false => Box::pin(from_active_controller(node, context, key, call, body)),
+    };
+    match key {
+        ApiKey::IncrementalAlterConfigs => {
+            Box::pin(local_configs::serve(node, context, body, decide))
+        }
+        _ => decide(body),
     }
 }
 

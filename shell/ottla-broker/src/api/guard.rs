@@ -15,6 +15,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod partitions;
+mod telemetry;
 mod topics;
 mod transactions;
 

@@ -22,12 +22,13 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
 use super::named_topic::{led_partition, replica_partition};
+use super::record_times;
 use crate::log::TimestampedOffset;
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
@@ -37,7 +38,7 @@ const OFFSET_NOT_AVAILABLE: i16 = 5;
 /// Stands for no offset and no timestamp.
 const NONE: i64 = -1;
 /// Replica id that consumers send.
-const CONSUMER: i32 = -1;
+pub(crate) const CONSUMER: i32 = -1;
 /// Replica id of debugging tools, which may also ask followers.
 const DEBUGGER: i32 = -2;
 /// The answer if no offset was found.
@@ -49,6 +50,9 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
+    if record_times::is_asked(node, context, &request) {
+        return record_times::answer(node, request).await;
+    }
     let reads_committed = request.isolation_level == 1;
     let is_consumer = request.replica_id == CONSUMER;
     let wants_leader = request.replica_id != DEBUGGER;

@@ -29,7 +29,10 @@ mod describe_producers;
 pub(crate) mod fetch;
 mod fetch_response;
 mod init_producer_id;
-mod list_offsets;
+pub(crate) mod record_times;
+pub(crate) mod list_offsets;
+mod get_telemetry_subscriptions;
+mod push_telemetry;
 mod offset_for_leader_epoch;
 pub(crate) mod produce;
 mod sasl_authenticate;
@@ -93,4 +96,5 @@ pub(crate) mod dispatch;
 
 mod envelope;
 
+mod local_configs;
 pub(crate) mod forward;

@@ -39,6 +39,7 @@ use crate::partition::registry::{HostedPartition, HostedTopic};
 
 mod batch;
 mod leaders;
+mod measure;
 mod transaction;
 mod unacknowledged;
 
@@ -179,6 +180,7 @@ impl<E: Env> Append<E> {
                 if error.map_or_else(|| node.refusals.any(), is_retried) {
                     note_outcome(node, &batch, error);
                 }
+                measure::count(topic.as_deref().ok(), &batch, &outcome);
                 if let Some(error) = error {
                     self.first_error.get_or_insert(error);
                 }

@@ -168,6 +168,8 @@ impl<E: Env> Table<E> {
         decided!(AlterConfigsRequest, 0..=2, On::Both),
         decided!(IncrementalAlterConfigsRequest, 0..=1, On::Both),
         plain!(ListConfigResourcesRequest, 0..=1, list_config_resources),
+        plain!(GetTelemetrySubscriptionsRequest, 0..=0, get_telemetry_subscriptions),
+        plain!(PushTelemetryRequest, 0..=0, push_telemetry),
         plain!(DescribeClusterRequest, 0..=2, describe_cluster, On::Both),
         plain!(DescribeTopicPartitionsRequest, 0..=0, describe_topic_partitions),
         plain!(SaslHandshakeRequest, 0..=1, sasl_handshake, On::Both),

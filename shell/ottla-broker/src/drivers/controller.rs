@@ -18,6 +18,7 @@ use super::NodeHandles;
 use super::metadata::MetadataDriver;
 use super::raft::RaftDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
+use crate::meters::NodeMeters;
 
 mod features;
 
@@ -74,6 +75,7 @@ pub(crate) struct ControllerDriver<E: Env> {
     raft: Arc<RaftDriver<E>>,
     metadata: Arc<MetadataDriver<E>>,
     config: ConfigCell,
+    meters: Arc<NodeMeters>,
     node: NodeIdentity,
     commands: mpsc::Sender<Submission>,
     /// Receives `commands`. The controller's task takes it when it starts.
@@ -84,6 +86,7 @@ pub(crate) struct ControllerDriver<E: Env> {
 
 /// A command for the machine.
 struct Submission {
+    queued_at: Option<ottla_env::MonoTime>,
     command: ControllerCommand,
     answer: oneshot::Sender<Result<Decided, ErrorCode>>,
 }
@@ -102,11 +105,11 @@ impl<E: Env> ControllerDriver<E> {
         raft: Arc<RaftDriver<E>>,
         metadata: Arc<MetadataDriver<E>>,
     ) -> Arc<Self> {
-        let NodeHandles { env, identity: node, config, .. } = handles.clone();
+        let NodeHandles { env, identity: node, config, meters, .. } = handles.clone();
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let queue = Mutex::new(Some(queue));
         let active = watch::Sender::new(None);
-        Arc::new(Self { env, raft, metadata, config, node, commands, queue, active })
+        Arc::new(Self { env, raft, metadata, config, meters, node, commands, queue, active })
     }
 
     /// Starts the task that follows the quorum's leadership, takes commands and runs the machine's timers.
@@ -152,7 +155,7 @@ impl<E: Env> ControllerDriver<E> {
         seen_everywhere: bool,
     ) -> Result<ControllerReply, ErrorCode> {
         let (answer, decided) = oneshot::channel();
-        let submission = Submission { command, answer };
+        let submission = Submission { queued_at: self.meters.now(), command, answer };
         self.commands.send(submission).await.map_err(|_| ErrorCode::NotController)?;
         let decided = decided.await.map_err(|_| ErrorCode::NotController)??;
         if decided.is_change && planted(Plant::MetadataAnsweredEarly) {

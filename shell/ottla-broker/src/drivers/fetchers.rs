@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::identity::ConfigCell;
 use crate::log::DataDirs;
+use crate::meters::NodeMeters;
 use crate::partition::office::{Office, PartitionKey};
 use crate::partition::registry::{Assigned, HostedPartition};
 
@@ -39,6 +40,7 @@ pub(crate) struct Fetchers<E: Env> {
     data_dirs: DataDirs<E>,
     config: ConfigCell,
     office: Arc<Office<E>>,
+    meters: Arc<NodeMeters>,
     image: Mutex<Arc<MetadataImage>>,
     state: Mutex<FetcherState<E>>,
 }
@@ -63,6 +65,7 @@ impl<E: Env> Fetchers<E> {
         data_dirs: DataDirs<E>,
         config: ConfigCell,
         office: Arc<Office<E>>,
+        meters: Arc<NodeMeters>,
     ) -> Arc<Self> {
         let state = FetcherState {
             by_leader: BTreeMap::new(),
@@ -72,7 +75,7 @@ impl<E: Env> Fetchers<E> {
             stopped: false,
         };
         let (image, state) = (Mutex::default(), Mutex::new(state));
-        Arc::new(Self { env, data_dirs, config, office, image, state })
+        Arc::new(Self { env, data_dirs, config, office, meters, image, state })
     }
 
     /// Applies a new image: leaders' addresses, changed partitions, and the number of fetchers.

@@ -103,7 +103,7 @@ impl<E: Env> LifecycleDriver<E> {
         metadata: Arc<MetadataDriver<E>>,
         channel: Arc<ControllerChannel<E>>,
     ) -> Arc<Self> {
-        let NodeHandles { env, identity: node, config, data_dirs } = handles.clone();
+        let NodeHandles { env, identity: node, config, data_dirs, .. } = handles.clone();
         let mut incarnation = [0; 16];
         env.fill_random(&mut incarnation);
         Arc::new(Self {

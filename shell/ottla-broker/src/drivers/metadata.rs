@@ -20,9 +20,11 @@ use super::NodeHandles;
 use super::raft::RaftDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
+use crate::meters::NodeMeters;
 
 mod error;
 mod log_reader;
+mod measure;
 mod snapshots;
 
 pub(crate) use error::MetadataError;
@@ -33,6 +35,7 @@ pub(crate) struct MetadataDriver<E: Env> {
     raft: Arc<RaftDriver<E>>,
     replica: Arc<ReplicaDriver<E>>,
     config: ConfigCell,
+    meters: Arc<NodeMeters>,
     image: watch::Sender<Arc<MetadataImage>>,
     progress: watch::Sender<MetadataProgress>,
     loader: Mutex<Loader>,
@@ -73,6 +76,7 @@ impl<E: Env> MetadataDriver<E> {
             raft,
             replica,
             config: handles.config.clone(),
+            meters: Arc::clone(&handles.meters),
             image: watch::Sender::new(Arc::default()),
             progress: watch::Sender::default(),
             loader: Mutex::default(),
@@ -218,6 +222,7 @@ impl<E: Env> MetadataDriver<E> {
             if loader.is_loaded {
                 let image = Arc::new(loader.machine.image().clone());
                 self.replica.apply(&image, &carried_out).await?;
+                self.measure(&image, &carried_out, header.max_timestamp);
                 self.publish(loader, image);
             }
             let length = batch.len();

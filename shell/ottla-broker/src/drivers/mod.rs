@@ -1,10 +1,13 @@
 //! Drivers feed events to the pure machines, and carry out the machines' decisions. They decide nothing themselves. A
 //! driver may use those above it in this list.
 
+use std::sync::Arc;
+
 use ottla_env::Env;
 
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
+use crate::meters::NodeMeters;
 
 mod patient_read;
 
@@ -12,7 +15,7 @@ mod warning_pause;
 
 mod probe;
 
-mod together;
+pub(crate) mod together;
 
 pub(crate) mod raft;
 
@@ -57,4 +60,5 @@ pub(crate) struct NodeHandles<E: Env> {
     pub(crate) identity: NodeIdentity,
     pub(crate) config: ConfigCell,
     pub(crate) data_dirs: DataDirs<E>,
+    pub(crate) meters: Arc<NodeMeters>,
 }

@@ -28,6 +28,7 @@ use super::NodeHandles;
 use super::warning_pause::WarningPause;
 use crate::identity::NodeIdentity;
 use crate::log::{self, DataDir};
+use crate::meters::NodeMeters;
 
 mod append;
 mod carry_out;
@@ -96,6 +97,7 @@ pub(crate) struct RaftDriver<E: Env> {
     listener: String,
     own_endpoints: Endpoints,
     links: Links<E>,
+    meters: Arc<NodeMeters>,
     core: Mutex<RaftCore>,
     view: watch::Sender<QuorumView>,
     seen: AppliedByNode,
@@ -136,6 +138,12 @@ impl<E: Env> RaftDriver<E> {
     /// Ids of the quorum's voters according to this node's log.
     pub(crate) fn voters(&self) -> Vec<i32> {
         self.core.lock().raft.voters().ids().into_iter().map(|id| id.0).collect()
+    }
+
+    /// This node's role in the quorum, whether it is a voter, and the node that got its vote in this epoch.
+    pub(crate) fn part(&self) -> (ottla_raft::RoleName, bool, Option<i32>) {
+        let raft = &self.core.lock().raft;
+        (raft.role(), raft.is_voter(), raft.election().voted.map(|voted| voted.id.0))
     }
 
     /// The level of `kraft.version` according to this node's log.

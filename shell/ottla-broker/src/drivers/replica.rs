@@ -29,9 +29,9 @@ pub(crate) struct ReplicaDriver<E: Env> {
 
 impl<E: Env> ReplicaDriver<E> {
     pub(crate) fn new(handles: &NodeHandles<E>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
-        let NodeHandles { env, identity: node, config, data_dirs } = handles.clone();
+        let NodeHandles { env, identity: node, config, data_dirs, meters } = handles.clone();
         let office = Arc::clone(registry.office());
-        let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), office);
+        let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), office, meters);
         Arc::new(Self { data_dirs, registry, config, node, fetchers })
     }
 

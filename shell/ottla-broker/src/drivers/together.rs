@@ -5,7 +5,7 @@ use std::task::Poll;
 
 /// Runs the futures at the same time, and returns their outputs in order. Each wake polls all that are not complete, so
 /// there should be few: one for each broker or shard, not one for each item of a request.
-pub(super) async fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+pub(crate) async fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let begin = |future| (Box::pin(future), None);
     let mut running: Vec<_> = futures.into_iter().map(begin).collect();
     poll_fn(|context| {

@@ -36,9 +36,13 @@ impl Budget {
     }
 
     /// Bytes in use.
-    #[cfg(test)]
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
+    }
+
+    /// The limit in bytes, and the number of connections that wait for memory.
+    pub(crate) fn pressure(&self) -> (usize, usize) {
+        (self.limit, self.waiting.load(Ordering::Relaxed))
     }
 
     /// Whether a connection waits for memory. Stalled connections are then closed.

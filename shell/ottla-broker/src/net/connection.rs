@@ -29,6 +29,7 @@ use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
 
 mod login;
+mod metered;
 mod waiting;
 
 use login::ConnectionLogin;
@@ -179,7 +180,7 @@ impl<E: Env> ClientConnection<E> {
     async fn serve_arrived(&mut self) -> Result<(), ConnectionEnd> {
         while self.may_serve() {
             match self.socket.next_frame(self.limits.frame_bytes).map_err(ConnectionEnd::Frame)? {
-                Some(frame) => self.serve(frame).await?,
+                Some(frame) => self.serve_metered(frame).await?,
                 None => break,
             }
         }

@@ -156,6 +156,7 @@ fn admit<E: Env>(
         version: 0,
         correlation_id: 0,
         client_id: None,
+        traits: Default::default(),
         peer,
         local,
         listener: Arc::clone(&kind.name),
@@ -221,8 +222,9 @@ fn start<E: Env>(
 ) {
     let AcceptedClient { stream, context, wants_login, permit } = client;
     let (peer, local) = (context.peer, context.local);
+    let meter = doorway.node.meters.new_connection(&context.listener);
     let socket =
-        Socket::new(stream, session, Arc::clone(&doorway.pool), Arc::clone(&doorway.budget));
+        Socket::new(stream, session, meter, Arc::clone(&doorway.pool), Arc::clone(&doorway.budget));
     let node = Arc::clone(&doorway.node);
     let limits = limits(&node);
     let login = wants_login.then(|| SaslSession::new(Arc::clone(&context.listener)));

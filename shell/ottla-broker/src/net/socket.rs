@@ -16,6 +16,7 @@ use super::intake::{FrameError, Intake, RequestFrame};
 use super::outgoing::{NextWrite, Outgoing};
 use super::pool::BufferPool;
 use super::tls::{self, WithoutWaiting};
+use crate::meters::ConnectionMeter;
 
 /// Bytes of later requests that are received while a request is being served.
 const AHEAD_MAX: usize = 64 * 1024;
@@ -26,6 +27,7 @@ pub(crate) struct Socket<S: Stream> {
     /// `None` on a listener without TLS.
     session: Option<Box<TlsSession>>,
     intake: Intake,
+    pub(crate) meter: ConnectionMeter,
     pub(crate) outgoing: Outgoing<S::File>,
     /// The client closed its side of the connection.
     pub(crate) ended: bool,
@@ -61,11 +63,12 @@ impl<S: Stream> Socket<S> {
     pub(crate) fn new(
         stream: S,
         session: Option<Box<TlsSession>>,
+        meter: ConnectionMeter,
         pool: Arc<BufferPool>,
         budget: Arc<Budget>,
     ) -> Socket<S> {
         let intake = Intake::new(pool, budget);
-        Socket { stream, session, intake, outgoing: Outgoing::default(), ended: false }
+        Socket { stream, session, intake, meter, outgoing: Outgoing::default(), ended: false }
     }
 
     /// The next request, if it has arrived completely.
@@ -158,6 +161,13 @@ impl<S: Stream> Socket<S> {
         if self.outgoing.is_empty() {
             return Ok(0);
         }
+        self.meter.sending(self.outgoing.bytes());
+        let sent = self.write()?;
+        self.meter.sent(sent, self.outgoing.is_empty());
+        Ok(sent)
+    }
+
+    fn write(&mut self) -> io::Result<usize> {
         let Socket { stream, outgoing, session, .. } = self;
         if let Some(session) = session {
             return outgoing.flush(|next| tls::send(session, stream, next));

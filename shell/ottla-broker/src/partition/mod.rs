@@ -20,3 +20,5 @@ pub(crate) mod refused;
 pub(crate) mod registry;
 
 pub(crate) mod session;
+
+pub(crate) mod record_times;

@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::office::{Office, PartitionKey};
 use crate::log::{DataDirs, LogConfig, LogError, TopicIdPartition};
+use crate::meters::TopicMeters;
 
 pub(crate) use super::hosted::{HostedPartition, TopicSettings};
 
@@ -30,6 +31,7 @@ pub(crate) struct HostedTopic<E: Env> {
     pub(crate) id: Uuid,
     /// Only brokers write to this topic.
     pub(crate) is_internal: bool,
+    pub(crate) meters: Arc<TopicMeters>,
     /// By index. `None` for partitions without a replica here.
     partitions: Vec<Option<Arc<HostedPartition<E>>>>,
 }
@@ -41,7 +43,7 @@ impl<E: Env> HostedTopic<E> {
         partitions: Vec<Option<Arc<HostedPartition<E>>>>,
     ) -> HostedTopic<E> {
         let is_internal = is_internal(&name);
-        HostedTopic { name, id, is_internal, partitions }
+        HostedTopic { name, id, is_internal, meters: Arc::default(), partitions }
     }
 
     /// A partition by its index, which may be any number that a client sent.
@@ -207,7 +209,10 @@ impl<E: Env> PartitionRegistry<E> {
         Ok(Assigned::Led(Arc::clone(partition)))
     }
 
-    fn publish(&self, topic: HostedTopic<E>) {
+    fn publish(&self, mut topic: HostedTopic<E>) {
+        if let Some(old) = self.topic_by_id(topic.id) {
+            topic.meters = Arc::clone(&old.meters);
+        }
         let topic = Arc::new(topic);
         let mut topics = self.topics.write();
         if topic.partitions().next().is_none() {

@@ -169,6 +169,7 @@ pub(crate) struct FetchSessions {
 struct SessionSlots {
     /// `max.incremental.fetch.session.cache.slots`
     capacity: usize,
+    evictions: u64,
     by_id: HashMap<i32, SessionSlot>,
 }
 
@@ -183,7 +184,7 @@ struct SessionSlot {
 impl FetchSessions {
     pub(crate) fn new(capacity: usize) -> Arc<FetchSessions> {
         Arc::new(FetchSessions {
-            slots: Mutex::new(SessionSlots { capacity, by_id: HashMap::new() }),
+            slots: Mutex::new(SessionSlots { capacity, evictions: 0, by_id: HashMap::new() }),
         })
     }
 
@@ -256,8 +257,12 @@ impl FetchSessions {
         self.slots.lock().capacity = capacity;
     }
 
+    /// The number of sessions that made room for others.
+    pub(crate) fn evictions(&self) -> u64 {
+        self.slots.lock().evictions
+    }
+
     /// The number of sessions.
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.slots.lock().by_id.len()
     }
@@ -297,6 +302,7 @@ impl SessionSlots {
         match unused.or_else(smaller).map(|(id, _)| *id) {
             Some(id) => {
                 self.by_id.remove(&id);
+                self.evictions += 1;
                 self.by_id.len() < self.capacity
             }
             None => false,

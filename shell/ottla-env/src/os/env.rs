@@ -90,6 +90,10 @@ impl Env for OsEnv {
         self.inner.origin.elapsed()
     }
 
+    fn usage(&self) -> crate::ProcessUsage {
+        super::usage::read(&self.inner.runtime)
+    }
+
     fn wall_ms(&self) -> i64 {
         wall_ms()
     }

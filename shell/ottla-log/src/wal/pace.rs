@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_env::Distribution;
+
 /// Network workers do not write to a disk whose writes take longer than this on average.
 const INLINE_NANOS_MAX: u64 = 4_000_000;
 /// Weight of the newest write in the average: one part of this many.
@@ -17,14 +19,18 @@ pub(crate) struct Pace {
     nanos: AtomicU64,
     /// Moving average of the time that one write takes.
     average_nanos: AtomicU64,
+    pub(super) micros: Distribution,
+    pub(super) bytes: Distribution,
 }
 
 impl Pace {
     /// Adds one write.
-    pub(super) fn note(&self, nanos: u128) {
+    pub(super) fn note(&self, nanos: u128, bytes: usize) {
         let nanos = u64::try_from(nanos).unwrap_or(u64::MAX);
         self.writes.fetch_add(1, Ordering::Relaxed);
         self.nanos.fetch_add(nanos, Ordering::Relaxed);
+        self.micros.add(nanos / 1000);
+        self.bytes.add(bytes as u64);
         // The limit keeps one very slow write, such as the first of a new file, from deciding the average.
         let nanos = nanos.min(2 * INLINE_NANOS_MAX);
         let average = self.average_nanos.load(Ordering::Relaxed);

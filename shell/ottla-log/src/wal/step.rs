@@ -102,7 +102,7 @@ impl<E: Env> Wal<E> {
     ) -> Option<WriteOutcome> {
         let began = self.env.now();
         let written = files.write(group, start_lsn);
-        self.pace.note(self.env.now().since(began).as_nanos());
+        self.pace.note(self.env.now().since(began).as_nanos(), group.len());
         self.admission.set_used_bytes(files.used_bytes());
         if files.wants_spare() {
             // The flusher makes the next file.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use ottla_env::{Disk, Env};
+use ottla_env::{BucketCounts, Disk, Env};
 use ottla_plant::{Plant, planted};
 use parking_lot::MutexGuard;
 use tokio::sync::Notify;
@@ -173,6 +173,11 @@ impl<E: Env> Wal<E> {
     /// Number of writes since the start, and their total time.
     pub(crate) fn writes(&self) -> (u64, Duration) {
         self.pace.sums()
+    }
+
+    /// The writes since the start by their time in microseconds, and by their size in bytes.
+    pub(crate) fn write_spread(&self) -> (BucketCounts, BucketCounts) {
+        (self.pace.micros.read(), self.pace.bytes.read())
     }
 
     /// The durable position for the header of the next group.

@@ -24,6 +24,7 @@ fn context(version: i16) -> RequestContext {
         version,
         correlation_id: 7,
         client_id: None,
+        traits: Default::default(),
         peer: ([127, 0, 0, 1], 1).into(),
         local: ([127, 0, 0, 1], 2).into(),
         listener: Arc::from("PLAINTEXT"),

@@ -9,6 +9,7 @@ use ottla_protocol::{Encoder, ErrorCode};
 use super::{NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
 use crate::log::Mark;
+use crate::meters::NodeMeters;
 use crate::partition::commits::Ticket;
 
 /// The wait of a request for other replicas.
@@ -38,6 +39,7 @@ impl Unacknowledged {
     pub(crate) fn answer(
         mut self,
         error: Option<ErrorCode>,
+        meters: &NodeMeters,
         encoder: &mut Encoder,
     ) -> Result<(), RequestError> {
         // In the order of the answer.
@@ -64,6 +66,9 @@ impl Unacknowledged {
                 }
             }
         }
+        let partitions =
+            self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        partitions.for_each(|answered| meters.produce_errors.count(answered.error_code));
         self.envelope.write(encoder, &self.response)
     }
 }

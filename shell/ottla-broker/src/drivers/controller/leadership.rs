@@ -71,8 +71,10 @@ pub(super) async fn run<E: Env>(
                 }
             }
             submission = commands.recv() => {
-                let Some(Submission { command, answer }) = submission else { return };
+                let Some(Submission { queued_at, command, answer }) = submission else { return };
+                let began = driver.meters.lap(queued_at, &driver.meters.controller_queue);
                 let _gone = answer.send(driver.decide(&mut machine, command).await);
+                driver.meters.lap(began, &driver.meters.controller_work);
             }
         }
     }

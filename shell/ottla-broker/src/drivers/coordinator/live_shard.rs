@@ -160,6 +160,12 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         read(&self.state.lock().await.machine)
     }
 
+    /// Like [`LiveShard::read`], with the state that is not replicated.
+    pub(crate) async fn inspect<T>(&self, read: impl FnOnce(&M, &M::Soft) -> T) -> T {
+        let state = self.state.lock().await;
+        read(&state.machine, &state.soft)
+    }
+
     /// Begins the check that a producer's transaction is open, before its first records in this partition. `None` if the
     /// partition has records of the transaction already.
     pub(crate) fn guard_transaction(

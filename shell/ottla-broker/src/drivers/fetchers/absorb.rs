@@ -21,6 +21,7 @@ use crate::partition::registry::HostedPartition;
 const BY_ID: i16 = 13;
 
 /// Applies the response to a fetch for `plan`. When this returns, all appended records are durable.
+/// Returns the most committed records that a partition lacked before this fetch.
 pub(super) async fn absorb<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
     leader: i32,
@@ -28,15 +29,16 @@ pub(super) async fn absorb<E: Env>(
     plan: &FetchSchedule<E>,
     response: FetchResponse,
     version: i16,
-) {
+) -> i64 {
     if response.error_code != 0 {
         let error = ErrorCode::from_code_or_unknown(response.error_code);
         tracing::debug!(
             leader, %error,
             "the leader rejected the fetch; the next one starts a new session"
         );
-        return;
+        return 0;
     }
+    let mut lag = 0;
     let mut mark = Mark::default();
     let mut appended = Vec::new();
     for topic in response.responses {
@@ -45,6 +47,11 @@ pub(super) async fn absorb<E: Env>(
             let Some(due) = find(plan, version, topic.topic_id, &topic.topic, index) else {
                 continue;
             };
+            lag = lag.max(answer.high_watermark.saturating_sub(due.point.offset));
+            fetchers
+                .meters
+                .replicated_in
+                .add(answer.records.as_ref().map_or(0, |records| records.len()));
             let found = found(answer);
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
@@ -70,6 +77,7 @@ pub(super) async fn absorb<E: Env>(
             due.partition.done(due.point.leader_epoch, now_ms);
         }
     }
+    lag
 }
 
 fn find<'a, E: Env>(

@@ -17,6 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members: Arc<Members<E>>) {
     let mut line = LeaderConnection::closed();
     let mut changes = members.watch();
+    let meter = fetchers.meters.new_fetcher();
     loop {
         // Changes from here on cause another round.
         changes.mark_unchanged();
@@ -25,6 +26,7 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
         if plan.due.is_empty() {
             if plan.next_ms.is_none() {
                 line.trouble.forget();
+                meter.rest();
             }
             pause(&fetchers, &mut changes, &plan, now_ms).await;
             continue;
@@ -40,7 +42,10 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
             None => line.close(),
             Some(Ok((response, version))) => {
                 line.trouble.answer(leader);
-                super::absorb::absorb(&fetchers, leader, &mut line, &plan, response, version).await;
+                let lag =
+                    super::absorb::absorb(&fetchers, leader, &mut line, &plan, response, version)
+                        .await;
+                meter.fetched(lag);
             }
             Some(Err(error)) => {
                 line.close();

@@ -66,6 +66,7 @@ impl<E: Env> RaftDriver<E> {
             RaftWork::Act(RaftAction::Committed { high_watermark }) => {
                 self.log.partition.advance_high_watermark(high_watermark);
                 self.view.send_modify(|view| view.high_watermark = high_watermark);
+                self.meters.quorum.committed(self.meters.now(), high_watermark);
             }
             // The view shows this node as leader once the first record of its epoch is appended.
             RaftWork::Act(RaftAction::LeaderChanged { is_me: true, .. }) => {}
@@ -179,6 +180,8 @@ impl<E: Env> RaftDriver<E> {
 
     fn note_appended(&self, core: &mut RaftCore, lsn: u64, end: i64, epoch: i32) {
         core.undurable.push_back((lsn, OffsetAndEpoch::new(end, epoch)));
+        let (offsets, leads) = (self.view.borrow().log_end..end, core.raft.epoch_start().is_some());
+        self.meters.quorum.appended(self.meters.now(), offsets, leads);
         self.view.send_modify(|view| view.log_end = end);
         self.work.notify_one();
     }
@@ -238,6 +241,7 @@ impl<E: Env> RaftDriver<E> {
     }
 
     fn lead_from(&self, epoch: i32, epoch_start: i64) {
+        self.meters.quorum.leader_changed(self.meters.now(), true);
         let me = self.node.node_id;
         self.view.send_modify(|view| {
             (view.epoch, view.leader, view.is_me) = (epoch, Some(me), true);
@@ -252,6 +256,7 @@ impl<E: Env> RaftDriver<E> {
         let address = endpoint.filter(|_| core.raft.election().epoch == epoch);
         let address = address.map(super::endpoints::host_and_port);
         let leader = leader.map(|leader| leader.0);
+        self.meters.quorum.leader_changed(self.meters.now(), leader.is_some());
         let is_change = {
             let view = self.view.borrow();
             (view.epoch, view.leader) != (epoch, leader)

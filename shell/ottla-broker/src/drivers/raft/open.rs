@@ -28,6 +28,7 @@ use crate::drivers::NodeHandles;
 use crate::drivers::warning_pause::WarningPause;
 use crate::identity::NodeIdentity;
 use crate::log::{DataDir, LogError, OpenError, ReadError};
+use crate::meters::NodeMeters;
 use crate::security::keyring::Keyring;
 
 /// Longest wait for records that a fetch asks the leader for. Kafka's followers use the same.
@@ -109,7 +110,7 @@ pub(super) async fn open<E: Env>(
     bound: &[(String, SocketAddr)],
     founds: bool,
 ) -> Result<Arc<RaftDriver<E>>, RaftStartError> {
-    let NodeHandles { env, identity: node, data_dirs, .. } = handles.clone();
+    let NodeHandles { env, identity: node, data_dirs, meters, .. } = handles.clone();
     let (config, data_dir) = (&handles.config.get(), data_dirs.main().clone());
     let log = MetadataLog::open(&data_dir)?;
     let folder = data_dir.path().join(format!("{}", log.partition.id()));
@@ -153,7 +154,7 @@ pub(super) async fn open<E: Env>(
         seed: env.random_u64(),
     };
     let keyring = Arc::clone(handles.config.keyring());
-    let driver = driver(env, data_dir, node, (log, folder), start, keyring);
+    let driver = driver(env, data_dir, node, (log, folder), start, keyring, meters);
     // A quorum of one elects its leader here, as it waits for no other voter.
     while driver.do_next().await {}
     Ok(driver)
@@ -167,6 +168,7 @@ fn driver<E: Env>(
     (log, folder): (MetadataLog<E>, PathBuf),
     start: RaftStart,
     keyring: Arc<Keyring>,
+    meters: Arc<NodeMeters>,
 ) -> Arc<RaftDriver<E>> {
     let mut actions = Vec::new();
     let now_ms = i64::try_from(env.now().as_millis()).unwrap_or(i64::MAX);
@@ -175,6 +177,7 @@ fn driver<E: Env>(
     let raft = Raft::new(now_ms, start, &mut actions);
     let view = first_view(&raft, &listener);
     let driver = Arc::new_cyclic(|this| RaftDriver {
+        meters,
         links: Links::new(node.node_id, Duration::from_millis(limit), keyring),
         env,
         data_dir,

@@ -66,6 +66,7 @@ pub(super) async fn exchange<E: Env>(
     request: QuorumRequest,
 ) -> Result<QuorumResponse, Error> {
     let connection = driver.links.take(&driver.env, address).await?;
+    driver.meters.quorum.requests.add(1);
     let exchange = PeerExchange { driver, connection: &connection };
     let response = match request {
         QuorumRequest::Vote(vote) => exchange.vote(&vote).await,
@@ -77,6 +78,7 @@ pub(super) async fn exchange<E: Env>(
         QuorumRequest::RemoveVoter(remove) => exchange.remove_voter(remove).await,
         QuorumRequest::UpdateVoter(update) => exchange.update_voter(update).await,
     };
+    driver.meters.quorum.exchanged(connection.take_traffic(), response.is_ok());
     driver.links.give_back(connection);
     response
 }

@@ -28,6 +28,7 @@ pub(super) async fn quorum_of_one_with(env: &SimEnv, flush: FlushMode) -> Arc<Ra
     };
     let keyring = crate::security::keyring::Keyring::open(env, &config).unwrap();
     let config = ConfigCell::new(config, keyring);
-    let handles = NodeHandles { env: env.clone(), identity, config, data_dirs };
+    let handles =
+        NodeHandles { env: env.clone(), identity, config, data_dirs, meters: Default::default() };
     RaftDriver::open(&handles, &[], true).await.expect("a quorum of one needs no other voter")
 }

@@ -116,7 +116,9 @@ impl<E: Env> ClientConnection<E> {
         }
         let oldest =
             self.unacknowledged.pop_front().expect("the caller has checked that there is one");
-        let answer = self.socket.outgoing.encode(|encoder| oldest.answer(error, encoder));
+        self.socket.meter.acknowledged();
+        let answer =
+            self.socket.outgoing.encode(|encoder| oldest.answer(error, &self.node.meters, encoder));
         answer.map_err(ConnectionEnd::Refused)
     }
 

@@ -59,6 +59,11 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
         "subscribedTopicNames": ["orders"], "topicPartitions": [],
     });
     admin.ask(ApiKey::ConsumerGroupHeartbeat, 1, &join).await;
+    // The APIs for client metrics are advertised only with a subscription.
+    let subscription = json!({"resources": [{
+        "resourceType": 16, "resourceName": "all", "configs": [{"name": "metrics", "value": "*"}],
+    }]});
+    admin.ask(ApiKey::IncrementalAlterConfigs, 1, &subscription).await;
     let init = json!({"transactionalId": "pay-open", "transactionTimeoutMs": 900_000});
     let producer = admin.ask(ApiKey::InitProducerId, 4, &init).await;
     let add = json!({

@@ -1,0 +1,18 @@
+//! Guards of the APIs for client metrics. As in Kafka, they need no rights.
+
+use ottla_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
+
+use super::{Admitted, Guarded};
+use crate::api::access::RequestAccess;
+
+impl Guarded for GetTelemetrySubscriptionsRequest {
+    fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::All
+    }
+}
+
+impl Guarded for PushTelemetryRequest {
+    fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::All
+    }
+}

@@ -1,0 +1,34 @@
+//! Counts produced batches for the metrics of their topic.
+
+use ottla_env::Env;
+
+use super::{AppendOutcome, FailedAppend, ProducedBatch};
+use crate::partition::registry::HostedTopic;
+
+/// Topics without a replica here are not counted: clients can make up any number of them.
+#[inline]
+pub(super) fn count<E: Env>(
+    topic: Option<&HostedTopic<E>>,
+    batch: &ProducedBatch<'_>,
+    outcome: &Result<AppendOutcome<E>, FailedAppend>,
+) {
+    let Some(HostedTopic { meters, .. }) = topic else { return };
+    meters.produces.add(1);
+    match outcome {
+        Ok((appended, _)) if appended.duplicate => {}
+        Ok((appended, _)) => {
+            let records =
+                usize::try_from(appended.last_offset - appended.base_offset + 1).unwrap_or(0);
+            meters.records_in.add(records);
+            meters.bytes_in.add(batch.records.len());
+            // Only old message formats are appended without the header of a batch.
+            if batch.header.is_err() {
+                meters.converted.add(records);
+            }
+        }
+        Err(_) => {
+            meters.failed_produces.add(1);
+            meters.bytes_rejected.add(batch.records.len());
+        }
+    }
+}

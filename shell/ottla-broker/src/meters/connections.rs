@@ -1,0 +1,240 @@
+//! Counts of connections, and the request that each connection is timing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ottla_env::MonoTime;
+use parking_lot::Mutex;
+
+use super::{Counter, Gauge, NodeMeters, RequestKind, TimedRequest, shortened};
+
+/// A busy connection times one of this many requests. A prime, so that bursts have no fixed place in the sample.
+const SAMPLE_EVERY: u32 = 17;
+/// A connection also times a request if it has timed none for this long.
+const SAMPLE_PAUSE: Duration = Duration::from_millis(20);
+/// Limit for kinds of client software. Clients choose the names.
+const SOFTWARE_MAX: usize = 256;
+
+/// All connections of a node.
+#[derive(Default)]
+pub(crate) struct ConnectionMeters {
+    listeners: Mutex<BTreeMap<Arc<str>, Arc<ListenerMeter>>>,
+    /// Each connection holds a reference to its entry.
+    software: Mutex<BTreeSet<Arc<ClientSoftware>>>,
+    /// Connections with answers that their socket did not take.
+    pub(crate) backed_up: Gauge,
+}
+
+#[derive(Default)]
+pub(crate) struct ListenerMeter {
+    pub(crate) opened: Counter,
+    pub(crate) closed: Counter,
+}
+
+/// A client library on a listener (KIP-511).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClientSoftware {
+    pub(crate) listener: Arc<str>,
+    pub(crate) name: String,
+    pub(crate) version: String,
+}
+
+impl ConnectionMeters {
+    pub(crate) fn listener(&self, name: &str) -> Arc<ListenerMeter> {
+        Arc::clone(self.listeners.lock().entry(name.into()).or_default())
+    }
+
+    /// Counts a connection for its software while the result lives.
+    pub(crate) fn introduce(
+        &self,
+        listener: &Arc<str>,
+        name: &str,
+        version: &str,
+    ) -> Arc<ClientSoftware> {
+        let [name, version] = [name, version].map(|text| shortened(text).to_owned());
+        let software = Arc::new(ClientSoftware { listener: Arc::clone(listener), name, version });
+        let mut all = self.software.lock();
+        if let Some(known) = all.get(&software) {
+            return Arc::clone(known);
+        }
+        all.retain(|known| Arc::strong_count(known) > 1);
+        if all.len() < SOFTWARE_MAX {
+            all.insert(Arc::clone(&software));
+        }
+        software
+    }
+
+    /// The number of connections of each software.
+    pub(crate) fn software(&self) -> Vec<(ClientSoftware, usize)> {
+        self.software
+            .lock()
+            .iter()
+            .map(|one| ((**one).clone(), Arc::strong_count(one) - 1))
+            .collect()
+    }
+}
+
+/// Facts that the requests of a connection have shown about its client.
+#[derive(Debug, Default)]
+pub(crate) struct PeerTraits {
+    pub(crate) software: OnceLock<Arc<ClientSoftware>>,
+    is_follower: AtomicBool,
+}
+
+impl PeerTraits {
+    pub(crate) fn set_follower(&self, is_follower: bool) {
+        self.is_follower.store(is_follower, Relaxed);
+    }
+
+    /// Whether the last fetch was a follower's.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.is_follower.load(Relaxed)
+    }
+}
+
+/// One connection. It times at most one request at a time.
+pub(crate) struct ConnectionMeter {
+    meters: Arc<NodeMeters>,
+    listener: Arc<ListenerMeter>,
+    is_backed_up: bool,
+    untimed: u32,
+    due_at: MonoTime,
+    timed: Option<(Box<TimedRequest>, RequestKind)>,
+    /// The acknowledgements until the timed request has its answer, then the bytes until that is sent.
+    missing: usize,
+}
+
+impl NodeMeters {
+    pub(crate) fn new_connection(self: &Arc<Self>, listener: &str) -> ConnectionMeter {
+        let (meters, listener) = (Arc::clone(self), self.connections.listener(listener));
+        listener.opened.add(1);
+        ConnectionMeter {
+            meters,
+            listener,
+            is_backed_up: false,
+            untimed: 0,
+            due_at: MonoTime::default(),
+            timed: None,
+            missing: 0,
+        }
+    }
+}
+
+impl ConnectionMeter {
+    /// Whether to time the next request.
+    #[inline]
+    pub(crate) fn is_due(&mut self, arrived: MonoTime) -> bool {
+        self.untimed = (self.untimed + 1) % SAMPLE_EVERY;
+        let is_due = (self.untimed == 0 || arrived >= self.due_at)
+            && self.timed.is_none()
+            && self.meters.is_monitored();
+        if is_due {
+            self.due_at = arrived + SAMPLE_PAUSE;
+        }
+        is_due
+    }
+
+    /// Follows a request whose handler has returned. It is the last of the `unacknowledged` ones, if there are any.
+    pub(crate) fn follow(
+        &mut self,
+        mut timed: Box<TimedRequest>,
+        kind: RequestKind,
+        unacknowledged: usize,
+        has_answer: bool,
+    ) {
+        if unacknowledged == 0 {
+            if !has_answer {
+                return timed.finish(kind);
+            }
+            timed.answered = self.meters.now();
+        }
+        (self.timed, self.missing) = (Some((timed, kind)), unacknowledged);
+    }
+
+    /// The oldest Produce request gets its answer.
+    #[inline]
+    pub(crate) fn acknowledged(&mut self) {
+        if let Some((timed, _)) = &mut self.timed
+            && timed.answered.is_none()
+        {
+            self.missing = self.missing.saturating_sub(1);
+            if self.missing == 0 {
+                timed.answered = self.meters.now();
+            }
+        }
+    }
+
+    /// The socket is offered `bytes` of answers.
+    #[inline]
+    pub(crate) fn sending(&mut self, bytes: usize) {
+        if let Some((timed, _)) = &mut self.timed
+            && timed.answered.is_some()
+            && timed.sending.is_none()
+        {
+            (timed.sending, self.missing) = (self.meters.now(), bytes);
+        }
+    }
+
+    /// The socket has taken `bytes`.
+    #[inline]
+    pub(crate) fn sent(&mut self, bytes: usize, is_all: bool) {
+        if self.is_backed_up == is_all {
+            self.is_backed_up = !is_all;
+            self.meters.connections.backed_up.add(if is_all { -1 } else { 1 });
+        }
+        if let Some((timed, kind)) = &self.timed
+            && timed.sending.is_some()
+        {
+            self.missing = self.missing.saturating_sub(bytes);
+            if self.missing == 0 || is_all {
+                timed.finish(*kind);
+                self.timed = None;
+            }
+        }
+    }
+}
+
+impl Drop for ConnectionMeter {
+    fn drop(&mut self) {
+        self.listener.closed.add(1);
+        self.meters.connections.backed_up.add(-i64::from(self.is_backed_up));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use ottla_protocol::ApiKey;
+
+    use super::*;
+
+    #[test]
+    fn each_part_of_a_pipelined_request_is_timed() {
+        let (meters, time) = (Arc::new(NodeMeters::default()), Arc::new(AtomicU64::new(0)));
+        let clock = Arc::clone(&time);
+        meters.clock.get_or_init(|| Box::new(move || MonoTime(clock.load(Relaxed))));
+        let pass = |micros: u64| time.fetch_add(micros * 1000, Relaxed);
+        let mut meter = meters.new_connection("L");
+        pass(1);
+        let mut timed = TimedRequest::begin(Arc::clone(&meters), MonoTime(0));
+        timed.work(|| pass(20));
+        meter.follow(timed, RequestKind { key: ApiKey::Produce, is_follower: false }, 2, false);
+        meter.acknowledged();
+        meter.sending(50);
+        meter.sent(50, true);
+        pass(300);
+        meter.acknowledged();
+        pass(4000);
+        meter.sending(50);
+        meter.sent(10, false);
+        assert_eq!(meters.connections.backed_up.get(), 1);
+        pass(50_000);
+        meter.sent(40, true);
+        let sums = meters.requests.used()[0].1.times.each_ref().map(|times| times.read().sum);
+        assert_eq!(sums, [1, 20, 300, 4000, 50_000, 54_321]);
+        assert_eq!(meters.connections.backed_up.get(), 0);
+    }
+}

@@ -1,0 +1,107 @@
+//! The metrics and the health of a node. A scrape reads the counters of `meters` and the state of the node's parts. It
+//! holds each lock only to copy a few numbers, and none while it writes.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+
+use crate::drivers::peers::BrokerConnections;
+use crate::net::budget::Budget;
+use crate::node::Node;
+
+mod catalogue;
+mod page;
+mod recent;
+mod reference;
+
+mod cluster;
+mod groups;
+mod partitions;
+mod process;
+mod quorum;
+mod requests;
+mod survey;
+
+pub use page::{Dialects, PageOptions};
+use page::{MetricsPage, PageSink, PageText};
+pub use reference::metrics_reference;
+
+/// Reads the metrics and the health of one node. The pages take long on a large node and call the disk: write them on
+/// a thread that may block.
+pub struct Monitor<E: Env> {
+    node: Arc<Node<E>>,
+    budget: Arc<Budget>,
+    recent: recent::RecentPast,
+    /// Apart from the coordinators' connections, so that a scrape never holds up a transaction.
+    peers: Arc<BrokerConnections<E>>,
+    started_ms: i64,
+}
+
+impl<E: Env> Monitor<E> {
+    pub(crate) fn new(node: Arc<Node<E>>, budget: Arc<Budget>) -> Self {
+        let env = node.env.clone();
+        node.meters.start_clock(env.clone());
+        let started_ms = env.wall_ms().saturating_sub_unsigned(env.now().as_millis());
+        let peers = BrokerConnections::new(env, node.config.clone(), Arc::clone(&node.metadata));
+        Self { node, budget, recent: Default::default(), peers, started_ms }
+    }
+
+    /// # Errors
+    /// The reason why this node should get no clients.
+    pub fn check_ready(&self) -> Result<(), &'static str> {
+        let node = &self.node;
+        if node.env.is_node_failed() {
+            Err("the node has failed; its log has the reason")
+        } else if node.env.is_node_stopping() {
+            Err("the node is stopping")
+        } else if self.is_broker() {
+            // A broker goes on serving its partitions while the quorum has no leader.
+            let is_active = node.metadata.image().brokers.is_active(node.identity.node_id);
+            is_active.then_some(()).ok_or("the controller has fenced this broker")
+        } else {
+            node.raft.watch().borrow().leader.map(drop).ok_or("the metadata quorum has no leader")
+        }
+    }
+
+    /// False on a node that is only a controller.
+    pub fn is_broker(&self) -> bool {
+        self.node.config.get().is_broker()
+    }
+
+    /// Writes the metrics of this node.
+    pub async fn node_page(&self, options: PageOptions, sink: PageSink<'_>) {
+        let mut page = MetricsPage::new(options, sink);
+        process::write(self, &mut page);
+        quorum::write(self, &mut page);
+        requests::write(self, &mut page);
+        if self.is_broker() {
+            groups::write(&self.node, &mut page).await;
+            partitions::write(self, &mut page);
+        }
+        page.finish();
+    }
+
+    /// Asks all brokers, and writes the offsets and lags of the whole cluster. Only a broker can reach the others.
+    pub async fn cluster_page(&self, options: PageOptions, sink: PageSink<'_>) {
+        let survey = survey::take(self).await;
+        let mut page = MetricsPage::new(options, sink);
+        cluster::write(&survey, &mut page);
+        page.finish();
+    }
+
+    /// Writes the metrics that clients have pushed to this node (KIP-714).
+    pub fn clients_page(&self, sink: PageSink<'_>) {
+        let mut page = MetricsPage::new(PageOptions::default(), sink);
+        let reports = self.node.telemetry.reports(self.node.env.now());
+        let series =
+            reports.iter().flat_map(|report| report.series.iter().map(move |one| (one, report)));
+        let mut series: Vec<_> = series.collect();
+        series.sort_by_key(|(((name, _), _), _)| name);
+        for (((name, labels), value), report) in series {
+            let labels = report.labels.iter().chain(labels);
+            let labels = labels.map(|(label, text)| (label.as_str(), text as &dyn PageText));
+            page.line(["kafka_client_", name], labels, value);
+        }
+        page.finish();
+    }
+}

@@ -1,0 +1,209 @@
+//! Writes Prometheus' text format, in pieces: the page of a large node has tens of megabytes.
+
+use std::io::Write;
+
+use ottla_env::BucketCounts;
+use ottla_protocol::Str;
+
+use super::catalogue::{Metric, MetricKind};
+
+const PIECE_BYTES: usize = 64 << 10;
+/// As the JMX exporter's usual rules spell them.
+const QUANTILES: [(&str, u64); 6] =
+    [("0.50", 500), ("0.75", 750), ("0.95", 950), ("0.98", 980), ("0.99", 990), ("0.999", 999)];
+
+/// Selects the series of a page.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PageOptions {
+    pub dialects: Dialects,
+    /// Leaves out all series with the label `partition`.
+    pub without_partitions: bool,
+}
+
+/// The names of metrics that have two.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Dialects {
+    #[default]
+    Both,
+    Strimzi,
+    Confluent,
+}
+
+/// Takes the pieces of a page. It may block.
+pub(super) type PageSink<'a> = &'a mut (dyn FnMut(Vec<u8>) + Send);
+
+/// A page that is being written.
+pub(super) struct MetricsPage<'a> {
+    options: PageOptions,
+    piece: Vec<u8>,
+    sink: PageSink<'a>,
+    /// Of the current family.
+    name: &'static str,
+    labels: &'static [&'static str],
+}
+
+impl<'a> MetricsPage<'a> {
+    pub(super) fn new(options: PageOptions, sink: PageSink<'a>) -> Self {
+        Self { options, piece: Vec::new(), sink, name: "", labels: &[] }
+    }
+
+    /// Has `rows` write the series of a metric, once for each of its names.
+    pub(super) fn family(&mut self, metric: &Metric, rows: impl Fn(&mut Self)) {
+        if self.options.without_partitions && metric.labels.contains(&"partition") {
+            return;
+        }
+        let names = match self.options.dialects {
+            Dialects::Both => metric.names,
+            Dialects::Strimzi => &metric.names[..1],
+            Dialects::Confluent => &metric.names[metric.names.len() - 1..],
+        };
+        for name in names {
+            let kind = match metric.kind {
+                MetricKind::Counter if name.ends_with("_total") => "counter",
+                MetricKind::Gauge => "gauge",
+                MetricKind::Histogram => "histogram",
+                // Collectors would add `_total` to such a counter, and Prometheus 3 would respell a summary's `0.50`.
+                MetricKind::Counter | MetricKind::Quantiles => "untyped",
+            };
+            let _in_memory =
+                writeln!(self.piece, "# HELP {name} {}\n# TYPE {name} {kind}", metric.help);
+            (self.name, self.labels) = (name, metric.labels);
+            rows(self);
+        }
+    }
+
+    /// A metric without labels.
+    pub(super) fn single(&mut self, metric: &Metric, value: impl PageText) {
+        self.family(metric, |page| page.row(&[], &value));
+    }
+
+    /// One series of the current family. `labels` are the values, in the catalogue's order.
+    pub(super) fn row(&mut self, labels: &[&dyn PageText], value: impl PageText) {
+        self.part("", labels, None, &value);
+    }
+
+    /// The quantiles of `recent` microseconds, in milliseconds.
+    pub(super) fn quantiles(
+        &mut self,
+        labels: &[&dyn PageText],
+        recent: &BucketCounts,
+        count: u64,
+    ) {
+        for (name, per_mille) in QUANTILES {
+            self.part(
+                "",
+                labels,
+                Some(("quantile", &name)),
+                &(recent.quantile(per_mille) as f64 / 1e3),
+            );
+        }
+        self.part("_count", labels, None, &count);
+    }
+
+    /// A histogram with a bucket for each of these powers of two. Bounds and sum are divided by `per_unit`.
+    pub(super) fn histogram(
+        &mut self,
+        labels: &[&dyn PageText],
+        counts: &BucketCounts,
+        powers: std::ops::Range<u32>,
+        per_unit: f64,
+    ) {
+        for bound in powers.map(|power| 1_u64 << power) {
+            self.part(
+                "_bucket",
+                labels,
+                Some(("le", &(bound as f64 / per_unit))),
+                &counts.count_to(bound),
+            );
+        }
+        self.part("_bucket", labels, Some(("le", &"+Inf")), &counts.count());
+        self.part("_sum", labels, None, &(counts.sum as f64 / per_unit));
+        self.part("_count", labels, None, &counts.count());
+    }
+
+    /// A series of the current family with a suffix, or with one more label.
+    pub(super) fn part(
+        &mut self,
+        suffix: &str,
+        values: &[&dyn PageText],
+        more: Option<(&str, &dyn PageText)>,
+        value: &dyn PageText,
+    ) {
+        debug_assert_eq!(values.len(), self.labels.len(), "labels of {}", self.name);
+        let labels = self.labels.iter().copied().zip(values.iter().copied());
+        self.line([self.name, suffix], labels.chain(more), value);
+    }
+
+    /// Any series. The caller sees to valid names; the values of labels may be any text.
+    pub(super) fn line<'t>(
+        &mut self,
+        name: [&str; 2],
+        labels: impl Iterator<Item = (&'t str, &'t dyn PageText)>,
+        value: &dyn PageText,
+    ) {
+        let out = &mut self.piece;
+        name.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+        let mut separator = b'{';
+        for (label, text) in labels {
+            out.push(std::mem::replace(&mut separator, b','));
+            out.extend_from_slice(label.as_bytes());
+            out.extend_from_slice(b"=\"");
+            text.write_to(out);
+            out.push(b'"');
+        }
+        if separator == b',' {
+            out.push(b'}');
+        }
+        out.push(b' ');
+        value.write_to(out);
+        out.push(b'\n');
+        if out.len() >= PIECE_BYTES {
+            (self.sink)(std::mem::replace(out, Vec::with_capacity(PIECE_BYTES + 1024)));
+        }
+    }
+
+    pub(super) fn finish(self) {
+        if !self.piece.is_empty() {
+            (self.sink)(self.piece);
+        }
+    }
+}
+
+/// The value of a series or of a label.
+pub(super) trait PageText {
+    fn write_to(&self, out: &mut Vec<u8>);
+}
+
+impl PageText for str {
+    fn write_to(&self, out: &mut Vec<u8>) {
+        let mut rest = self.as_bytes();
+        while let Some(at) = rest.iter().position(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+            out.extend_from_slice(&rest[..at]);
+            out.extend_from_slice(&[b'\\', if rest[at] == b'\n' { b'n' } else { rest[at] }]);
+            rest = &rest[at + 1..];
+        }
+        out.extend_from_slice(rest);
+    }
+}
+
+impl<T: PageText + ?Sized> PageText for &T {
+    fn write_to(&self, out: &mut Vec<u8>) {
+        (**self).write_to(out);
+    }
+}
+
+macro_rules! page_text {
+    ($($type:ty),* => |$value:ident, $out:ident| $body:expr) => {$(
+        impl PageText for $type {
+            fn write_to(&self, $out: &mut Vec<u8>) {
+                let $value = self;
+                $body;
+            }
+        }
+    )*};
+}
+
+page_text!(Str, String => |text, out| text.as_str().write_to(out));
+page_text!(i32, i64, u64, usize => |number, out| out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes()));
+page_text!(f64 => |number, out| write!(out, "{number}").unwrap_or_default());
+page_text!(bool => |yes, out| out.push(b'0' + u8::from(*yes)));

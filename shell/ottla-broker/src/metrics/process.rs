@@ -1,0 +1,110 @@
+//! Metrics of the process, its memory and its disks.
+
+use ottla_env::Env;
+use ottla_env::ProcessUsage;
+
+use super::Monitor;
+use super::catalogue as m;
+use super::page::MetricsPage;
+use crate::meters::micros;
+
+pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
+    let (node, usage) = (&monitor.node, monitor.node.env.usage());
+    let (id, is_ready) = (&node.identity, monitor.check_ready().is_ok());
+    page.family(m::BUILD, |page| {
+        page.row(&[&env!("CARGO_PKG_VERSION"), &id.node_id, &&*id.cluster_id], 1)
+    });
+    page.single(m::READY, is_ready);
+    if monitor.is_broker() {
+        let unready = if node.env.is_node_stopping() { 6 } else { 2 };
+        page.single(m::BROKER_STATE, if is_ready { 3 } else { unready });
+    }
+    page.single(m::STARTED, monitor.started_ms as f64 / 1e3);
+    for (metric, value) in [
+        (m::DISK_READ, usage.disk_read_bytes),
+        (m::DISK_WRITTEN, usage.disk_written_bytes),
+        (m::RESIDENT, usage.resident_bytes),
+        (m::VIRTUAL, usage.virtual_bytes),
+        (m::OPEN_FILES, usage.open_files),
+        (m::OPEN_FILES_MAX, node.env.open_files_max()),
+        (m::JVM_THREADS, usage.threads),
+    ] {
+        if let Some(value) = value {
+            page.single(metric, value);
+        }
+    }
+    if let Some(time) = usage.processor_time {
+        page.single(m::PROCESSOR_TIME, time.as_secs_f64());
+    }
+    if let Some(busy) = usage.worker_busy_time {
+        let busy = monitor.recent.rate(node.env.now(), m::NETWORK_IDLE, "", micros(busy)) / 1e6;
+        for metric in [m::NETWORK_IDLE, m::HANDLER_IDLE] {
+            page.single(metric, (1.0 - busy).max(0.0));
+        }
+    }
+    write_memory(monitor, page, &usage);
+    write_disks(monitor, page);
+}
+
+fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage: &ProcessUsage) {
+    let node = &monitor.node;
+    let (clients, telemetry_bytes) = node.telemetry.size(node.env.now());
+    page.single(m::TELEMETRY_CLIENTS, clients);
+    page.single(m::TELEMETRY_DROPPED, node.telemetry.dropped.get());
+    let purposes = [
+        ("requests", monitor.budget.used()),
+        ("write_buffers", node.data_dirs.iter().map(|dir| dir.buffer_bytes()).sum()),
+        ("client_metrics", telemetry_bytes),
+    ];
+    page.family(m::MEMORY, |page| {
+        purposes.iter().for_each(|(purpose, bytes)| page.row(&[purpose], bytes));
+        if let Some(heap) = usage.heap_bytes {
+            let named = purposes.iter().map(|(_, bytes)| *bytes as u64).sum();
+            page.row(&[&"other"], heap.saturating_sub(named));
+        }
+    });
+    let (limit, waiting) = monitor.budget.pressure();
+    page.single(m::REQUEST_MEMORY_MAX, limit);
+    page.single(m::REQUEST_QUEUE, waiting);
+    if let Some((heap, resident)) = usage.heap_bytes.zip(usage.resident_bytes) {
+        page.family(m::JVM_MEMORY, |page| {
+            page.row(&[&"heap"], heap);
+            page.row(&[&"nonheap"], resident.saturating_sub(heap));
+        });
+    }
+    if let Some(bytes) = node.env.memory_bytes() {
+        page.family(m::JVM_MEMORY_MAX, |page| page.row(&[&"heap"], bytes));
+    }
+    page.family(m::JVM_COLLECTIONS, |page| {
+        page.part("_sum", &[&"none"], None, &0);
+        page.part("_count", &[&"none"], None, &0);
+    });
+}
+
+fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
+    let node = &monitor.node;
+    let online = node.data_dirs.iter().filter(|dir| dir.failed().is_none());
+    let dirs: Vec<_> = online.map(|dir| (dir.path().display().to_string(), dir)).collect();
+    let configured = 1 + node.config.get().more_data_dirs.len();
+    page.single(m::OFFLINE_DIRS, configured.saturating_sub(dirs.len()));
+    page.single(m::DISK_CALL, node.env.longest_disk_call().as_secs_f64());
+    page.family(m::COMMIT_TIME, |page| {
+        dirs.iter()
+            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().0, 5..24, 1e6));
+    });
+    page.family(m::COMMIT_BYTES, |page| {
+        dirs.iter()
+            .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().1, 9..25, 1.0));
+    });
+    page.family(m::DISK_REFUSES, |page| {
+        dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.takes_no_records()));
+    });
+    let spaces: Vec<_> =
+        dirs.iter().filter_map(|(path, dir)| Some((path, dir.space().ok()?))).collect();
+    page.family(m::DISK_SIZE, |page| {
+        spaces.iter().for_each(|(path, (_, size))| page.row(&[path], size))
+    });
+    page.family(m::DISK_FREE, |page| {
+        spaces.iter().for_each(|(path, (free, _))| page.row(&[path], free))
+    });
+}

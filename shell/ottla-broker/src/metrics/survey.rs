@@ -1,0 +1,121 @@
+//! Collects the offsets and groups of the whole cluster. This node reads its own, and asks the other brokers through
+//! Kafka's protocol with its login for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_protocol::Str;
+
+use super::Monitor;
+use crate::drivers::together;
+use crate::partition::record_times::RecordTime;
+
+mod groups;
+mod offsets;
+
+/// Time limit for a broker in each of the three rounds. Together they stay below Prometheus' usual 10 s.
+const ROUND_MAX: Duration = Duration::from_millis(2500);
+
+/// The cluster at one scrape.
+pub(super) struct ClusterSurvey {
+    pub(super) image: Arc<MetadataImage>,
+    /// Ordered by topic and index.
+    pub(super) partitions: Vec<SurveyedPartition>,
+    pub(super) groups: BTreeMap<Str, SurveyedGroup>,
+    /// By the place in `partitions` and a committed offset.
+    pub(super) times: BTreeMap<(usize, i64), RecordTime>,
+    /// Brokers whose answers are missing or incomplete.
+    pub(super) silent: BTreeSet<i32>,
+    pub(super) now_ms: i64,
+}
+
+pub(super) struct SurveyedPartition {
+    pub(super) topic: Str,
+    pub(super) index: i32,
+    pub(super) state: Arc<PartitionRegistration>,
+    /// The log start offset and the high watermark.
+    pub(super) bounds: Option<(i64, i64)>,
+}
+
+#[derive(Default)]
+pub(super) struct SurveyedGroup {
+    pub(super) members: Option<usize>,
+    /// Committed offsets by the place in [`ClusterSurvey::partitions`].
+    pub(super) offsets: BTreeMap<usize, i64>,
+}
+
+pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
+    let env = &monitor.node.env;
+    let mut survey = ClusterSurvey::of(monitor.node.metadata.image());
+    let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
+    // Committed offsets come before the ends of the logs, so that they are never ahead of them.
+    let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
+    for (id, found) in live.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
+        let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
+        survey.groups.extend(groups);
+        survey.silent.extend((!is_complete).then_some(id));
+    }
+    let rounds =
+        live.iter().map(|id| env.timeout(ROUND_MAX, offsets::bounds(monitor, &survey, *id)));
+    for found in together::all(rounds.collect::<Vec<_>>()).await {
+        for (place, bounds) in found.unwrap_or_default() {
+            survey.partitions[place].bounds = Some(bounds);
+        }
+    }
+    let unknown = survey.partitions.iter().filter(|partition| partition.bounds.is_none());
+    survey.silent.extend(unknown.map(|partition| partition.state.leader));
+    let behind = survey.behind();
+    let rounds = behind
+        .iter()
+        .map(|(id, asked)| env.timeout(ROUND_MAX, offsets::times(monitor, &survey, *id, asked)));
+    let found = together::all(rounds.collect::<Vec<_>>()).await;
+    survey.times = found.into_iter().flatten().flatten().collect();
+    survey.now_ms = env.wall_ms();
+    survey
+}
+
+impl ClusterSurvey {
+    fn of(image: Arc<MetadataImage>) -> Self {
+        let mut partitions = Vec::with_capacity(image.topics.partition_count());
+        for topic in image.topics.iter() {
+            partitions.extend(topic.partitions.iter().map(|(index, state)| SurveyedPartition {
+                topic: topic.name.clone(),
+                index: *index,
+                state: Arc::clone(state),
+                bounds: None,
+            }));
+        }
+        let (groups, times, silent) = Default::default();
+        Self { image, partitions, groups, times, silent, now_ms: 0 }
+    }
+
+    /// Replaces the indexes of a topic's partitions by their places. Leaves out those that do not exist.
+    fn placed<T>(
+        &self,
+        topic: &Str,
+        values: impl Iterator<Item = (i32, T)>,
+    ) -> impl Iterator<Item = (usize, T)> {
+        let first = self.partitions.partition_point(|partition| partition.topic < *topic);
+        let count = self.partitions[first..].partition_point(|partition| partition.topic == *topic);
+        values.filter_map(move |(index, value)| {
+            Some((first + usize::try_from(index).ok().filter(|index| *index < count)?, value))
+        })
+    }
+
+    /// The places and committed offsets that are below the high watermark, by leader and in order.
+    fn behind(&self) -> BTreeMap<i32, Vec<(usize, i64)>> {
+        let committed: BTreeSet<_> =
+            self.groups.values().flat_map(|group| &group.offsets).collect();
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        for (&place, &offset) in committed {
+            let partition = &self.partitions[place];
+            if partition.bounds.is_some_and(|(_, end)| offset < end) {
+                by_leader.entry(partition.state.leader).or_default().push((place, offset));
+            }
+        }
+        by_leader
+    }
+}

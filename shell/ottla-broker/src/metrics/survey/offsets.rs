@@ -1,0 +1,125 @@
+//! The offsets of the partitions that one broker leads, and the times of their records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::messages::ListOffsetsRequest;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
+
+use super::{ClusterSurvey, SurveyedPartition};
+use crate::api::list_offsets::{CONSUMER, EARLIEST, LATEST};
+use crate::api::record_times;
+use crate::metrics::Monitor;
+use crate::partition::record_times::RecordTime;
+
+/// Partitions in one request. A larger one would hold up the producers on the other broker's thread.
+const PARTITIONS_MAX: usize = 2000;
+/// Time that a scrape may spend on reading records of one broker. Later scrapes go on where it stopped.
+const READ_MAX: Duration = Duration::from_millis(300);
+
+/// The log start offsets and high watermarks, by place.
+pub(super) async fn bounds<E: Env>(
+    monitor: &Monitor<E>,
+    survey: &ClusterSurvey,
+    broker: i32,
+) -> Vec<(usize, (i64, i64))> {
+    let places = 0..survey.partitions.len();
+    let led: Vec<usize> =
+        places.filter(|place| survey.partitions[*place].state.leader == broker).collect();
+    if broker == monitor.node.identity.node_id {
+        let own = led.into_iter().filter_map(|place| {
+            let SurveyedPartition { topic, index, .. } = &survey.partitions[place];
+            let partition = monitor.node.partitions.partition(topic, *index)?;
+            let offsets = partition.knows_committed_end().then(|| partition.log.offsets())?;
+            Some((place, (offsets.log_start, offsets.high_watermark)))
+        });
+        return own.collect();
+    }
+    let mut found = Vec::new();
+    for some in led.chunks(PARTITIONS_MAX) {
+        let [first, last] = [EARLIEST, LATEST]
+            .map(|position| request(survey, some.iter().map(|place| (*place, position))));
+        let Some(starts) = ask(monitor, survey, broker, first).await else { break };
+        let Some(ends) = ask(monitor, survey, broker, last).await else { break };
+        let starts: BTreeMap<_, _> = starts.into_iter().collect();
+        found
+            .extend(ends.into_iter().filter_map(|(place, end)| {
+                Some((place, (starts.get(&place)?.offset, end.offset)))
+            }));
+    }
+    found
+}
+
+/// The times of the records at these places and offsets, as far as the broker finds them in time.
+pub(super) async fn times<E: Env>(
+    monitor: &Monitor<E>,
+    survey: &ClusterSurvey,
+    broker: i32,
+    asked: &[(usize, i64)],
+) -> Vec<((usize, i64), RecordTime)> {
+    let env = &monitor.node.env;
+    let (mut found, mut left) = (Vec::new(), READ_MAX);
+    for some in asked.chunks(PARTITIONS_MAX) {
+        let positions =
+            some.iter().map(|(place, offset)| (*place, record_times::position_of(*offset)));
+        let request = ListOffsetsRequest {
+            replica_id: record_times::ASKER,
+            timeout_ms: i32::try_from(left.as_millis()).unwrap_or(0),
+            ..request(survey, positions)
+        };
+        let began = env.now();
+        let Some(answers) = ask(monitor, survey, broker, request).await else { break };
+        left = left.saturating_sub(env.now() - began);
+        found.extend(
+            answers
+                .iter()
+                .map(|(place, answer)| ((*place, answer.offset), record_times::time_in(answer))),
+        );
+    }
+    found
+}
+
+fn request(
+    survey: &ClusterSurvey,
+    positions: impl Iterator<Item = (usize, i64)>,
+) -> ListOffsetsRequest {
+    let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+    for (place, timestamp) in positions {
+        let SurveyedPartition { topic, index, .. } = &survey.partitions[place];
+        let asked =
+            ListOffsetsPartition { partition_index: *index, timestamp, ..Default::default() };
+        match topics.last_mut().filter(|last| last.name == *topic) {
+            Some(last) => last.partitions.push(asked),
+            None => topics.push(ListOffsetsTopic {
+                name: topic.clone(),
+                partitions: vec![asked],
+                ..Default::default()
+            }),
+        }
+    }
+    ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
+}
+
+/// The answers without an error, by place. This node is asked only for times.
+async fn ask<E: Env>(
+    monitor: &Monitor<E>,
+    survey: &ClusterSurvey,
+    broker: i32,
+    request: ListOffsetsRequest,
+) -> Option<Vec<(usize, ListOffsetsPartitionResponse)>> {
+    let response = match broker == monitor.node.identity.node_id {
+        true => record_times::answer(&monitor.node, request).await,
+        false => {
+            monitor.peers.connection(broker, 0).await?.call(&request, Duration::ZERO).await.ok()?
+        }
+    };
+    let mut found = Vec::new();
+    for topic in response.topics {
+        let answers =
+            topic.partitions.into_iter().filter(|one| one.error_code == 0 && one.offset >= 0);
+        found.extend(survey.placed(&topic.name, answers.map(|one| (one.partition_index, one))));
+    }
+    Some(found)
+}

@@ -1,0 +1,42 @@
+//! Counts each request of a connection, and times a sample of them.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_protocol::ApiKey;
+
+use super::{ClientConnection, ConnectionEnd};
+use crate::meters::{RequestKind, TimedRequest};
+use crate::net::intake::RequestFrame;
+
+impl<E: Env> ClientConnection<E> {
+    pub(super) async fn serve_metered(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
+        let [a, b, c, d] = frame.bytes.first_chunk().copied().unwrap_or([0xff; 4]);
+        let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
+        let is_due = self.socket.meter.is_due(self.active_at);
+        let mut timed =
+            is_due.then(|| TimedRequest::begin(Arc::clone(&self.node.meters), self.active_at));
+        {
+            let mut serving = pin!(self.serve(frame));
+            let polled = poll_fn(|context| match &mut timed {
+                None => serving.as_mut().poll(context),
+                Some(timed) => timed.work(|| serving.as_mut().poll(context)),
+            });
+            polled.await?;
+        }
+        // The messages of an old SASL login have no header.
+        let Some(key) = ApiKey::from_i16(key) else { return Ok(()) };
+        let kind = RequestKind {
+            key,
+            is_follower: self.context.is_controller || self.context.traits.is_follower(),
+        };
+        self.node.meters.requests.count(kind, version);
+        if let Some(timed) = timed {
+            let has_answer = !self.socket.outgoing.is_empty();
+            self.socket.meter.follow(timed, kind, self.unacknowledged.len(), has_answer);
+        }
+        Ok(())
+    }
+}

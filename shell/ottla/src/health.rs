@@ -1,0 +1,57 @@
+//! `ottla health`: asks a node's HTTP listener. It needs no login, so it suits the health check of any container.
+
+use std::time::Duration;
+
+use ottla_config::{listen_address, resolve};
+use ottla_env::{Env, os};
+
+use crate::cli::{HealthFlags, ServerFlags};
+use crate::exit::Exit;
+use crate::{loading, output};
+
+const KEY: &str = "ottla.http.listen";
+
+pub(crate) fn run(flags: &HealthFlags) -> Exit {
+    match ask(flags) {
+        Ok(state) => {
+            output::print(&format!("{state}\n"));
+            Exit::Done
+        }
+        Err((exit, reason)) => {
+            output::complain(&format!("error: {reason}"));
+            exit
+        }
+    }
+}
+
+fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
+    let address = flags.address.clone().map_or_else(|| configured(flags), Ok)?;
+    let address = address.trim_start_matches("http://").trim_end_matches('/');
+    let (host, port) = listen_address(address).ok_or_else(|| {
+        (Exit::Usage, format!("{address:?} is not HOST:PORT; the node needs an address in {KEY}"))
+    })?;
+    let (path, healthy) = if flags.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
+    let limit = Duration::from_secs(flags.timeout);
+    let asked = os::run(Some(1), async |env| {
+        env.timeout(limit, ottla_http::probe(&env, &host, port, path)).await
+    });
+    let answer = asked.map_err(|error| (Exit::Failed, format!("cannot start: {error}")))?;
+    let advice = format!("check that the node runs, and that this is its {KEY}");
+    match answer {
+        Ok(Ok((200, state))) if state == healthy => Ok(state),
+        Ok(Ok((503, reason))) => Err((Exit::Failed, reason)),
+        Ok(Ok(_)) => Err((Exit::Failed, format!("{address} has no health check; {advice}"))),
+        Ok(Err(error)) => {
+            Err((Exit::CannotConnect, format!("cannot ask {address}: {error}; {advice}")))
+        }
+        Err(_) => {
+            Err((Exit::TimedOut, format!("{address} did not answer within {} s", flags.timeout)))
+        }
+    }
+}
+
+fn configured(flags: &HealthFlags) -> Result<String, (Exit, String)> {
+    let sources = ServerFlags { config: flags.config.clone(), ..ServerFlags::default() };
+    let loaded = loading::load(&sources).map_err(|errors| (Exit::Failed, errors.join("\n")))?;
+    Ok(resolve::broker_key(&loaded.layers, KEY).value.unwrap_or_default())
+}

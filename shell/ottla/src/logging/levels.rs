@@ -1,0 +1,96 @@
+//! The loggers whose levels clients can change. They have Kafka's names, and each stands for some modules.
+
+use std::collections::BTreeMap;
+
+use ottla_broker::Loggers;
+use parking_lot::Mutex;
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::{EnvFilter, Registry, reload};
+
+/// The longest prefix of a module's path decides its logger.
+#[rustfmt::skip]
+const LOGGERS: [(&str, &[&str]); 13] = [
+    ("root", &[""]),
+    ("kafka.authorizer.logger", &["ottla_broker::api::access"]),
+    ("kafka.controller", &["ottla_broker::drivers::controller", "ottla_broker::drivers::channel"]),
+    ("kafka.coordinator", &["ottla_broker::drivers::coordinator", "ottla_broker::drivers::groups",
+        "ottla_broker::drivers::transactions"]),
+    ("kafka.log", &["ottla_log"]),
+    ("kafka.log.LogCleaner", &["ottla_broker::drivers::cleaner", "ottla_log::clean"]),
+    ("kafka.network", &["ottla_broker::net", "ottla_broker::security", "ottla_http"]),
+    ("kafka.server.BrokerLifecycleManager", &["ottla_broker::drivers::lifecycle"]),
+    ("kafka.server.KafkaApis", &["ottla_broker::api"]),
+    ("kafka.server.ReplicaFetcherThread", &["ottla_broker::drivers::fetchers"]),
+    ("org.apache.kafka.clients", &["ottla_client"]),
+    ("org.apache.kafka.raft", &["ottla_broker::drivers::raft", "ottla_broker::drivers::metadata"]),
+    ("state.change.logger", &["ottla_broker::drivers::replica", "ottla_broker::drivers::isr",
+        "ottla_broker::partition"]),
+];
+
+pub(super) fn logger_of(module: &str) -> &'static str {
+    let all = LOGGERS
+        .iter()
+        .flat_map(|(name, prefixes)| prefixes.iter().map(move |prefix| (*name, *prefix)));
+    let found =
+        all.filter(|(_, prefix)| module.starts_with(prefix)).max_by_key(|(_, prefix)| prefix.len());
+    found.map_or("root", |(name, _)| name)
+}
+
+pub(super) struct LogLevels {
+    /// The filter of the start.
+    initial: String,
+    changed: Mutex<ChangedLevels>,
+    filter: reload::Handle<EnvFilter, Registry>,
+}
+
+type ChangedLevels = BTreeMap<&'static str, &'static str>;
+
+impl LogLevels {
+    pub(super) fn new(initial: String, filter: reload::Handle<EnvFilter, Registry>) -> Self {
+        Self { initial, changed: Mutex::default(), filter }
+    }
+
+    /// A later directive replaces an earlier one for the same modules.
+    fn directives(&self, changed: &ChangedLevels) -> String {
+        let mut all = vec![self.initial.trim_end_matches(',').to_owned()];
+        for (name, prefixes) in LOGGERS {
+            let Some(&level) = changed.get(name) else { continue };
+            // The errors that stop a node have no level of their own, and must stay visible.
+            let level = if level == "FATAL" { "ERROR" } else { level };
+            all.extend(prefixes.iter().map(|prefix| match *prefix {
+                "" => level.to_owned(),
+                _ => format!("{prefix}={level}"),
+            }));
+        }
+        all.join(",")
+    }
+}
+
+impl Loggers for &LogLevels {
+    fn levels(&self) -> Vec<(&'static str, &'static str)> {
+        let changed = self.changed.lock();
+        let targets: Targets = self.directives(&changed).parse().unwrap_or_default();
+        let in_force = |module: &str| {
+            let levels = [Level::TRACE, Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
+            levels
+                .iter()
+                .find(|level| targets.would_enable(module, level))
+                .map_or("FATAL", Level::as_str)
+        };
+        LOGGERS
+            .map(|(name, prefixes)| {
+                (name, changed.get(name).copied().unwrap_or_else(|| in_force(prefixes[0])))
+            })
+            .into()
+    }
+
+    fn set_level(&self, logger: &'static str, level: Option<&'static str>) {
+        let mut changed = self.changed.lock();
+        match level {
+            Some(level) => changed.insert(logger, level),
+            None => changed.remove(logger),
+        };
+        let _log_is_gone = self.filter.reload(EnvFilter::new(self.directives(&changed)));
+    }
+}
