@@ -1,10 +1,13 @@
 """The image, used as compose files and start scripts use the images of Apache Kafka, Confluent and Bitnami."""
 
 import re
+import shutil
 import signal
 import subprocess
+from collections.abc import Callable
 from typing import Any
 
+import yaml
 from compose import READY, Project
 from containers import Container, Host, Spec, expect, run, until
 from installed import KAFKAJS, PACKAGING
@@ -172,7 +175,24 @@ def the_stop_script_stops_only_what_the_start_script_started(host: Host) -> None
     expect(node.shell("kafka-server-stop || echo $?; ottla topic list >&2"), "No kafka server to stop\n1\n")
 
 
-CASES = [
+def the_pods_of_the_helm_chart_form_a_cluster(host: Host) -> str | None:
+    if not shutil.which("helm"):
+        return "skipped: helm is not installed"
+    values = 'nodes=4,settings={"log.retention.ms": 86400000, "log.cleanup.policy": ["compact", "delete"]}'
+    rendered = run("helm", "template", "k", PACKAGING / "helm/ottla", "--namespace=n", "--set-json", values)
+    kinds = {document["kind"]: document for document in yaml.safe_load_all(rendered)}
+    file = host.scratch / "server.properties"
+    file.write_text(kinds["ConfigMap"]["data"][file.name])
+    command = kinds["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["args"]
+    flags = {"command": command, "read_only": True, "volumes": {f"/etc/ottla/{file.name}": file}}
+    pods = [start(host, hostname=f"k-{one}", names=[f"k-{one}.k-nodes.n.svc"], **flags) for one in range(4)]
+    for pod in pods:
+        expect(pod.wait_for(READY).shell(f"wget -qO- {pod.address}:9404/readyz").strip(), "ready")
+    pods[3].shell("ottla topic create t --replicas 4")
+    return None
+
+
+CASES: list[Callable[[Host], str | None]] = [
     kafkajs_uses_a_file_for_bitnami,
     brokers_that_name_only_zookeeper_are_one_cluster,
     brokers_never_become_separate_clusters,
@@ -184,4 +204,5 @@ CASES = [
     each_client_is_told_an_address_that_it_reaches,
     start_scripts_may_format_and_start_zookeeper,
     the_stop_script_stops_only_what_the_start_script_started,
+    the_pods_of_the_helm_chart_form_a_cluster,
 ]

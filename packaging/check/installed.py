@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from containers import WAIT_SECONDS, expect, run
@@ -107,7 +108,7 @@ def the_helm_chart_is_well_formed(_scratch: Path) -> str:
     return run("helm", "lint", "--strict", PACKAGING / "helm/ottla").splitlines()[-1]
 
 
-CASES = [
+CASES: list[Callable[[Path], str | None]] = [
     the_debian_package_does_the_main_job_and_reports_to_systemd,
     the_npm_package_runs_a_broker,
     the_wheel_runs_a_broker,

@@ -21,6 +21,7 @@ mod signals;
 mod stable;
 mod surroundings;
 mod systemd;
+mod usage;
 mod watchdog;
 
 #[cfg(test)]

@@ -158,10 +158,19 @@ fn volume() -> io::Result<&'static str> {
 
 /// The authorizers of ZooKeeper mode have the same rules as Kafka's standard one.
 fn replace_old_authorizer(settings: &mut [Setting]) -> Option<String> {
-    let old = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
-    let set = settings.iter_mut().rfind(|set| set.key == "authorizer.class.name" && old.contains(&set.value.trim()))?;
-    let class = std::mem::replace(&mut set.value, "org.apache.kafka.metadata.authorizer.StandardAuthorizer".into());
-    Some(format!("{}: {class} is read as StandardAuthorizer; ACLs that ZooKeeper stores do not apply", set.origin))
+    let old =
+        ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+    let set = settings
+        .iter_mut()
+        .rfind(|set| set.key == "authorizer.class.name" && old.contains(&set.value.trim()))?;
+    let class = std::mem::replace(
+        &mut set.value,
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer".into(),
+    );
+    Some(format!(
+        "{}: {class} is read as StandardAuthorizer; ACLs that ZooKeeper stores do not apply",
+        set.origin
+    ))
 }
 
 /// The other images use `CLUSTER_ID` only to format, and start scripts make a new one each time. Controllers still

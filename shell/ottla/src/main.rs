@@ -21,6 +21,7 @@ mod readiness;
 mod zookeeper;
 
 mod config_command;
+mod health;
 mod server;
 mod server_scripts;
 mod storage;
@@ -34,7 +35,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
-    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, output::log);
+    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     if let Some(exit) = server_scripts::run() {
         return exit.into();
     }
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),
+        Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Completion { shell }) => manuals::completion(&shell),
         Some(Command::Man { dir }) => manuals::man(&dir),

@@ -16,8 +16,8 @@ use crate::exit::Exit;
 use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
-use crate::logging;
-use crate::output::{announce, log};
+use crate::logging::{self, report as log};
+use crate::output::announce;
 use crate::readiness;
 use crate::zookeeper::meeting::{self, Meeting};
 
@@ -112,7 +112,8 @@ async fn meet_and_serve(env: OsEnv, config: BrokerConfig, loaded: &Loaded) -> Se
             return Served::Ended(refuse(&[format!("cannot listen for signals: {error}")]));
         }
     };
-    let Some(connect) = loaded.zookeeper.as_ref().filter(|_| !meeting::has_old_data(&config)) else {
+    let Some(connect) = loaded.zookeeper.as_ref().filter(|_| !meeting::has_old_data(&config))
+    else {
         return match meeting::check_alone(&config) {
             Ok(()) => Box::pin(serve(env, config, loaded, signals)).await,
             Err(error) => Served::Ended(refuse(&[error])),
@@ -148,6 +149,15 @@ async fn serve(
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
+    let http = match ottla_http::HttpServer::start(&env, &config).await {
+        Ok(http) => http,
+        // Containers on the host's network share its ports.
+        Err(error) if container::is_default(&config, "ottla.http.listen") => {
+            tracing::warn!("this node runs without metrics and health checks: {error}");
+            None
+        }
+        Err(error) => return Served::Ended(refuse(&[error])),
+    };
     let claim = if joining == Joining::Now { Claim::FirstCome } else { Claim::Own };
     let starting = Broker::start_as(claim, env.clone(), config.layers.clone());
     let broker = tokio::select! {
@@ -162,6 +172,8 @@ async fn serve(
         Ok(broker) => broker,
         Err(error) => return not_started(&error, &config, joining),
     };
+    logging::attach(&broker);
+    http.iter().for_each(|http| http.attach(&broker));
     if joining != Joining::Done
         && let Err(error) = join::keep(&config)
     {

@@ -38,7 +38,8 @@ pub(crate) fn run() -> Option<Exit> {
 /// The script and its arguments. The name is the program's, or the first argument as `-daemon` passes it.
 fn called(words: &[String]) -> Option<(&'static str, &[String])> {
     let program = Path::new(words.first()?).file_name()?.to_str()?;
-    let known = |word: &str| SERVER_SCRIPTS.into_iter().find(|name| *name == word.trim_end_matches(".sh"));
+    let known =
+        |word: &str| SERVER_SCRIPTS.into_iter().find(|name| *name == word.trim_end_matches(".sh"));
     known(program)
         .map(|name| (name, &words[1..]))
         .or_else(|| Some((known(words.get(1)?)?, &words[2..])))

@@ -3,7 +3,7 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 21] = [
+const FLOORS: [(&str, &str, u8); 23] = [
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
@@ -19,7 +19,8 @@ const FLOORS: [(&str, &str, u8); 21] = [
     ("shell", "ottla-client", 1),
     ("shell", "ottla-scripts", 2),
     ("shell", "ottla-broker", 3),
-    ("shell", "ottla", 4),
+    ("shell", "ottla-http", 4),
+    ("shell", "ottla", 5),
     ("shell", "ottla-sim", 4),
     ("shell", "ottla-testing", 4),
     ("bench", "ottla-bench", 5),

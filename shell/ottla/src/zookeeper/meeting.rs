@@ -338,7 +338,9 @@ pub(crate) fn check_alone(config: &BrokerConfig) -> Result<(), String> {
 }
 
 fn listed(id: i32, addresses: &[VoterAddress]) -> String {
-if addresses.is_empty() { return id.to_string(); }
+    if addresses.is_empty() {
+        return id.to_string();
+    }
     addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
