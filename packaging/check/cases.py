@@ -129,7 +129,7 @@ def a_volume_keeps_its_cluster_and_names_its_owner(host: Host) -> None:
 def init_scripts_run_once_and_a_mounted_file_counts(host: Host) -> None:
     folder = host.scratch / "init"
     folder.mkdir()
-    (folder / "1.sh").write_text("echo ran >> /bitnami/runs\nottla topic create early &\n")
+    (folder / "1.sh").write_text("echo ran >> /bitnami/runs\ncub kafka-ready -b localhost:9092 1 60 && ottla topic create early &\n")
     (folder / "server.properties").write_text("num.partitions=7\r\n", "utf-16")
     volumes = {"/docker-entrypoint-initdb.d": folder, "/mnt/shared/config": folder}
     node = start(host, volumes={**volumes, "/bitnami": "records"}).wait_for(READY)
@@ -166,7 +166,7 @@ def the_stop_script_stops_only_what_the_start_script_started(host: Host) -> None
     for number in [2, 3]:
         settings = [f"node.id={number}", f"log.dirs=/tmp/{number}", f"listeners=PLAINTEXT://:909{number + 2}"]
         node.shell(f"bin/kafka-server-start.sh -daemon config/server.properties --override {' --override '.join(settings)}")
-        node.shell(f"ottla topic list -b localhost:909{number + 2}")
+        node.shell(f"cub kafka-ready -b localhost:909{number + 2} 1 60")
     running = "pgrep -fl 'ottla kafka-[s]erver' | wc -l"
     node.shell("kafka-server-stop.sh --node-id=2")
     until("node 2 to stop", lambda: node.shell(running) == "1\n")

@@ -11,6 +11,8 @@ import struct
 import subprocess
 import threading
 import time
+from collections.abc import Callable
+from functools import partial
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 from urllib.parse import parse_qs, urlparse
@@ -25,6 +27,8 @@ FIXED: dict[str, Any] = {
     "/networks": [{"Name": "bridge"}],
     "/networks/bridge": {"Name": "bridge", "IPAM": {"Config": [{"Gateway": GATEWAY}]}},
     "/volumes": {"Volumes": []},
+    "/networks/prune": {},
+    "/volumes/prune": {},
     "/images/json": [],
     "/containers/json": [],
 }
@@ -86,7 +90,9 @@ class Call(BaseHTTPRequestHandler):
             subprocess.run(["tar", unpack, "-C", f"{container.root}/{query['path']}"], input=body, capture_output=True, check=True)
             self.answer(200, {})
         else:
-            steps = {"start": container.start, "stop": container.stop, "kill": lambda: container.stop(signal.SIGKILL), "": container.remove}
+            # The modules make a shell the first process. It ignores SIGTERM, so Docker also ends with a kill.
+            kill = partial(container.stop, signal.SIGKILL)
+            steps: dict[str, Callable[[], object]] = {"start": container.start, "stop": kill, "kill": kill, "": container.remove}
             steps[verb]()
             self.answer(204)
 
