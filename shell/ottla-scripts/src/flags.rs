@@ -6,6 +6,9 @@
 
 use std::collections::VecDeque;
 use std::str::FromStr;
+use std::time::Duration;
+
+use ottla_client::TopicPartition;
 
 use crate::error::{ScriptResult, fail, usage};
 
@@ -136,6 +139,29 @@ impl ScriptFlags {
             .filter(|item| !item.is_empty())
             .map(|item| parsed(name, item))
             .collect()
+    }
+
+    /// The items of a value as they are spelled in `known`. Letter case does not matter.
+    pub(crate) fn choices(
+        &self,
+        name: &str,
+        known: &[&'static str],
+    ) -> ScriptResult<Vec<&'static str>> {
+        let choice = |item: &String| match known.iter().find(|word| word.eq_ignore_ascii_case(item))
+        {
+            Some(word) => Ok(*word),
+            None => usage(format!("Invalid --{name} '{item}': use one of {}", known.join(", "))),
+        };
+        self.list(name)?.iter().map(choice).collect()
+    }
+
+    pub(crate) fn duration(&self, name: &str, default_ms: u64) -> ScriptResult<Duration> {
+        Ok(Duration::from_millis(self.get(name)?.unwrap_or(default_ms).min(u32::MAX.into())))
+    }
+
+    /// From `--topic` and `--partition`.
+    pub(crate) fn partition(&self) -> ScriptResult<TopicPartition> {
+        Ok(TopicPartition::new(self.needed::<String>("topic")?, self.needed("partition")?))
     }
 
     /// The only one of these flags that was given.

@@ -5,6 +5,8 @@ use std::fmt::{Debug, UpperExp};
 use ottla_client::Error;
 use ottla_protocol::ErrorCode;
 
+use crate::position::days_from_civil;
+
 /// The error as `getMessage` of Kafka's exception gives it. Scripts search for the texts of the common ones.
 pub(crate) fn message(error: &Error) -> String {
     let text = match error {
@@ -79,9 +81,54 @@ pub(crate) fn duration_ms(text: &str) -> Option<i64> {
     Some(part(date, &[('D', 864e5)])? + part(time, &[('H', 36e5), ('M', 6e4), ('S', 1e3)])?)
 }
 
+/// A time in UTC, by a pattern of `SimpleDateFormat` that has only numbers.
+pub(crate) fn date(pattern: &str, ms: i64) -> Result<String, String> {
+    let days = ms / 86_400_000;
+    let year =
+        (1970..).take_while(|year| days_from_civil(*year, 1, 1) <= days).last().unwrap_or(1970);
+    let month = (1..=12).rfind(|month| days_from_civil(year, *month, 1) <= days).unwrap_or(1);
+    let (mut text, mut is_quoted) = (String::new(), false);
+    for run in Vec::from_iter(pattern.chars()).chunk_by(|a, b| a == b) {
+        let number = match run[0] {
+            '\'' => {
+                is_quoted ^= run.len() % 2 == 1;
+                text.extend(&run[..run.len() / 2]);
+                continue;
+            }
+            other if is_quoted || !other.is_ascii_alphabetic() => {
+                text.extend(run);
+                continue;
+            }
+            'y' if run.len() == 2 => year % 100,
+            'y' => year,
+            'M' => month,
+            'd' => days - days_from_civil(year, month, 1) + 1,
+            'H' => ms / 3_600_000 % 24,
+            'm' => ms / 60_000 % 60,
+            's' => ms / 1000 % 60,
+            'S' => ms % 1000,
+            other => {
+                return Err(format!(
+                    "a date format may have y, M, d, H, m, s and S, but not {other}"
+                ));
+            }
+        };
+        text += &format!("{number:0width$}", width = run.len().min(20));
+    }
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_moment_of_a_leap_day_is_formatted() {
+        assert_eq!(
+            date("yyyy-MM-dd'T'HH:mm:ss:SSS yy", 1_709_251_199_007).unwrap(),
+            "2024-02-29T23:59:59:007 24"
+        );
+    }
 
     #[test]
     fn numbers_are_written_as_in_java() {

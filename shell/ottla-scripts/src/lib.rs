@@ -22,20 +22,52 @@ mod requests;
 mod reading;
 mod sending;
 
+mod acls;
 mod api_versions;
+mod cat;
+mod cluster;
+mod configs;
 mod console_consumer;
 mod console_producer;
+mod groups;
+mod consumer_groups;
+mod consumer_perf;
 mod cub;
+mod delete_records;
+mod features;
+mod get_offsets;
+mod leader_election;
+mod log_dirs;
+mod metadata_quorum;
+mod producer_perf;
+mod reassign;
 mod topics;
+mod transactions;
 
 pub use call::ReadSecurity;
 pub use script::ClientScript;
 
 /// All scripts of this crate.
 pub const SCRIPTS: &[ClientScript] = &[
+    acls::SCRIPT,
     api_versions::SCRIPT,
+    cat::SCRIPT,
+    cluster::SCRIPT,
+    configs::SCRIPT,
     console_consumer::SCRIPT,
     console_producer::SCRIPT,
+    consumer_groups::SCRIPT,
+    consumer_perf::SCRIPT,
     cub::SCRIPT,
+    delete_records::SCRIPT,
+    features::SCRIPT,
+    get_offsets::SCRIPT,
+    groups::SCRIPT,
+    leader_election::SCRIPT,
+    log_dirs::SCRIPT,
+    metadata_quorum::SCRIPT,
+    producer_perf::SCRIPT,
+    reassign::SCRIPT,
     topics::SCRIPT,
+    transactions::SCRIPT,
 ];

@@ -139,8 +139,10 @@ impl ScriptProperties {
             other => match other.strip_prefix("by_duration:").and_then(java::duration_ms) {
                 Some(ms) => Some(OffsetSpec::Timestamp((now_ms - ms).max(0))),
                 None => {
-                    return self
-                        .invalid("auto.offset.reset", "earliest, latest, none or by_duration:PT1H");
+                    return self.invalid(
+                        "auto.offset.reset",
+                        "earliest, latest, none or by_duration:PT1H",
+                    );
                 }
             },
         };

@@ -1,13 +1,25 @@
 //! Requests that several scripts send, where the admin of `ottla-client` tells less than they print.
 
-use ottla_client::{Error, Target, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::cluster::Partition;
+use ottla_client::{Error, Isolation, OffsetSpec, Target, TopicPartition};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest};
+use ottla_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, DescribeLogDirsRequest,
+    IncrementalAlterConfigsRequest,
+};
 use ottla_protocol::{ErrorCode, Request, Str};
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::call::OsAdmin;
+use crate::call::{OsAdmin, note};
 use crate::error::{ScriptResult, fail};
 
 /// Kafka's codes of the resources that have settings.
@@ -88,6 +100,16 @@ pub(crate) async fn partitions(
         .collect())
 }
 
+/// The metadata of a partition that must exist. Other requests would retry a missing one until their time is up.
+pub(crate) async fn existing(
+    admin: &OsAdmin,
+    TopicPartition { topic, partition }: &TopicPartition,
+) -> ScriptResult<Partition> {
+    let cluster = admin.client().topics(std::slice::from_ref(topic), false).await?;
+    let found = cluster.topic(topic).and_then(|topic| topic.partition(*partition)).cloned();
+    Ok(found.ok_or_else(|| format!("topic {topic} has no partition {partition}"))?)
+}
+
 /// A regular expression for whole names of topics.
 pub(crate) struct TopicPattern(Regex);
 
@@ -107,4 +129,72 @@ impl TopicPattern {
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.0.is_match(name.as_bytes())
     }
+}
+
+/// Sets keys of a resource, and deletes those without a value.
+pub(crate) async fn change_settings(
+    admin: &OsAdmin,
+    resource_type: i8,
+    name: &str,
+    changes: &[(&str, Option<&str>)],
+) -> ScriptResult {
+    let configs = changes.iter().map(|(key, value)| AlterableConfig {
+        name: Str::copy_from(key),
+        config_operation: value.is_none().into(),
+        value: Some(Str::copy_from(value.unwrap_or_default())),
+        ..Default::default()
+    });
+    let (resource_name, configs) = (Str::copy_from(name), configs.collect());
+    let resources =
+        vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let answered = ask(admin, Target::Any, &request, |answer| {
+        answer.responses.iter().map(|one| (one.error_code, one.error_message.as_deref())).collect()
+    });
+    answered.await.map(|_| ())
+}
+
+/// The offsets of partitions. Those without a leader are left out with a warning, so that the others can be shown.
+pub(crate) async fn offsets(
+    admin: &OsAdmin,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> ScriptResult<BTreeMap<TopicPartition, i64>> {
+    let names: BTreeSet<Str> = partitions.iter().map(|one| one.topic.clone()).collect();
+    let cluster = admin.client().metadata(Some(&Vec::from_iter(names))).await?;
+    let mut wanted = Vec::new();
+    for one in partitions {
+        match cluster.leader(&one.topic, one.partition) {
+            Some(_) => wanted.push((one.clone(), spec)),
+            None => note(&format!("warning: {one} has no leader, so its offsets are unknown")),
+        }
+    }
+    let found = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?;
+    Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
+}
+
+/// The data directories of a broker, with all replicas.
+pub(crate) async fn log_dirs(
+    admin: &OsAdmin,
+    broker: i32,
+) -> ScriptResult<Vec<DescribeLogDirsResult>> {
+    let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+    Ok(ask(admin, Target::Broker(broker), &request, |answer| vec![(answer.error_code, None)])
+        .await?
+        .results)
+}
+
+/// The replicas in a data directory.
+pub(crate) fn replicas_in(
+    directory: &DescribeLogDirsResult,
+) -> BTreeMap<TopicPartition, &DescribeLogDirsPartition> {
+    let topics = directory.topics.iter();
+    topics
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|one| (TopicPartition::new(&topic.name, one.partition_index), one))
+        })
+        .collect()
 }

@@ -3,7 +3,7 @@
 //! `%t` topic, `%p` partition, `%o` offset, `%e` leader epoch, `%k` key, `%v` or `%s` value, `%K` and
 //! `%V` or `%S` their lengths (-1 for null), `%T` or `%d` timestamp in ms, `%h` headers as `a=b,c=d`,
 //! `%h{...}` each header with `%k` and `%v`, `%H` their number, `%i` number of the record, `%%`;
-//! `\n \r \t \\ \xHH`.
+//! `%R` the length of the value in four bytes; `\n \r \t \\ \xHH`.
 
 use ottla_client::ConsumedRecord;
 
@@ -21,7 +21,7 @@ enum TemplatePart {
     Headers(Vec<TemplatePart>),
 }
 
-const TOKENS: &str = "tpoekvsKVSTdhHi";
+const TOKENS: &str = "tpoekvsKVSTdhHiR";
 
 impl Template {
     /// Parses a format string.
@@ -36,8 +36,22 @@ impl Template {
 
     /// Appends a record. `number` is its position in the output, counted from 1.
     pub fn write(&self, record: &ConsumedRecord, number: u64, into: &mut Vec<u8>) {
+        let texts = [&record.key, &record.value].map(|bytes| bytes.as_deref().unwrap_or_default());
+        self.write_with(record, texts, number, into);
+    }
+
+    /// Like [`Template::write`], with other texts for the key and the value. Their lengths stay those of the record.
+    pub(crate) fn write_with(
+        &self,
+        record: &ConsumedRecord,
+        [key, value]: [&[u8]; 2],
+        number: u64,
+        into: &mut Vec<u8>,
+    ) {
         for part in &self.parts {
             match part {
+                TemplatePart::Token('k') => into.extend_from_slice(key),
+                TemplatePart::Token('v' | 's') => into.extend_from_slice(value),
                 TemplatePart::Text(text) => into.extend_from_slice(text),
                 TemplatePart::Token(token) => write_token(*token, record, number, into),
                 TemplatePart::Headers(parts) => {
@@ -47,6 +61,14 @@ impl Template {
                 }
             }
         }
+    }
+}
+
+/// The bytes of a text that has escapes, but no tokens.
+pub(crate) fn unescaped(text: &str) -> Result<Vec<u8>, String> {
+    match Template::parse(&text.replace('%', "%%"))?.parts.pop() {
+        Some(TemplatePart::Text(bytes)) => Ok(bytes),
+        _ => Ok(Vec::new()),
     }
 }
 
@@ -131,8 +153,7 @@ fn write_token(token: char, record: &ConsumedRecord, number: u64, into: &mut Vec
         'V' | 'S' => put(length(&record.value).to_string()),
         'H' => put(record.headers.len().to_string()),
         'i' => put(number.to_string()),
-        'k' => into.extend_from_slice(record.key.as_deref().unwrap_or_default()),
-        'v' | 's' => into.extend_from_slice(record.value.as_deref().unwrap_or_default()),
+        'R' => into.extend((length(&record.value) as i32).to_be_bytes()),
         _ => write_headers(record, into),
     }
 }

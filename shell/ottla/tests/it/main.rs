@@ -11,6 +11,7 @@ mod data_dir;
 mod node;
 mod perf;
 mod released;
+mod scripts;
 mod server;
 mod tls;
 mod transactions;
