@@ -12,6 +12,7 @@ mod monitoring;
 mod node;
 mod perf;
 mod released;
+mod scripts;
 mod server;
 mod storage;
 mod tls;
