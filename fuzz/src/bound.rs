@@ -94,7 +94,8 @@ pub fn within(input: usize, constant: usize, body: impl FnOnce()) {
     if beyond > most {
         MOST.store(beyond, Ordering::Relaxed);
         // Report only clearly larger peaks: a line for each new one would hide the rest.
-        if std::env::var_os("FUZZ_SEEDS").is_some() && beyond > REPORT_ABOVE.load(Ordering::Relaxed) {
+        if std::env::var_os("FUZZ_SEEDS").is_some() && beyond > REPORT_ABOVE.load(Ordering::Relaxed)
+        {
             REPORT_ABOVE.store(beyond + beyond / 8, Ordering::Relaxed);
             eprintln!("HELD {beyond} bytes beyond four times an input of {input}");
         }

@@ -44,6 +44,8 @@ pub const TARGETS: &[FuzzTarget] = &[
     target::logins::TOKEN_CLAIMS,
     target::config::CONFIG,
     target::connection::CONNECTION,
+    target::tls::HANDSHAKE,
+    target::tls::CERTIFICATE_NAME,
 ];
 
 impl FuzzTarget {

@@ -91,6 +91,8 @@ fn an_allocation_beyond_the_bound_ends_the_process() {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(stderr.contains("ALLOCATION: 1041 bytes requested"), "{stderr}");
     let mut held = 0;
-    bound::within(10, 1000, || held = std::hint::black_box(Vec::<u8>::with_capacity(900)).capacity());
+    bound::within(10, 1000, || {
+        held = std::hint::black_box(Vec::<u8>::with_capacity(900)).capacity()
+    });
     assert_eq!(held, 900);
 }

@@ -1,8 +1,8 @@
 //! Record batches from clients, from segments, and in the old formats of Kafka before 0.11.
 
 use bytes::Bytes;
-use ottla_log::validate::{Depth, BatchRules, assign, validate};
-use ottla_log::{LogConfig, BatchOrigin};
+use ottla_log::validate::{BatchRules, Depth, assign, validate};
+use ottla_log::{BatchOrigin, LogConfig};
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchBuilder, BatchHeader, BatchOptions, Compression, batches, control,
     crc32, crc32c, legacy, records, verify_crc,
@@ -58,7 +58,8 @@ fn run_validate(data: &[u8]) {
     let bytes = sealed(data, true);
     let config = LogConfig::default();
     for depth in [Depth::Full, Depth::Header] {
-        let rules = BatchRules { config: &config, origin: BatchOrigin::Client, depth, now_ms: 1 << 40 };
+        let rules =
+            BatchRules { config: &config, origin: BatchOrigin::Client, depth, now_ms: 1 << 40 };
         let Ok(passed) = validate(bytes.clone(), &rules) else { continue };
         assert!(!passed.batches.is_empty(), "an accepted append has at least one batch");
         let mut log = passed.records.to_vec();
@@ -78,7 +79,9 @@ pub(crate) fn sealed(data: &[u8], plain: bool) -> Bytes {
     while let Some(header) = bytes.get(at..at + BATCH_HEADER_SIZE) {
         let length = i32::from_be_bytes([header[8], header[9], header[10], header[11]]);
         let Ok(length) = usize::try_from(length) else { break };
-        let Some(end) = at.checked_add(12 + length).filter(|end| *end <= bytes.len()) else { break };
+        let Some(end) = at.checked_add(12 + length).filter(|end| *end <= bytes.len()) else {
+            break;
+        };
         if end - at < BATCH_HEADER_SIZE {
             break;
         }

@@ -11,8 +11,12 @@ const CODEC: usize = 3 * OUTPUT_MAX + (2 << 20);
 
 pub const GZIP: FuzzTarget =
     FuzzTarget { name: "gzip", constant: CODEC, run: gzip, seeds: || seeds(Compression::Gzip) };
-pub const SNAPPY: FuzzTarget =
-    FuzzTarget { name: "snappy", constant: CODEC, run: snappy, seeds: || seeds(Compression::Snappy) };
+pub const SNAPPY: FuzzTarget = FuzzTarget {
+    name: "snappy",
+    constant: CODEC,
+    run: snappy,
+    seeds: || seeds(Compression::Snappy),
+};
 pub const LZ4: FuzzTarget =
     FuzzTarget { name: "lz4", constant: CODEC, run: lz4, seeds: || seeds(Compression::Lz4) };
 pub const ZSTD: FuzzTarget =

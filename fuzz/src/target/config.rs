@@ -8,7 +8,8 @@ use crate::FuzzTarget;
 const KEYS: usize = 1 << 20;
 
 /// The first byte chooses between properties and TOML; the rest is the text.
-pub const CONFIG: FuzzTarget = FuzzTarget { name: "config", constant: KEYS, run: config, seeds: texts };
+pub const CONFIG: FuzzTarget =
+    FuzzTarget { name: "config", constant: KEYS, run: config, seeds: texts };
 
 fn config(data: &[u8]) {
     let [form, text @ ..] = data else { return };

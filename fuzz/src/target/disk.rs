@@ -24,13 +24,18 @@ pub const CHECKPOINT: FuzzTarget = FuzzTarget {
     run: fuzzing::checkpoint,
     seeds: fuzzing::checkpoint_seeds,
 };
-pub const WRITE_AHEAD: FuzzTarget =
-    FuzzTarget { name: "write_ahead", constant: DISK, run: fuzzing::write_ahead, seeds: crate::no_seeds };
+pub const WRITE_AHEAD: FuzzTarget = FuzzTarget {
+    name: "write_ahead",
+    constant: DISK,
+    run: fuzzing::write_ahead,
+    seeds: crate::no_seeds,
+};
 pub const RECOVERY: FuzzTarget =
     FuzzTarget { name: "recovery", constant: DISK, run: fuzzing::recovery, seeds: directories };
 pub const SEGMENT: FuzzTarget =
     FuzzTarget { name: "segment", constant: WINDOW, run: segment, seeds: batches::batch_seeds };
-pub const INDEX: FuzzTarget = FuzzTarget { name: "index", constant: SMALL, run: index, seeds: crate::no_seeds };
+pub const INDEX: FuzzTarget =
+    FuzzTarget { name: "index", constant: SMALL, run: index, seeds: crate::no_seeds };
 pub const KAFKA_FILES: FuzzTarget =
     FuzzTarget { name: "kafka_files", constant: SMALL, run: kafka_files, seeds: texts };
 
@@ -56,15 +61,20 @@ fn segment(data: &[u8]) {
     let mut walk = HeaderWalk::new(source, 0);
     while let Ok(Some(_)) = walk.next_batch() {}
     let offset = found.segment.offset_index.encode();
-    assert_eq!(OffsetIndex::decode_checked(&offset, 0, size.max(1)).as_ref(), Ok(&found.segment.offset_index));
+    assert_eq!(
+        OffsetIndex::decode_checked(&offset, 0, size.max(1)).as_ref(),
+        Ok(&found.segment.offset_index)
+    );
     let mut written = Vec::new();
     producers.encode(&mut written);
-    let read = Producers::decode(&mut written.clone().into()).expect("a producer table reads its own encoding");
+    let read = Producers::decode(&mut written.clone().into())
+        .expect("a producer table reads its own encoding");
     let mut rewritten = Vec::new();
     read.encode(&mut rewritten);
     assert_eq!(rewritten, written);
     let snapshot = producers.to_snapshot();
-    let _ = Producers::from_snapshot(snapshot, 0, -1).expect("a producer snapshot can be read back");
+    let _ =
+        Producers::from_snapshot(snapshot, 0, -1).expect("a producer snapshot can be read back");
 }
 
 /// Index files and the producer snapshot: writing what was read gives the same bytes.
@@ -102,7 +112,8 @@ fn index(data: &[u8]) {
             }
             if let Ok(producers) = Producers::from_snapshot(bytes.into(), 0, -1) {
                 let written = producers.to_snapshot();
-                let again = Producers::from_snapshot(written.clone(), 0, -1).expect("a producer snapshot can be read back");
+                let again = Producers::from_snapshot(written.clone(), 0, -1)
+                    .expect("a producer snapshot can be read back");
                 assert_eq!(again.to_snapshot(), written);
             }
         }

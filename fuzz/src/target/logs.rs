@@ -18,14 +18,19 @@ pub const METADATA_FRAME: FuzzTarget =
     FuzzTarget { name: "metadata_frame", constant: STRUCTURES, run: metadata, seeds: frames };
 /// Replays records of `__consumer_offsets` into a shard. Each record is two bytes for the key's length, two for the
 /// value's length (0xffff for a tombstone), key and value.
-pub const COORDINATOR: FuzzTarget =
-    FuzzTarget { name: "coordinator", constant: STRUCTURES, run: coordinator, seeds: group_records };
+pub const COORDINATOR: FuzzTarget = FuzzTarget {
+    name: "coordinator",
+    constant: STRUCTURES,
+    run: coordinator,
+    seeds: group_records,
+};
 
 fn metadata(data: &[u8]) {
     let Ok(record) = MetadataRecord::decode(Bytes::copy_from_slice(data)) else { return };
     // A record of an older version may have values that the written version cannot express.
     if let Ok(written) = record.encode() {
-        let again = MetadataRecord::decode(written.clone()).expect("a metadata record reads its own encoding");
+        let again = MetadataRecord::decode(written.clone())
+            .expect("a metadata record reads its own encoding");
         assert_eq!(again.encode().as_ref(), Ok(&written));
     }
     let mut image = MetadataImage::default();

@@ -7,4 +7,5 @@ pub mod connection;
 pub mod disk;
 pub mod logins;
 pub mod logs;
+pub mod tls;
 pub mod wire;

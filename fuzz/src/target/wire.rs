@@ -67,7 +67,8 @@ fn record(data: &[u8]) {
 fn message<M: Message + PartialEq>(version: i16, body: &[u8]) {
     let Ok(value) = decode_exact::<M>(Bytes::copy_from_slice(body), version) else { return };
     let written = encode_to_bytes(&value, version).expect("a decoded message can be encoded");
-    let again: M = decode_exact(written.clone(), version).expect("an encoded message can be decoded");
+    let again: M =
+        decode_exact(written.clone(), version).expect("an encoded message can be decoded");
     // A NaN is not equal to itself, so compare the bytes too.
     assert!(again == value || encode_to_bytes(&again, version).as_ref() == Ok(&written));
     drop(value);
@@ -106,7 +107,10 @@ fn responses() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     macro_rules! each {
         ($request:ident) => {
-            seed::<<$request as Request>::Response>(<$request as Request>::KEY as i16 as u16, &mut seeds);
+            seed::<<$request as Request>::Response>(
+                <$request as Request>::KEY as i16 as u16,
+                &mut seeds,
+            );
         };
     }
     ottla_protocol::for_each_request!(each);

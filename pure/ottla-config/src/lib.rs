@@ -24,6 +24,7 @@ mod setting;
 mod value;
 
 mod address;
+mod gateway;
 mod replication;
 
 mod reader;
@@ -49,10 +50,11 @@ pub mod implied;
 pub mod reference;
 
 pub use address::{HostPort, VoterAddress, is_loopback, is_wildcard};
-pub use check::Check;
+pub use check::{Check, listen_address};
 pub use definition::{
     ConfigSourceCode, ConfigType, Importance, KeyDef, KeyEffect, Scope, Synonym, UpdateMode,
 };
+pub use gateway::PublishedPort;
 pub use invalid::Invalid;
 pub use keys::group::GroupCoordinatorConfig;
 pub use keys::group_level::GroupConfig;

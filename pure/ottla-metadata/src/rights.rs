@@ -70,6 +70,7 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
         K::ListConfigResources | K::DescribeClientQuotas => row![whole(DescribeConfigs, Cluster)],
         K::AlterClientQuotas => row![whole(AlterConfigs, Cluster)],
+        K::GetTelemetrySubscriptions | K::PushTelemetry => row![],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
         | K::DescribeQuorum => row![whole(Describe, Cluster)],
         K::CreateAcls | K::DeleteAcls | K::AlterReplicaLogDirs | K::ElectLeaders | K::AlterPartitionReassignments

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
-use ottla_env::{Env, Task};
+use ottla_env::{Disk, Env, Task};
 use ottla_metadata::authorizer::Authorizer;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -33,6 +33,7 @@ use crate::drivers::replica::ReplicaDriver;
 use crate::format::{self, Beginning, FormatError};
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{self, DataDirOptions, DataDirs, OpenError};
+use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
 use crate::net::budget::Budget;
 use crate::net::gate::{Gate, GateLimits};
@@ -67,6 +68,7 @@ const CONTROLLER_REQUESTS: usize = 64 << 20;
 pub struct Broker<E: Env> {
     node: Arc<Node<E>>,
     gate: Arc<Gate>,
+    budget: Arc<Budget>,
     phase: PhaseSender,
     /// The phase of the controller listeners. They stay open until this node has left the quorum.
     controller_phase: PhaseSender,
@@ -170,7 +172,7 @@ impl<E: Env> Broker<E> {
         let Beginning { cluster_id, founds_quorum } = beginning.map_err(StartError::Format)?;
         let shares = shares(&env, &config);
         crew.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
-        let options = data_dir_options(&config, cluster_id.as_deref(), &shares);
+        let options = data_dir_options(env.disk(), &config, cluster_id.as_deref(), &shares);
         let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut crew).await?;
         let bound: Vec<(String, SocketAddr)> =
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
@@ -180,7 +182,7 @@ impl<E: Env> Broker<E> {
         let (node, mut crew) = crew.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let doorway = Doorway::new(&node, Arc::clone(&gate), budget, &phase);
+        let doorway = Doorway::new(&node, Arc::clone(&gate), Arc::clone(&budget), &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
         let controller_doorway = Doorway::new(
             &node,
@@ -229,12 +231,22 @@ impl<E: Env> Broker<E> {
         crew.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&doorway))));
         crew.tasks.extend(start_coordinators(&node));
         crew.drivers.extend(node.markers.start());
-        Ok(Broker { node, gate, phase, controller_phase, bound, crew })
+        Ok(Broker { node, gate, budget, phase, controller_phase, bound, crew })
     }
 
     /// The name and address of each listener, with its real port. If it has several addresses, the first.
     pub fn local_addrs(&self) -> &[(String, SocketAddr)] {
         &self.bound
+    }
+
+    /// Gives access to this node's metrics and health. The node measures times only after the first call.
+    pub fn monitor(&self) -> Monitor<E> {
+        Monitor::new(Arc::clone(&self.node), Arc::clone(&self.budget))
+    }
+
+    /// Lets clients read and change the levels of this log. Only the first call has an effect.
+    pub fn attach_loggers(&self, loggers: Box<dyn crate::Loggers>) {
+        let _first_stays = self.node.loggers.set(loggers);
     }
 
     /// The id of this node's cluster.
@@ -397,8 +409,8 @@ async fn create_parts<E: Env>(
         cluster_id: Arc::from(data_dirs.main().cluster_id()),
         directory_id: data_dirs.main().directory_id(),
     };
-    let handles = NodeHandles { env, identity, config, data_dirs };
-    let NodeHandles { env, identity, config, data_dirs } = &handles;
+    let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
+    let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
     let office = Office::new(env.clone(), identity.node_id, config.clone());
     let partitions = PartitionRegistry::new(data_dirs.clone(), office);
     let raft = RaftDriver::open(&handles, bound, founds_quorum).await;
@@ -423,7 +435,7 @@ async fn create_parts<E: Env>(
     let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
     let Coordinators { groups, transactions, markers, membership } =
         Coordinators::new(&handles, &partitions, &metadata, &channel);
-    let NodeHandles { env, identity, config, data_dirs } = handles;
+    let NodeHandles { env, identity, config, data_dirs, meters } = handles;
     Ok(Arc::new(Node {
         authorizer: Authorizer::of(&config.get()),
         quotas: QuotaLedger::new(&config.get()),
@@ -434,6 +446,10 @@ async fn create_parts<E: Env>(
         data_dirs,
         partitions,
         sessions,
+        meters,
+        loggers: Default::default(),
+        telemetry: Default::default(),
+        record_times: Default::default(),
         refusals: Refusals::default(),
         raft,
         replica,
@@ -502,6 +518,7 @@ fn shares<E: Env>(env: &E, config: &BrokerConfig) -> Shares {
 
 /// The options for each data directory. The first has the metadata log.
 fn data_dir_options(
+    disk: &impl Disk,
     config: &BrokerConfig,
     cluster_id: Option<&str>,
     shares: &Shares,
@@ -514,6 +531,7 @@ fn data_dir_options(
         },
         node_id: config.node_id,
         cluster_id: cluster_id.map(str::to_owned),
+        expects_kafka: disk.is_shared(),
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),

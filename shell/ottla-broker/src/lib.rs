@@ -20,6 +20,12 @@ mod log;
 
 mod shares;
 
+mod meters;
+
+mod loggers;
+
+mod telemetry;
+
 mod format;
 
 mod partition;
@@ -32,9 +38,13 @@ mod api;
 
 mod net;
 
+mod metrics;
+
 mod crew;
 
 mod broker;
+
+pub mod storage;
 
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -42,4 +52,6 @@ pub mod fuzzing;
 pub use broker::{Broker, Claim, StartError, check_security};
 pub use drivers::lifecycle::LifecycleError;
 pub use format::FormatError;
+pub use loggers::Loggers;
+pub use metrics::{Dialects, Monitor, PageOptions, metrics_reference};
 pub use security::sources::security_towards_brokers;

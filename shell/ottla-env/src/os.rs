@@ -1,12 +1,14 @@
 //! The real environment: tokio and the operating system. No other module uses either.
 
 mod advice;
+mod background;
 mod calls;
 mod clock;
 mod dedicated;
 mod disk;
 mod env;
 mod file;
+mod input;
 mod limits;
 mod log_output;
 mod memory;
@@ -18,17 +20,22 @@ mod process;
 mod processors;
 mod signals;
 mod stable;
+mod surroundings;
+mod systemd;
+mod usage;
 mod watchdog;
 
 #[cfg(test)]
 mod tests;
 
+pub use background::run_in_background;
 pub use calls::longest_disk_call;
 pub use clock::OsSleep;
 pub use dedicated::block_on;
 pub use disk::{OsDisk, OsLock};
 pub use env::{OsEnv, run};
 pub use file::OsFile;
+pub use input::open_input;
 pub use limits::{give_back_memory, raise_file_limit, use_small_pages};
 pub use log_output::LogOutput;
 pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter};
@@ -37,3 +44,5 @@ pub use panic::end_process_on_panic;
 pub use process::{OsProcess, end_with_parent};
 pub use processors::on_all_processors;
 pub use signals::{ShutdownSignals, Signal, shutdown_signal};
+pub use surroundings::{Sibling, default_gateways, mount_points};
+pub use systemd::{notify_systemd, systemd_watchdog};

@@ -13,6 +13,7 @@ use crate::commands::group::GroupCommand;
 use crate::commands::perf::PerfCommand;
 use crate::commands::produce::Produce;
 use crate::commands::quota::QuotaCommand;
+use crate::commands::scripts::ScriptsCommand;
 use crate::commands::token::DelegationCommand;
 use crate::commands::topic::TopicCommand;
 use crate::commands::txn::TxnCommand;
@@ -63,12 +64,30 @@ pub(crate) enum Command {
     /// Measure how fast a cluster takes and returns records.
     #[command(subcommand)]
     Perf(PerfCommand),
+    /// List and link the names of Kafka's scripts. `ottla kafka-topics …` runs one, and `ottla cat` takes kcat's flags.
+    #[command(subcommand)]
+    Scripts(ScriptsCommand),
     /// Make certificates for development, and check certificates.
     #[command(subcommand)]
     Cert(CertCommand),
     /// Explain, list and check settings.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Print the script that completes commands, topics and groups in a shell.
+    Completion {
+        #[arg(value_parser = ["bash", "zsh", "fish"])]
+        shell: String,
+    },
+    /// Write the man pages into a folder.
+    Man { dir: PathBuf },
+    /// Format and inspect data directories, and hand them back to Apache Kafka.
+    #[command(disable_help_flag = true)]
+    Storage {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
+    /// Ask a node whether it is ready for clients; the exit code is 0 if it is.
+    Health(HealthFlags),
     /// Print the version.
     Version,
 }
@@ -101,6 +120,25 @@ pub(crate) struct ServerFlags {
     /// Stop when the process with this id has ended.
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) with_parent: Option<u32>,
+    /// The node was started as `kafka-server-start`.
+    #[arg(skip)]
+    pub(crate) as_kafka: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct HealthFlags {
+    /// The node's HTTP address. By default ottla.http.listen, from the environment or the configuration file.
+    #[arg(value_name = "HOST:PORT")]
+    pub(crate) address: Option<String>,
+    /// The node's configuration file.
+    #[arg(short, long, value_name = "FILE", env = "OTTLA_CONFIG")]
+    pub(crate) config: Option<PathBuf>,
+    /// Succeed also while the node starts or stops.
+    #[arg(long)]
+    pub(crate) live: bool,
+    /// Give up after this many seconds without an answer.
+    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    pub(crate) timeout: u64,
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,6 @@
 //! The `ottla` binary: broker, controller and command-line tool in one program.
 
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -12,13 +13,20 @@ mod image_security;
 mod commands;
 
 mod cli;
+mod container;
 mod exposure;
 mod join;
 mod loading;
 mod logging;
+mod manuals;
+mod readiness;
+mod zookeeper;
 
 mod config_command;
+mod health;
 mod server;
+mod server_scripts;
+mod storage;
 
 use cli::{Cli, Command};
 use exit::Exit;
@@ -29,8 +37,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
-    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, output::log);
-    let cli = Cli::parse();
+    ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
+    if let Some(exit) = server_scripts::run() {
+        return exit.into();
+    }
+    manuals::complete();
+    let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
+        ControlFlow::Break(exit) => return exit,
+        ControlFlow::Continue(line) => Cli::parse_from(line),
+    };
     let exit = match cli.command {
         None => server::run(&cli.server),
         Some(Command::Server(flags)) => server::run(&flags),
@@ -45,8 +60,13 @@ fn main() -> ExitCode {
         Some(Command::Token(command)) => commands::token::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
+        Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),
+        Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
+        Some(Command::Completion { shell }) => manuals::completion(&shell),
+        Some(Command::Man { dir }) => manuals::man(&dir),
+        Some(Command::Storage { words }) => storage::run(&words),
         Some(Command::Version) => {
             output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
             Exit::Done

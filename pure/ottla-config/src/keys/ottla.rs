@@ -1,6 +1,9 @@
 //! Keys that Kafka does not have.
 
+use std::net::IpAddr;
+
 use crate::check::{Check, at_least};
+use crate::gateway::PublishedPort;
 use crate::value::FlushMode;
 
 /// Kafka's names of the metadata.version levels. The first one is level 7.
@@ -17,7 +20,24 @@ pub fn metadata_version_level(name: &str) -> Option<i16> {
     i16::try_from(at).ok().map(|at| at + METADATA_VERSION_FIRST)
 }
 
+/// Name of a metadata.version, by its level.
+pub fn metadata_version_name(level: i16) -> Option<&'static str> {
+    METADATA_VERSIONS
+        .get(usize::try_from(level.checked_sub(METADATA_VERSION_FIRST)?).ok()?)
+        .copied()
+}
+
 const METADATA_VERSION_FIRST: i16 = 7;
+
+impl OttlaConfig {
+    /// The port of the container's host that leads to the port `inside`.
+    pub fn published_port(&self, inside: u16) -> u16 {
+        self.gateway_ports
+            .iter()
+            .find(|port| port.inside == inside)
+            .map_or(inside, |port| port.outside)
+    }
+}
 
 keys! {
     /// Ottla's own keys, all under `ottla.`.
@@ -46,6 +66,16 @@ keys! {
         /// Most failed logins and TLS handshakes of one address per second, averaged over the quota window. Beyond
         /// that, the node closes new connections of the address.
         login_failures_per_ip: i32 = "100", at_least(1), "ottla.login.failures.per.ip", ClusterWide, Low;
+        /// Addresses from which clients on a container's host connect. A listener that advertises no host tells them
+        /// `localhost`. The container image sets this to its gateway.
+        gateway_addresses: Vec<IpAddr> = "", Check::Any, "ottla.gateway.addresses", ReadOnly, Low;
+        /// Ports that the container's host publishes under another number, each as `HOST_PORT:CONTAINER_PORT`. Clients
+        /// from ottla.gateway.addresses are told the host's port.
+        gateway_ports: Vec<PublishedPort> = "", Check::Any, "ottla.gateway.ports", ReadOnly, Low;
+        /// Address for metrics and health checks over HTTP, or `off`. If the key is not set and the port is taken, the
+        /// node runs without HTTP.
+        http_listen: String = "127.0.0.1:9404", Check::ListenAddress, "ottla.http.listen",
+            ReadOnly, Medium;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

@@ -34,6 +34,9 @@ pub(super) fn record<E: Env>(
     api: &str,
     changes: &[AuditedChange],
 ) {
+    if !node.audit.is_on() {
+        return;
+    }
     let source = context.audit_source(&node.env);
     for (resource, detail, code) in changes {
         let (event, error) = match ErrorCode::from_code_or_unknown(*code) {
@@ -142,13 +145,6 @@ fn security(any: &dyn Any) -> Option<ChangesOf> {
         });
         change("QUOTA", joined(parts), "", one.error_code)
     }));
-    audit!(any as CreateDelegationTokenRequest, |_, response| {
-        let owner = format!("owner {}:{}", response.principal_type, response.principal_name);
-        [change("DELEGATION_TOKEN", &response.token_id, owner, response.error_code)]
-    });
-    // These name the token by its secret.
-    audit!(any as RenewDelegationTokenRequest, |_, response| [change("DELEGATION_TOKEN", "", "", response.error_code)]);
-    audit!(any as ExpireDelegationTokenRequest, |_, response| [change("DELEGATION_TOKEN", "", "", response.error_code)]);
     None
 }
 

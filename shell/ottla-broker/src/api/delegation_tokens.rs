@@ -17,6 +17,7 @@ use ottla_sasl::delegation::TokenHmac;
 
 use super::access::RequestAccess;
 use super::answer::{self, ControllerAnswer, RequestError};
+use super::audited;
 use super::body;
 use super::context::RequestContext;
 use super::principal::Principal;
@@ -167,13 +168,29 @@ impl<E: Env> TokenCall<'_, E> {
         change: TokenChange,
     ) -> Result<DelegationToken, ErrorCode> {
         let (requester, wall_ms) = (self.context.principal.text(), self.node.env.wall_ms());
+        let (key, detail) = match &change {
+            TokenChange::Create { owner, .. } => {
+                (ApiKey::CreateDelegationToken, format!("owner {owner}"))
+            }
+            TokenChange::Renew { .. } => (ApiKey::RenewDelegationToken, String::new()),
+            TokenChange::Expire { .. } => (ApiKey::ExpireDelegationToken, String::new()),
+        };
+        let named = token_id.clone().unwrap_or_default();
         let command =
             ControllerCommand::ChangeToken(TokenCommand { token_id, requester, wall_ms, change });
-        match self.node.controller.submit(command, true).await? {
+        let outcome = match self.node.controller.submit(command, true).await? {
             ControllerReply::Token(token) => Ok(token),
             ControllerReply::Refused(refusal) => Err(refusal.code),
             _ => Err(ErrorCode::UnknownServerError),
-        }
+        };
+        let code = outcome.as_ref().err().map_or(0, |error| error.code());
+        audited::record(
+            self.node,
+            self.context,
+            key.name(),
+            &[audited::change("DELEGATION_TOKEN", named, detail, code)],
+        );
+        outcome
     }
 
     fn new_id(&self) -> Str {

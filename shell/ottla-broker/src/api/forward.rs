@@ -21,6 +21,7 @@ use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
 use super::guard::{self, Guarded};
+use super::local_configs;
 use super::table::{CallFuture, ControllerCall};
 use super::{delegation_tokens, security_changes};
 use crate::drivers::controller::ControllerRequest;
@@ -40,20 +41,28 @@ pub(crate) fn serve<'a, E: Env>(
     call: ControllerCall<E>,
     body: Bytes,
 ) -> CallFuture<'a, ControllerAnswer> {
-    if context.is_controller || delegation_tokens::is_refused_here(key, context) {
-        return call(node, context, body, None);
-    }
+    let is_answered_here =
+        context.is_controller || delegation_tokens::is_refused_here(key, context);
     let forward = move |body| from_active_controller(node, context, key, call, body);
-    match key {
-        ApiKey::AlterConfigs => Box::pin(security_changes::serve::<AlterConfigsRequest, E, _>(
-            node, context, body, forward,
-        )),
-        ApiKey::IncrementalAlterConfigs => {
-            Box::pin(security_changes::serve::<IncrementalAlterConfigsRequest, E, _>(
+    let decide = move |body| -> CallFuture<'a, ControllerAnswer> {
+        match key {
+            _ if is_answered_here => call(node, context, body, None),
+            ApiKey::AlterConfigs => Box::pin(security_changes::serve::<AlterConfigsRequest, E, _>(
                 node, context, body, forward,
-            ))
+            )),
+            ApiKey::IncrementalAlterConfigs => {
+                Box::pin(security_changes::serve::<IncrementalAlterConfigsRequest, E, _>(
+                    node, context, body, forward,
+                ))
+            }
+            _ => Box::pin(forward(body)),
         }
-        _ => Box::pin(forward(body)),
+    };
+    match key {
+        ApiKey::IncrementalAlterConfigs => {
+            Box::pin(local_configs::serve(node, context, body, decide))
+        }
+        _ => decide(body),
     }
 }
 

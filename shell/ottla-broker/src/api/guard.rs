@@ -17,6 +17,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod partitions;
+mod telemetry;
 mod topics;
 mod transactions;
 

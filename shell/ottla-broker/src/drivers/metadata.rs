@@ -21,9 +21,11 @@ use super::NodeHandles;
 use super::raft::RaftDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
+use crate::meters::NodeMeters;
 
 mod error;
 mod log_reader;
+mod measure;
 mod snapshots;
 
 pub(crate) use error::MetadataError;
@@ -34,6 +36,7 @@ pub(crate) struct MetadataDriver<E: Env> {
     raft: Arc<RaftDriver<E>>,
     replica: Arc<ReplicaDriver<E>>,
     config: ConfigCell,
+    meters: Arc<NodeMeters>,
     image: watch::Sender<Arc<MetadataImage>>,
     /// Whether the image has quotas. Every request asks, so the answer takes no lock.
     has_quotas: AtomicBool,
@@ -76,6 +79,7 @@ impl<E: Env> MetadataDriver<E> {
             raft,
             replica,
             config: handles.config.clone(),
+            meters: Arc::clone(&handles.meters),
             image: watch::Sender::new(Arc::default()),
             has_quotas: AtomicBool::new(false),
             progress: watch::Sender::default(),
@@ -197,8 +201,11 @@ impl<E: Env> MetadataDriver<E> {
                 return Err(MetadataError::Batch { offset: from, error });
             }
         }
-        // The high watermark is 0 until a leader has committed a record.
-        if high_watermark > 0 && !loader.is_loaded {
+        // The high watermark is the log start until a leader has reported one. The snapshot alone may be older than the
+        // logs on this node: it would take the log of a topic that was created again for that of a deleted one.
+        let offsets = log.offsets();
+        let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
+        if high_watermark > 0 && is_current && !loader.is_loaded {
             let image = Arc::new(loader.machine.image().clone());
             self.replica.open(&image, &loader.removed_topics).await?;
             loader.is_loaded = true;
@@ -226,6 +233,7 @@ impl<E: Env> MetadataDriver<E> {
             if loader.is_loaded {
                 let image = Arc::new(loader.machine.image().clone());
                 self.replica.apply(&image, &carried_out).await?;
+                self.measure(&image, &carried_out, header.max_timestamp);
                 self.publish(loader, image);
             }
             let length = batch.len();

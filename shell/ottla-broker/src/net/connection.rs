@@ -32,14 +32,15 @@ use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
 
+mod limited;
 mod login;
 mod metered;
 mod stranger;
 mod waiting;
 
+use limited::ConnectionQuotas;
 use login::ConnectionLogin;
 pub(crate) use login::LoginFailure;
-use metered::ConnectionQuotas;
 
 /// Limit of unanswered Produce requests. At the limit the connection is not read.
 const UNACKNOWLEDGED_MAX: usize = 256;
@@ -208,7 +209,7 @@ impl<E: Env> ClientConnection<E> {
     async fn serve_arrived(&mut self) -> Result<(), ConnectionEnd> {
         while self.may_serve() {
             match self.socket.next_frame(self.limits.frame_bytes).map_err(ConnectionEnd::Frame)? {
-                Some(frame) => self.serve(frame).await?,
+                Some(frame) => self.serve_metered(frame).await?,
                 None => break,
             }
         }
@@ -226,7 +227,7 @@ impl<E: Env> ClientConnection<E> {
         let request =
             dispatch::request::<E>(bytes, &mut self.context).map_err(ConnectionEnd::Refused)?;
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
-            true => Box::pin(self.serve_metered(request, length)).await,
+            true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
         };
         drop(share);
