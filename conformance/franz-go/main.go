@@ -98,6 +98,10 @@ func roundTrip(name string, count int, opts ...kgo.Opt) func(context.Context) er
 }
 
 func main() {
+	if len(os.Args) == 2 && os.Args[1] == "secured" {
+		secured()
+		return
+	}
 	if len(os.Args) == 3 {
 		host(os.Args[1], os.Args[2])
 		return

@@ -37,6 +37,11 @@ pub const TARGETS: &[FuzzTarget] = &[
     target::disk::SEGMENT,
     target::disk::INDEX,
     target::disk::KAFKA_FILES,
+    target::logins::PLAIN,
+    target::logins::SCRAM,
+    target::logins::BEARER,
+    target::logins::WEB_TOKEN,
+    target::logins::TOKEN_CLAIMS,
     target::config::CONFIG,
     target::connection::CONNECTION,
 ];

@@ -5,5 +5,6 @@ pub mod codecs;
 pub mod config;
 pub mod connection;
 pub mod disk;
+pub mod logins;
 pub mod logs;
 pub mod wire;

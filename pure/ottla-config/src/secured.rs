@@ -1,6 +1,8 @@
 //! Security settings of one listener, and the listeners of other nodes that this node connects to. They need only the
 //! layers, because a joining node connects before it has a complete configuration.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::layers::Layers;
 use crate::listener::SecurityProtocol;
 use crate::value::Password;
@@ -66,11 +68,54 @@ pub fn tls_text(
 
 /// Java's login configuration for a mechanism of a listener. The most precise key counts.
 pub fn sasl_login(layers: &Layers, listener: &str, mechanism: &str) -> Option<Password> {
-    let prefix = listener_prefix(listener);
-    let own = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
-    let of_listener = format!("{prefix}sasl.jaas.config");
-    let text = layers.set_value(&own).map(str::to_owned);
-    text.or_else(|| resolve::broker_text(layers, &of_listener)).map(Password::new)
+    sasl_text(layers, listener, mechanism, "sasl.jaas.config").map(Password::new)
+}
+
+/// The value of a key for a mechanism of a listener: the mechanism's own, or the listener's, or the node's.
+pub fn sasl_text(layers: &Layers, listener: &str, mechanism: &str, key: &str) -> Option<String> {
+    let own = layers.set_value(&mechanism_key(listener, mechanism, key)).map(str::to_owned);
+    own.or_else(|| resolve::broker_text(layers, &format!("{}{key}", listener_prefix(listener))))
+}
+
+/// The name of a key for one mechanism of one listener.
+pub fn mechanism_key(listener: &str, mechanism: &str, key: &str) -> String {
+    format!("{}{}.{key}", listener_prefix(listener), mechanism.to_ascii_lowercase())
+}
+
+/// The mechanisms that a listener offers, and the one by which this node logs in there. In upper case.
+pub fn mechanisms(layers: &Layers, listener: &str) -> BTreeSet<String> {
+    let offered = words(layers, &format!("{}sasl.enabled.mechanisms", listener_prefix(listener)));
+    let peers = [PeerListener::of_brokers(layers), PeerListener::of_controllers(layers)];
+    let own =
+        peers.iter().filter(|peer| peer.name == listener && layers.is_set(peer.mechanism_key));
+    own.flat_map(|peer| words(layers, peer.mechanism_key)).chain(offered).collect()
+}
+
+/// The protocols of all listeners that this node serves or connects to.
+pub fn protocols(layers: &Layers) -> BTreeMap<String, SecurityProtocol> {
+    let entries = [words(layers, "listeners"), words(layers, "advertised.listeners")].concat();
+    let names = entries.iter().filter_map(|entry| Some(entry.split_once("://")?.0));
+    let peers = [PeerListener::of_brokers(layers), PeerListener::of_controllers(layers)];
+    let own = names.map(|name| (name.to_owned(), protocol_of(layers, name)));
+    own.chain(peers.map(|peer| (peer.name, peer.protocol))).collect()
+}
+
+/// Whether the start script of a container image turns this variable into users or stores.
+pub(crate) fn is_image_variable(variable: &str, value: &str) -> bool {
+    let Some(name) = variable.strip_prefix("KAFKA_") else { return false };
+    match name.rsplit_once('_') {
+        Some(
+            ("SSL_KEYSTORE" | "SSL_TRUSTSTORE", "FILENAME" | "CREDENTIALS")
+            | ("SSL_KEY", "CREDENTIALS")
+            | ("CLIENT", "USERS" | "PASSWORDS")
+            | ("INTER_BROKER" | "CONTROLLER", "USER" | "PASSWORD")
+            | ("CERTIFICATE", "PASSWORD")
+            | ("TLS", "TYPE")
+            | ("TLS_TRUSTSTORE", "FILE"),
+        ) => true,
+        Some(_) => name.starts_with("TLS_") && name.ends_with("_CLIENT_AUTH"),
+        None => name == "OPTS" && value.contains("java.security.auth.login.config"),
+    }
 }
 
 /// Prefix of the keys for one listener.

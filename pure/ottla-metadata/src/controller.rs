@@ -18,7 +18,7 @@ use ottla_protocol::messages::{
     UnregisterControllerRequest, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
-use crate::image::{MetadataImage, ReplayError};
+use crate::image::{DelegationToken, MetadataImage, ReplayError};
 use crate::record::MetadataRecord;
 
 mod account;
@@ -51,6 +51,7 @@ mod scram_users;
 mod sessions;
 mod soft;
 mod tick;
+mod tokens;
 mod topics;
 mod unfinished;
 mod unregister;
@@ -62,6 +63,7 @@ pub use bootstrap::BOOTSTRAP_NAME;
 pub use internal_topics::NewInternalTopic;
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use soft::ControllerSoftState;
+pub use tokens::{TokenChange, TokenCommand};
 
 /// Limit of records in the decision for one command, as in Kafka, so that they fit into one batch.
 pub const RECORDS_MAX: usize = 10_000;
@@ -111,6 +113,11 @@ pub enum ControllerCommand {
     RenewLeaderEpochs {
         broker_id: i32,
     },
+    ChangeToken(TokenCommand),
+    /// Removes the delegation tokens that have expired at this time of day.
+    SweepTokens {
+        wall_ms: i64,
+    },
     CreateTopics(CreateTopicsRequest),
     /// Creates topics for a broker: auto-created ones and internal ones.
     EnsureTopics(Vec<NewInternalTopic>),
@@ -145,6 +152,8 @@ pub enum ControllerReply {
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     UpdateFeatures(UpdateFeaturesResponse),
     Remaining(usize),
+    /// A delegation token after its change.
+    Token(DelegationToken),
     CreateTopics(CreateTopicsResponse),
     /// One result per topic, in the order of the command.
     EnsureTopics(Vec<Result<(), Refusal>>),
@@ -278,6 +287,8 @@ impl Controller {
             ControllerCommand::RenewLeaderEpochs { broker_id } => {
                 renewal::renew_leader_epochs(image, soft, broker_id)
             }
+            ControllerCommand::ChangeToken(command) => tokens::change(image, soft, command),
+            ControllerCommand::SweepTokens { wall_ms } => tokens::sweep(image, wall_ms),
             ControllerCommand::CreateTopics(request) => topics::create(image, soft, request),
             ControllerCommand::EnsureTopics(topics) => internal_topics::ensure(image, soft, topics),
             ControllerCommand::DeleteTopics { request, version } => {

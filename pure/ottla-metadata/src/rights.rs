@@ -65,6 +65,10 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::DescribeTransactions => row![each(Describe, TransactionalId), listed(Describe, Topic)],
         K::ListTransactions => row![listed(Describe, TransactionalId)],
 
+        K::CreateDelegationToken => row![whole(CreateTokens, User).only(OtherOwner)],
+        K::RenewDelegationToken | K::ExpireDelegationToken => row![],
+        K::DescribeDelegationToken => row![listed(Describe, DelegationToken).only(ByTokenId), listed(DescribeTokens, User).only(ByOwner)],
+
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
         K::ListConfigResources => row![whole(DescribeConfigs, Cluster)],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
@@ -115,6 +119,9 @@ pub enum RightCase {
     AutoCreation,
     NewSettings,
     ByName,
+    OtherOwner,
+    ByTokenId,
+    ByOwner,
 }
 
 const fn whole(operation: AclOperation, resource_type: AclResourceType) -> Right {
@@ -122,6 +129,7 @@ const fn whole(operation: AclOperation, resource_type: AclResourceType) -> Right
         Topic => ErrorCode::TopicAuthorizationFailed,
         Group => ErrorCode::GroupAuthorizationFailed,
         TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        DelegationToken | User => ErrorCode::DelegationTokenAuthorizationFailed,
         _ => ErrorCode::ClusterAuthorizationFailed,
     };
     Right { operation, resource_type, or_cluster: None, case: None, denial: Denial::Request, error }

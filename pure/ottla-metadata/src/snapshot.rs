@@ -5,9 +5,8 @@ use ottla_protocol::messages::client_quota_record::EntityData;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use ottla_protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use ottla_protocol::messages::{
-    ClientQuotaRecord, ConfigRecord, DelegationTokenRecord, FeatureLevelRecord, PartitionRecord,
-    ProducerIdsRecord, RegisterBrokerRecord, RegisterControllerRecord, TopicRecord,
-    UserScramCredentialRecord,
+    ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, PartitionRecord, ProducerIdsRecord,
+    RegisterBrokerRecord, RegisterControllerRecord, TopicRecord, UserScramCredentialRecord,
 };
 
 use crate::image::{
@@ -188,19 +187,7 @@ fn security(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
         }
         .into()
     }));
-    records.extend(image.delegation_tokens.iter().map(|(token_id, token)| {
-        DelegationTokenRecord {
-            owner: token.owner.clone(),
-            requester: token.requester.clone(),
-            renewers: token.renewers.clone(),
-            issue_timestamp: token.issue_timestamp_ms,
-            max_timestamp: token.max_timestamp_ms,
-            expiration_timestamp: token.expiration_timestamp_ms,
-            token_id: token_id.clone(),
-            ..Default::default()
-        }
-        .into()
-    }));
+    records.extend(image.delegation_tokens.iter().map(|(id, token)| token.record(id).into()));
 }
 
 #[cfg(test)]

@@ -26,6 +26,49 @@ impl fmt::Debug for LoginModule {
 }
 
 impl LoginModule {
+    /// A module without options.
+    pub fn new(class: &str) -> LoginModule {
+        LoginModule { class: class.to_owned(), options: Vec::new() }
+    }
+
+    /// Adds an option.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.options.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Adds a `user_NAME` option.
+    pub fn add_user(&mut self, user: &str, password: &str) {
+        self.set(&format!("{USER}{user}"), password);
+    }
+
+    /// Whether this is Kafka's module for the mechanism.
+    pub fn serves(&self, mechanism: &str) -> bool {
+        let family = mechanism.split('-').next().unwrap_or_default();
+        let class = self.class.rsplit('.').next().unwrap_or_default();
+        class.eq_ignore_ascii_case(&format!("{family}LoginModule"))
+    }
+
+    /// The text that [`module`] reads, with all passwords.
+    pub fn reveal(&self) -> String {
+        format!("{} required {};", in_quotes(&self.class), self.reveal_options())
+    }
+
+    /// The text that [`options`] reads, with all passwords.
+    pub fn reveal_options(&self) -> String {
+        let options = self
+            .options
+            .iter()
+            .map(|(name, value)| format!("{}={}", in_quotes(name), in_quotes(value)));
+        options.collect::<Vec<_>>().join(" ")
+    }
+
+    /// The options whose names begin with `prefix`, without it.
+    pub fn prefixed(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
+        self.options
+            .iter()
+            .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
+    }
+
     /// The value of an option, such as `username`.
     pub fn option(&self, name: &str) -> Option<&str> {
         // The last one counts, as in Java.
@@ -35,9 +78,7 @@ impl LoginModule {
 
     /// The users that `user_NAME` options define, with their passwords.
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.options
-            .iter()
-            .filter_map(|(key, value)| Some((key.strip_prefix(USER)?, value.as_str())))
+        self.prefixed(USER)
     }
 
     /// The password of a user that a `user_NAME` option defines.
@@ -60,6 +101,23 @@ pub fn module(text: &str) -> Result<LoginModule, String> {
                 .to_owned())
         }
     }
+}
+
+/// Reads the options of a module alone: `user_ann="a" user_bob="b"`.
+///
+/// # Errors
+/// Those of [`module`].
+pub fn options(text: &str) -> Result<LoginModule, String> {
+    module(&format!("Module required {}\n;", text.trim_end().trim_end_matches(';')))
+}
+
+/// The login file that the options of a JVM name, as in `KAFKA_OPTS`.
+pub fn file_in(jvm_options: &str) -> Option<&str> {
+    let (_, rest) = jvm_options.rsplit_once("-Djava.security.auth.login.config=")?;
+    // A second `=` tells Java to read no other file.
+    let path =
+        rest.trim_start_matches('=').split(char::is_whitespace).next()?.trim_matches(['"', '\'']);
+    Some(path.strip_prefix("file:").unwrap_or(path)).filter(|path| !path.is_empty())
 }
 
 /// Reads a file of sections, `KafkaServer { module…; };`.
@@ -97,7 +155,7 @@ fn read_module(words: &mut Words<'_>) -> Result<LoginModule, String> {
     const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
     match words.next()? {
         Some(Word::Text(flag)) if FLAGS.iter().any(|known| flag.eq_ignore_ascii_case(known)) => {}
-        _ => return Err(format!("`required` is missing after {class}")),
+        _ => return Err(format!("`required` is missing after {}", shown(&class))),
     }
     let mut options = Vec::new();
     loop {
@@ -108,13 +166,30 @@ fn read_module(words: &mut Words<'_>) -> Result<LoginModule, String> {
             None => return Err("`;` is missing at the end".to_owned()),
         };
         if !words.skips('=')? {
-            return Err(format!("`=` is missing after {name}"));
+            return Err(format!("`=` is missing after {}", shown(&name)));
         }
         match words.next()? {
             Some(Word::Text(value)) => options.push((name, value)),
-            _ => return Err(format!("the value of {name} is missing; write it in double quotes")),
+            _ => {
+                return Err(format!(
+                    "the value of {} is missing; write it in double quotes",
+                    shown(&name)
+                ));
+            }
         }
     }
+}
+
+/// A word for an error. An unexpected word may be the rest of a password with a blank or a quote in it.
+fn shown(word: &str) -> &str {
+    let is_name = ["username", "password"].contains(&word)
+        || word.starts_with(USER)
+        || word.ends_with("Module");
+    if is_name { word } else { "a word that may belong to a password" }
+}
+
+fn in_quotes(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 #[derive(Debug, PartialEq, Eq)]

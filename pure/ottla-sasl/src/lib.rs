@@ -9,4 +9,7 @@ pub mod jaas;
 pub mod plain;
 pub mod scram;
 
+pub mod delegation;
+pub mod oauth;
+
 pub use refusal::LoginRefusal;

@@ -1,5 +1,6 @@
 //! PLAIN (RFC 4616): one message with the user's name and password.
 
+use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use crate::LoginRefusal;
@@ -42,8 +43,9 @@ impl<'a> PlainLogin<'a> {
     /// # Errors
     /// If they differ. It takes as long for an unknown user as for a wrong password.
     pub fn check(&self, known: Option<&str>) -> Result<(), LoginRefusal> {
-        let expected = known.unwrap_or(self.password).as_bytes();
-        let is_same = bool::from(self.password.as_bytes().ct_eq(expected));
+        // Hashes have one length, so the comparison does not tell that of the password.
+        let expected = Sha256::digest(known.unwrap_or_default());
+        let is_same = bool::from(Sha256::digest(self.password)[..].ct_eq(&expected[..]));
         if is_same && known.is_some() { Ok(()) } else { Err(LoginRefusal::WrongPassword) }
     }
 }

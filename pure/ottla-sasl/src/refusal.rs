@@ -11,12 +11,15 @@ pub enum LoginRefusal {
     WrongPassword,
     /// The client asks to act for another user.
     OtherIdentity,
+    /// A token is refused. The text completes "the token …".
+    Token(&'static str),
 }
 
 impl fmt::Display for LoginRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LoginRefusal::Malformed(what) => write!(f, "the client's message is invalid: {what}"),
+            LoginRefusal::Token(fault) => write!(f, "the token {fault}"),
             LoginRefusal::WrongPassword => f.write_str("unknown user or wrong password"),
             LoginRefusal::OtherIdentity => {
                 f.write_str("the client asks to act for another user, which is not supported")

@@ -13,16 +13,17 @@ mod server;
 pub use client::{ClientFinal, ClientStart};
 pub use credential::{ITERATIONS, ScramKeys, SecretBytes};
 pub use mechanism::ScramMechanism;
+pub(crate) use server::unescaped;
 pub use server::{Challenge, ClientFirst};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-fn encode64(bytes: &[u8]) -> String {
+pub(crate) fn encode64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-fn decode64(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 

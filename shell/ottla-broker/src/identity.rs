@@ -60,6 +60,7 @@ impl ConfigCell {
             loop {
                 let _either = env_of_task.timeout(STORES_EVERY, changes.changed()).await;
                 cell.refresh_keyring(&env_of_task).await;
+                cell.keyring.refresh_issuers(&env_of_task, &cell.get().layers).await;
             }
         };
         self.keyring.is_used().then(|| env.spawn_lasting("keyring", following))

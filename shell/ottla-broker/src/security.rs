@@ -2,6 +2,10 @@
 
 pub(crate) mod sources;
 
+pub(crate) mod issuer;
+
+mod token_keys;
+
 pub(crate) mod keyring;
 
 pub(crate) mod sasl;

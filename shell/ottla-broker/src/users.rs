@@ -2,13 +2,19 @@
 //! metadata.
 
 use ottla_config::{BrokerConfig, ConfigError, NodeListener};
+use ottla_env::Env;
+use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
+use ottla_protocol::messages::UserScramCredentialRecord;
 use ottla_sasl::jaas::{self, LoginModule};
-use ottla_sasl::scram::{ScramKeys, ScramMechanism, SecretBytes};
+use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism, SecretBytes};
 
 /// The mechanism whose users stand in the configuration.
 pub(crate) const PLAIN: &str = "PLAIN";
+/// Length of the salts that Kafka's tools make.
+const SALT_BYTES: usize = 25;
+const FIRST_USERS: &str = "ottla.scram.first.users";
 
 /// The users of PLAIN on a listener.
 ///
@@ -41,7 +47,11 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
         let message = format!("listener {}: {fault}", listener.name);
         Some(ConfigError { key: "sasl.jaas.config".into(), origin: None, message, expected: None })
     });
-    let faults: Vec<ConfigError> = faults.collect();
+    let of_first = first_users(config).err().map(|fault| {
+        let message = format!("{FIRST_USERS}: {fault}");
+        ConfigError { key: FIRST_USERS.into(), origin: None, message, expected: None }
+    });
+    let faults: Vec<ConfigError> = faults.chain(of_first).collect();
     if faults.is_empty() { Ok(()) } else { Err(faults) }
 }
 
@@ -58,4 +68,44 @@ pub(crate) fn scram_credential(
         server_key: SecretBytes(known.server_key.to_vec()),
         iterations: known.iterations.unsigned_abs(),
     })
+}
+
+/// The keys of a password, with a new salt. Takes milliseconds.
+pub(crate) fn new_keys<E: Env>(env: &E, mechanism: ScramMechanism, password: &str) -> ScramKeys {
+    let mut salt = SecretBytes(vec![0; SALT_BYTES]);
+    env.fill_random(&mut salt.0);
+    ScramKeys::of_password(mechanism, password, salt.text().as_bytes(), ITERATIONS)
+}
+
+/// The records of the SCRAM users with which a new cluster begins.
+pub(crate) fn first_records<E: Env>(env: &E, config: &BrokerConfig) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    // The start of the node has checked them.
+    for (user, password) in first_users(config).iter().flat_map(LoginModule::users) {
+        records.extend(ScramMechanism::ALL.map(|mechanism| {
+            let keys = new_keys(env, mechanism, password);
+            MetadataRecord::from(UserScramCredentialRecord {
+                name: Str::copy_from(user),
+                mechanism: mechanism.code(),
+                salt: keys.salt.into(),
+                stored_key: keys.stored_key.0.into(),
+                server_key: keys.server_key.0.into(),
+                iterations: keys.iterations.cast_signed(),
+                ..Default::default()
+            })
+        }));
+    }
+    records
+}
+
+fn first_users(config: &BrokerConfig) -> Result<LoginModule, String> {
+    /// Their records must fit into the cluster's first batch.
+    const USERS_MAX: usize = 1000;
+    let all = jaas::options(config.layers.set_value(FIRST_USERS).unwrap_or_default())?;
+    let users =
+        all.users().filter(|(user, password)| !user.is_empty() && !password.is_empty()).count();
+    if users != all.prefixed("").count() || users > USERS_MAX {
+        return Err(format!("it takes up to {USERS_MAX} options like user_ann=\"her password\""));
+    }
+    Ok(all)
 }

@@ -188,9 +188,10 @@ impl<E: Env> Connection<E> {
             }
             error
         })?;
-        if let Some(login) = &security.login {
+        if security.login.is_some() || security.token.is_some() {
             let began = self.env.now();
-            let session_ms = u32::try_from(self.log_in(login).await?).ok().filter(|ms| *ms > 0);
+            let session_ms =
+                u32::try_from(Box::pin(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
             // Java renews a session at 85 % of its lifetime at the earliest.
             self.spent_at =
                 session_ms.map(|ms| began + Duration::from_millis(ms.into()) * 85 / 100);

@@ -150,6 +150,12 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "fewer replicas are in sync than min.insync.replicas asks for"
         }
+        ErrorCode::DelegationTokenAuthDisabled => "set delegation.token.secret.key on all nodes",
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "log in first, and not with a delegation token"
+        }
+        ErrorCode::DelegationTokenOwnerMismatch => "only its owner and its renewers may do that",
+        ErrorCode::DelegationTokenAuthorizationFailed => "that needs CREATE_TOKENS on the owner",
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed

@@ -7,8 +7,11 @@
 
 pub mod error;
 pub mod login;
-pub mod security;
 pub mod options;
+#[doc(hidden)]
+pub mod issuer;
+pub mod bearer;
+pub mod security;
 mod backoff;
 mod topic_partition;
 pub mod connection;
@@ -22,6 +25,7 @@ pub mod consumer;
 pub mod admin;
 
 pub use admin::{Admin, NewTopic};
+pub use bearer::BearerLogin;
 pub use client::{Client, CoordinatorKind, Lane, Target};
 pub use connection::Connection;
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, GroupProtocol};
@@ -33,5 +37,5 @@ pub use producer::{
     Acks, CommitError, Delivered, Delivery, OpenTransaction, Producer, ProducerOptions,
     ProducerRecord, TransactionOptions, TransactionWriter,
 };
-pub use security::{ClientSecurity, ClientTls, TlsSettings};
+pub use security::{ClientSecurity, ClientTls, TlsSettings, TokenLogin};
 pub use topic_partition::TopicPartition;

@@ -12,6 +12,7 @@ use crate::commands::consume::Consume;
 use crate::commands::group::GroupCommand;
 use crate::commands::perf::PerfCommand;
 use crate::commands::produce::Produce;
+use crate::commands::token::DelegationCommand;
 use crate::commands::topic::TopicCommand;
 use crate::commands::txn::TxnCommand;
 use crate::commands::user::UserCommand;
@@ -49,6 +50,9 @@ pub(crate) enum Command {
     /// List, create and delete the users who may log in.
     #[command(subcommand, alias = "users")]
     User(UserCommand),
+    /// Create, list, renew and expire delegation tokens.
+    #[command(subcommand, alias = "tokens")]
+    Token(DelegationCommand),
     /// Run a cluster on this machine, show a cluster's state, move its leaders and replicas.
     #[command(subcommand)]
     Cluster(ClusterCommand),

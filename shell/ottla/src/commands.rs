@@ -29,6 +29,7 @@ pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod perf;
 pub(crate) mod produce;
+pub(crate) mod token;
 pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod user;

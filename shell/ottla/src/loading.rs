@@ -10,6 +10,7 @@ use ottla_env::os::OsDisk;
 use ottla_env::{File, open_read};
 
 use crate::cli::ServerFlags;
+use crate::image_security;
 use crate::join::{self, Joining};
 
 /// Largest configuration file that is read.
@@ -43,6 +44,8 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     if !errors.is_empty() {
         return Err(errors);
     }
+    let secured = image_security::add_settings(&OsDisk, &environment.security, &mut settings);
+    notes.extend(secured.map_err(|error| vec![error])?);
     // Settings from the cluster have the lowest priority.
     let given = Layers::new(settings.clone());
     let (joined, joining) = join::settings(flags.join.as_deref(), &given)?;

@@ -7,6 +7,8 @@ use clap::Parser;
 mod exit;
 mod output;
 
+mod image_security;
+
 mod commands;
 
 mod cli;
@@ -39,6 +41,7 @@ fn main() -> ExitCode {
         Some(Command::Txn(command)) => commands::txn::run(command),
         Some(Command::Acl(command)) => commands::acl::run(command),
         Some(Command::User(command)) => commands::user::run(command),
+        Some(Command::Token(command)) => commands::token::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Cert(command)) => commands::cert::run(command),

@@ -24,8 +24,8 @@ const JAVA: &str = "test target/libs -nt pom.xml || \
     { mvn -q -B dependency:copy-dependencies -DoutputDirectory=target/libs -DincludeScope=runtime && \
       touch target/libs; }";
 /// For scripts that use the clients of other rows.
-const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
-    { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }";
+const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs \
+    -a -x franz-go/franz-go || { echo 'run the clients kafkajs, kafka-python, franz-go and java first' >&2; false; }";
 
 /// This program takes minutes, so it runs only by name or with `--long`.
 pub(crate) const CHURN: &str = "churn";
@@ -131,14 +131,14 @@ pub(crate) const CLIENTS: [ConformanceClient; 17] = [
         name: "logins",
         folder: ".",
         install: OTHER_CLIENTS,
-        run: "./login.py",
+        run: "python/.venv/bin/python -m security clients logins tokens canaries",
         nodes: 1,
     },
     ConformanceClient {
         name: "tls",
         folder: ".",
         install: OTHER_CLIENTS,
-        run: "./tls.py",
+        run: "python/.venv/bin/python -m security certificates",
         nodes: 1,
     },
     ConformanceClient {

@@ -1,7 +1,7 @@
 //! Keys of OAUTHBEARER.
 
 use crate::check::{Check, between};
-use crate::keys::reason::NO_SECURITY;
+use crate::keys::reason::{NO_JVM, NO_SCOPES, NO_SECURITY};
 
 keys! {
     /// OAUTHBEARER.
@@ -9,14 +9,45 @@ keys! {
     fields {
     }
     shared {
-    }
-    accepted {
         /// Whether tokens are accepted without a check of their audience.
         Boolean "sasl.oauthbearer.allow.unverified.audience" = "false", Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
+            ReadOnly, Medium;
         /// Whether tokens are accepted without a check of their issuer.
         Boolean "sasl.oauthbearer.allow.unverified.issuer" = "false", Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
+            ReadOnly, Medium;
+        /// Client id of the client credentials grant.
+        String "sasl.oauthbearer.client.credentials.client.id" = null, Check::Any,
+            ReadOnly, Medium;
+        /// Client secret of the client credentials grant.
+        Password "sasl.oauthbearer.client.credentials.client.secret" = null, Check::Any,
+            ReadOnly, Medium;
+        /// Difference of clocks that is tolerated in a token.
+        Int "sasl.oauthbearer.clock.skew.seconds" = "30", Check::Any, ReadOnly, Low;
+        /// Audiences a token may be for.
+        List "sasl.oauthbearer.expected.audience" = "", Check::Any, ReadOnly, High;
+        /// Issuer a token must come from.
+        String "sasl.oauthbearer.expected.issuer" = null, Check::Any, ReadOnly, High;
+        /// How often the issuer's keys are fetched again.
+        Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Check::Any,
+            ReadOnly, Low;
+        /// Longest pause after failed fetches of the issuer's keys.
+        Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Check::Any,
+            ReadOnly, Low;
+        /// Pause after a failed fetch of the issuer's keys.
+        Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Check::Any,
+            ReadOnly, Low;
+        /// URL of the token issuer's keys.
+        String "sasl.oauthbearer.jwks.endpoint.url" = null, Check::Any,
+            ReadOnly, Medium;
+        /// Scope that is requested for a token.
+        String "sasl.oauthbearer.scope" = null, Check::Any, ReadOnly, Medium;
+        /// Name of the subject claim.
+        String "sasl.oauthbearer.sub.claim.name" = "sub", Check::Any, ReadOnly, Low;
+        /// URL at which tokens are requested.
+        String "sasl.oauthbearer.token.endpoint.url" = null, Check::Any,
+            ReadOnly, Medium;
+    }
+    accepted {
         /// Algorithm a client assertion is signed with.
         String "sasl.oauthbearer.assertion.algorithm" = "RS256",
             Check::OneOfIgnoringCase(&["ES256", "RS256"]), ReadOnly, Medium => NO_SECURITY;
@@ -50,45 +81,14 @@ keys! {
         /// Template of a client assertion.
         String "sasl.oauthbearer.assertion.template.file" = null, Check::Any,
             ReadOnly, Medium => NO_SECURITY;
-        /// Client id of the client credentials grant.
-        String "sasl.oauthbearer.client.credentials.client.id" = null, Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
-        /// Client secret of the client credentials grant.
-        Password "sasl.oauthbearer.client.credentials.client.secret" = null, Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
-        /// Difference of clocks that is tolerated in a token.
-        Int "sasl.oauthbearer.clock.skew.seconds" = "30", Check::Any, ReadOnly, Low => NO_SECURITY;
-        /// Audiences a token may be for.
-        List "sasl.oauthbearer.expected.audience" = "", Check::Any, ReadOnly, High => NO_SECURITY;
-        /// Issuer a token must come from.
-        String "sasl.oauthbearer.expected.issuer" = null, Check::Any, ReadOnly, High => NO_SECURITY;
-        /// How often the issuer's keys are fetched again.
-        Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Check::Any,
-            ReadOnly, Low => NO_SECURITY;
-        /// Longest pause after failed fetches of the issuer's keys.
-        Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Check::Any,
-            ReadOnly, Low => NO_SECURITY;
-        /// Pause after a failed fetch of the issuer's keys.
-        Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Check::Any,
-            ReadOnly, Low => NO_SECURITY;
-        /// URL of the token issuer's keys.
-        String "sasl.oauthbearer.jwks.endpoint.url" = null, Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
         /// The Java class that fetches tokens.
         Class "sasl.oauthbearer.jwt.retriever.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
-            Check::Any, ReadOnly, Medium => NO_SECURITY;
+            Check::Any, ReadOnly, Medium => NO_JVM;
         /// The Java class that checks tokens.
         Class "sasl.oauthbearer.jwt.validator.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
-            Check::Any, ReadOnly, Medium => NO_SECURITY;
-        /// Scope that is requested for a token.
-        String "sasl.oauthbearer.scope" = null, Check::Any, ReadOnly, Medium => NO_SECURITY;
+            Check::Any, ReadOnly, Medium => NO_JVM;
         /// Name of the scope claim.
         String "sasl.oauthbearer.scope.claim.name" = "scope", Check::Any,
-            ReadOnly, Low => NO_SECURITY;
-        /// Name of the subject claim.
-        String "sasl.oauthbearer.sub.claim.name" = "sub", Check::Any, ReadOnly, Low => NO_SECURITY;
-        /// URL at which tokens are requested.
-        String "sasl.oauthbearer.token.endpoint.url" = null, Check::Any,
-            ReadOnly, Medium => NO_SECURITY;
+            ReadOnly, Low => NO_SCOPES;
     }
 }

@@ -51,6 +51,13 @@ keys! {
         /// for one start only, with the flag `--begin-without`.
         begin_without: Vec<String> = "", Check::Any, "ottla.begin.without", ReadOnly, Low;
     }
-    shared {}
+    shared {
+        /// Whether OAUTHBEARER accepts tokens without a signature, on listeners without
+        /// sasl.oauthbearer.jwks.endpoint.url. Every client can then log in as any user.
+        Boolean "ottla.oauthbearer.allow.unsecured" = "false", Check::Any, ReadOnly, Low;
+        /// SCRAM users of a new cluster: `user_ann="her password" user_bob="his"`. The first active controller stores
+        /// them. An existing cluster keeps its users.
+        Password "ottla.scram.first.users" = null, Check::Any, ReadOnly, Low;
+    }
     accepted {}
 }

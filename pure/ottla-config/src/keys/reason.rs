@@ -16,7 +16,8 @@ pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_QUOTAS: &str = "this version does not enforce quotas";
 pub(crate) const NO_SECURITY: &str =
-    "this version does not support Kerberos, OAuth and delegation tokens";
+    "this version does not support Kerberos and OAuth client assertions";
+pub(crate) const NO_SCOPES: &str = "rights come from ACLs, not from scopes";
 pub(crate) const NO_SHARE: &str = "this version does not support share groups";
 pub(crate) const NO_STREAMS: &str = "this version does not support streams groups";
 pub(crate) const NO_TELEMETRY: &str = "this version does not request metrics from clients";
@@ -25,6 +26,7 @@ pub(crate) const NO_TWO_PHASE_COMMIT: &str =
     "this version does not support two-phase commit with other systems";
 pub(crate) const DIR_FAILURE: &str =
     "the node reports a failed directory until the controller knows about it";
+pub(crate) const ON_DEMAND: &str = "a node requests a token when a new connection needs one";
 pub(crate) const ON_NEW_TOPICS: &str = "expressions are matched again when topics change";
 pub(crate) const ONE_MOVER: &str = "one task moves replicas between directories";
 pub(crate) const OPERATING_SYSTEM: &str = "Ottla leaves this to the operating system";

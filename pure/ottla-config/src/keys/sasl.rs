@@ -1,14 +1,14 @@
 //! Keys of SASL.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{NO_JVM, NO_SECURITY};
+use crate::keys::reason::{NO_JVM, NO_SECURITY, ON_DEMAND};
 use crate::value::Password;
 
 keys! {
     /// SASL.
     SaslConfig in Broker;
     fields {
-        /// SASL mechanisms that are offered: PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.
+        /// SASL mechanisms that are offered: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
         enabled_mechanisms: Vec<String> = "GSSAPI", Check::Any, "sasl.enabled.mechanisms",
             PerBroker, Medium;
         /// Login module and its options, users among them.
@@ -40,25 +40,25 @@ keys! {
         /// A Java class that logs in.
         Class "sasl.login.class" = null, Check::Any, ReadOnly, Medium => NO_JVM;
         /// Time limit of a connection to the authentication provider.
-        Int "sasl.login.connect.timeout.ms" = null, Check::Any, ReadOnly, Low => NO_SECURITY;
+        Int "sasl.login.connect.timeout.ms" = null, Check::Any, ReadOnly, Low => ON_DEMAND;
         /// Time limit of a read from the authentication provider.
-        Int "sasl.login.read.timeout.ms" = null, Check::Any, ReadOnly, Low => NO_SECURITY;
+        Int "sasl.login.read.timeout.ms" = null, Check::Any, ReadOnly, Low => ON_DEMAND;
         /// Time before expiry at which a login is refreshed at the latest.
         Short "sasl.login.refresh.buffer.seconds" = "300", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => ON_DEMAND;
         /// Shortest time between two refreshes of a login.
         Short "sasl.login.refresh.min.period.seconds" = "60", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => ON_DEMAND;
         /// Share of a login's lifetime after which it is refreshed.
         Double "sasl.login.refresh.window.factor" = "0.8", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => ON_DEMAND;
         /// Jitter of a login's refresh.
         Double "sasl.login.refresh.window.jitter" = "0.05", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => ON_DEMAND;
         /// Longest pause between two tries of a login.
-        Long "sasl.login.retry.backoff.max.ms" = "10000", Check::Any, ReadOnly, Low => NO_SECURITY;
+        Long "sasl.login.retry.backoff.max.ms" = "10000", Check::Any, ReadOnly, Low => ON_DEMAND;
         /// Pause between two tries of a login.
-        Long "sasl.login.retry.backoff.ms" = "100", Check::Any, ReadOnly, Low => NO_SECURITY;
+        Long "sasl.login.retry.backoff.ms" = "100", Check::Any, ReadOnly, Low => ON_DEMAND;
         /// Path of kinit.
         String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Check::Any,
             PerBroker, Medium => NO_SECURITY;

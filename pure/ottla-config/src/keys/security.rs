@@ -1,7 +1,8 @@
 //! Keys of principals, tokens and authorization.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{NO_JVM, NO_SECURITY};
+use crate::keys::reason::NO_JVM;
+use crate::value::Password;
 
 keys! {
     /// Principals, tokens and authorization.
@@ -13,6 +14,15 @@ keys! {
         allow_everyone_if_no_acl_found: bool = "false", Check::Any, "allow.everyone.if.no.acl.found", ReadOnly, Low;
         /// Principals that no ACL restricts, separated by semicolons: `User:admin;User:node`.
         super_users: String = "", Check::Any, "super.users", ReadOnly, Low;
+        /// Interval of the checks for expired delegation tokens.
+        token_expiry_check_interval_ms: i64 = "3600000", at_least(1), "delegation.token.expiry.check.interval.ms",
+            ReadOnly, Low;
+        /// Lifetime of a delegation token before it must be renewed.
+        token_expiry_time_ms: i64 = "86400000", at_least(1), "delegation.token.expiry.time.ms", ReadOnly, Medium;
+        /// Longest lifetime of a delegation token.
+        token_max_lifetime_ms: i64 = "604800000", at_least(1), "delegation.token.max.lifetime.ms", ReadOnly, Medium;
+        /// The secret that signs delegation tokens. All nodes need the same one. Without it there are no tokens.
+        token_secret_key: Option<Password> = null, Check::Any, "delegation.token.secret.key", ReadOnly, Medium;
     }
     shared {
     }
@@ -22,16 +32,12 @@ keys! {
             Check::Any, PerBroker, Medium => NO_JVM;
         /// Java security providers.
         String "security.providers" = null, Check::Any, ReadOnly, Low => NO_JVM;
-        /// Interval of the checks for expired delegation tokens.
-        Long "delegation.token.expiry.check.interval.ms" = "3600000", at_least(1),
-            ReadOnly, Low => NO_SECURITY;
-        /// Lifetime of a delegation token before it must be renewed.
-        Long "delegation.token.expiry.time.ms" = "86400000", at_least(1),
-            ReadOnly, Medium => NO_SECURITY;
-        /// Longest lifetime of a delegation token.
-        Long "delegation.token.max.lifetime.ms" = "604800000", at_least(1),
-            ReadOnly, Medium => NO_SECURITY;
-        /// The secret that signs delegation tokens.
-        Password "delegation.token.secret.key" = null, Check::Any, ReadOnly, Medium => NO_SECURITY;
+    }
+}
+
+impl SecurityConfig {
+    /// The secret of delegation tokens. `None` if they are off.
+    pub fn token_secret(&self) -> Option<&str> {
+        self.token_secret_key.as_ref().map(Password::reveal).filter(|secret| !secret.is_empty())
     }
 }

@@ -10,6 +10,8 @@ use crate::setting::{Setting, SettingOrigin};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Environment {
     pub settings: Vec<Setting>,
+    /// The images' variables for users and stores, with their values. The caller reads the files that they name.
+    pub security: Vec<(String, String)>,
     /// Variables whose value is in a file (`*_FILE`). The caller reads the file and passes its text to
     /// [`Environment::add_file`].
     pub files: Vec<FileVariable>,
@@ -66,6 +68,9 @@ impl Environment {
             // tcp://10.0.0.1:9092.
             _ if variable == "KAFKA_PORT" && is_number() => {
                 self.set("port".into(), variable, value)
+            }
+            _ if crate::secured::is_image_variable(variable, value) => {
+                self.security.push((variable.to_owned(), value.to_owned()));
             }
             Meaning::Key(key) => self.set(key, variable, value),
             Meaning::Ignored => self.ignored.push(variable.to_owned()),

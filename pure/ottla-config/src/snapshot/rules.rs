@@ -10,7 +10,7 @@ use crate::secured::PeerListener;
 const DIRECTORIES_MAX: usize = 64;
 
 /// The supported SASL mechanisms.
-const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 
 /// Two keys with their values. The first one must not be above the second.
 type OrderedKeys = ((&'static str, i64), (&'static str, i64));

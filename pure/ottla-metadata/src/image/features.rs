@@ -71,6 +71,11 @@ impl Features {
         self.metadata_version() >= 12
     }
 
+    /// Since 3.6-IV2.
+    pub fn has_delegation_tokens(&self) -> bool {
+        self.metadata_version() >= 14
+    }
+
     /// Since 3.7-IV0 (KIP-919).
     pub fn has_controller_registration(&self) -> bool {
         self.metadata_version() >= 15

@@ -15,6 +15,31 @@ pub struct DelegationToken {
     pub expiration_timestamp_ms: i64,
 }
 
+impl DelegationToken {
+    /// The time at which the token expires unless it is renewed.
+    pub fn end_ms(&self) -> i64 {
+        self.expiration_timestamp_ms.min(self.max_timestamp_ms)
+    }
+
+    /// The owner, the requester and the renewers, written like `User:ann`.
+    pub fn principals(&self) -> impl Iterator<Item = &Str> {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers)
+    }
+
+    pub(crate) fn record(&self, token_id: &Str) -> DelegationTokenRecord {
+        DelegationTokenRecord {
+            owner: self.owner.clone(),
+            requester: self.requester.clone(),
+            renewers: self.renewers.clone(),
+            issue_timestamp: self.issue_timestamp_ms,
+            max_timestamp: self.max_timestamp_ms,
+            expiration_timestamp: self.expiration_timestamp_ms,
+            token_id: token_id.clone(),
+            ..Default::default()
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DelegationTokens {
     by_id: SharedMap<Str, DelegationToken>,

@@ -43,6 +43,9 @@ fn cells(right: &Right) -> String {
         Some(RightCase::AutoCreation) => "if the topic would be auto-created",
         Some(RightCase::NewSettings) => "only to the settings in the answer",
         Some(RightCase::ByName) => "to topics given by name",
+        Some(RightCase::OtherOwner) => "to a token for another owner",
+        Some(RightCase::ByTokenId) => "to the tokens of others, without the right on their owner",
+        Some(RightCase::ByOwner) => "to the tokens of others, without the right on the token",
     };
     let denial = match right.denial {
         Denial::Request => format!("{} for the request", right.error.name()),

@@ -34,6 +34,10 @@ fn a_file_has_sections() {
 fn a_fault_is_named_without_the_secret() {
     for (text, fault) in [
         ("", "the name of a login module is missing"),
+        (
+            "a.Module required password=my secret;",
+            "`=` is missing after a word that may belong to a password",
+        ),
         ("a.Module username=\"secret\";", "`required` is missing after a.Module"),
         ("a.Module required username=\"secret\"", "`;` is missing at the end"),
         ("a.Module required username \"secret\";", "`=` is missing after username"),
@@ -48,5 +52,15 @@ fn a_fault_is_named_without_the_secret() {
         ),
     ] {
         assert_eq!(module(text).unwrap_err(), fault, "{text}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn any_user_and_password_survive_the_text(user in ".*", password in r#"[a"'\\;= \n/*]*"#) {
+        let mut written = LoginModule::new("Module");
+        written.add_user(&user, &password);
+        assert_eq!(module(&written.reveal()).unwrap(), written);
+        assert_eq!(options(&written.reveal_options()).unwrap(), written);
     }
 }

@@ -34,6 +34,15 @@ impl ClientStart {
         ClientStart { mechanism, nonce: nonce.to_owned(), bare, message }
     }
 
+    /// Tells the server that the user's name is the id of a delegation token (KIP-48).
+    #[must_use]
+    pub fn with_token(mut self) -> ClientStart {
+        const EXTENSION: &str = ",tokenauth=true";
+        self.bare += EXTENSION;
+        self.message += EXTENSION;
+        self
+    }
+
     /// Proves the password for the server's challenge. Takes milliseconds.
     ///
     /// # Errors

@@ -41,7 +41,7 @@ impl ScramMechanism {
         }
     }
 
-    pub(super) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
+    pub(crate) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
         match self {
             ScramMechanism::Sha256 => {
                 let mac = Hmac::<Sha256>::new_from_slice(key).expect("any length is a key");

@@ -8,6 +8,8 @@ use crate::LoginRefusal;
 
 /// Longest name of a user.
 const USER_MAX: usize = 1024;
+/// Longest message. The server holds copies of its parts until the login ends.
+const MESSAGE_MAX: usize = 8 << 10;
 
 /// The client's first message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +40,7 @@ impl ClientFirst {
     /// # Errors
     /// If the message has another form, or the client asks for a channel binding.
     pub fn parse(mechanism: ScramMechanism, message: &[u8]) -> Result<ClientFirst, LoginRefusal> {
-        let text =
-            std::str::from_utf8(message).map_err(|_| LoginRefusal::Malformed("not UTF-8"))?;
+        let text = text_of(message)?;
         let mut parts = text.splitn(3, ',');
         if parts.next() != Some("n") {
             return Err(LoginRefusal::Malformed("channel bindings are not supported"));
@@ -95,8 +96,7 @@ impl Challenge {
     /// # Errors
     /// If the message has another form, or the password is wrong.
     pub fn check(self, message: &[u8]) -> Result<String, LoginRefusal> {
-        let text =
-            std::str::from_utf8(message).map_err(|_| LoginRefusal::Malformed("not UTF-8"))?;
+        let text = text_of(message)?;
         let (unproven, proof) =
             text.rsplit_once(",p=").ok_or(LoginRefusal::Malformed("no proof of the password"))?;
         let proof = decode64(proof).ok_or(LoginRefusal::Malformed("the proof is not base64"))?;
@@ -122,7 +122,14 @@ impl Challenge {
     }
 }
 
+fn text_of(message: &[u8]) -> Result<&str, LoginRefusal> {
+    if message.len() > MESSAGE_MAX {
+        return Err(LoginRefusal::Malformed("larger than 8 KiB"));
+    }
+    std::str::from_utf8(message).map_err(|_| LoginRefusal::Malformed("not UTF-8"))
+}
+
 /// The name with `=2C` and `=3D` replaced. Some clients send `=` as it is.
-fn unescaped(name: &str) -> String {
+pub(crate) fn unescaped(name: &str) -> String {
     if name.contains('=') { name.replace("=2C", ",").replace("=3D", "=") } else { name.to_owned() }
 }

@@ -12,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
-use ottla_protocol::messages::{EnvelopeRequest, RequestHeader};
+use ottla_protocol::messages::{
+    AlterConfigsRequest, EnvelopeRequest, IncrementalAlterConfigsRequest, RequestHeader,
+};
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Message};
 
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
@@ -20,6 +22,7 @@ use super::body;
 use super::context::RequestContext;
 use super::guard::{self, Guarded};
 use super::table::{CallFuture, ControllerCall};
+use super::{delegation_tokens, security_changes};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
 
@@ -37,9 +40,20 @@ pub(crate) fn serve<'a, E: Env>(
     call: ControllerCall<E>,
     body: Bytes,
 ) -> CallFuture<'a, ControllerAnswer> {
-    match context.is_controller {
-        true => call(node, context, body, None),
-        false => Box::pin(from_active_controller(node, context, key, call, body)),
+    if context.is_controller || delegation_tokens::is_refused_here(key, context) {
+        return call(node, context, body, None);
+    }
+    let forward = move |body| from_active_controller(node, context, key, call, body);
+    match key {
+        ApiKey::AlterConfigs => Box::pin(security_changes::serve::<AlterConfigsRequest, E, _>(
+            node, context, body, forward,
+        )),
+        ApiKey::IncrementalAlterConfigs => {
+            Box::pin(security_changes::serve::<IncrementalAlterConfigsRequest, E, _>(
+                node, context, body, forward,
+            ))
+        }
+        _ => Box::pin(forward(body)),
     }
 }
 

@@ -81,6 +81,10 @@ mod add_raft_voter;
 mod remove_raft_voter;
 mod update_raft_voter;
 
+mod delegation_tokens;
+mod describe_delegation_token;
+mod security_changes;
+
 mod create_acls;
 mod delete_acls;
 mod describe_acls;

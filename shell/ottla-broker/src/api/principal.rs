@@ -29,6 +29,16 @@ impl Principal {
         Principal { name, ..Principal::anonymous() }
     }
 
+    /// The form in ACLs and in delegation tokens: `User:ann`.
+    pub(crate) fn text(&self) -> Str {
+        format!("{}:{}", self.kind, self.name).into()
+    }
+
+    /// Whether the APIs of delegation tokens serve this client. A token must not prolong itself.
+    pub(crate) fn may_handle_tokens(&self) -> bool {
+        !self.token_authenticated && *self != Principal::anonymous()
+    }
+
     pub(crate) fn to_bytes(&self) -> Option<Bytes> {
         let version = *DefaultPrincipalData::VERSIONS.end();
         let content = DefaultPrincipalData {

@@ -133,6 +133,23 @@ macro_rules! decided {
     };
 }
 
+/// A row for a change of a delegation token. The controller decides it for the client's principal.
+macro_rules! token {
+    ($request:ident, $versions:expr, $handler:ident) => {
+        ApiRow {
+            key: messages::$request::KEY,
+            versions: $versions,
+            served_on: On::Both,
+            route: Route::Controller(|node, context, body, unreachable| {
+                Box::pin(
+                    super::delegation_tokens::TokenCall { node, context, unreachable }
+                        .$handler(body),
+                )
+            }),
+        }
+    };
+}
+
 struct Table<E>(PhantomData<E>);
 
 impl<E: Env> Table<E> {
@@ -178,6 +195,10 @@ impl<E: Env> Table<E> {
             describe_user_scram_credentials,
             On::Both
         ),
+        token!(CreateDelegationTokenRequest, 1..=3, create),
+        token!(RenewDelegationTokenRequest, 1..=2, renew),
+        token!(ExpireDelegationTokenRequest, 1..=2, expire),
+        plain!(DescribeDelegationTokenRequest, 1..=3, describe_delegation_token, On::Both),
         plain!(FindCoordinatorRequest, 0..=6, find_coordinator),
         plain!(JoinGroupRequest, 0..=9, join_group),
         plain!(SyncGroupRequest, 0..=5, sync_group),

@@ -27,6 +27,8 @@ mod machine;
 
 mod suspects;
 
+mod token_sweep;
+
 /// Time limit for live brokers to apply a change before the client gets its answer. A slow or dead broker must not
 /// hold the answer up for longer.
 const SEEN_MAX: Duration = Duration::from_secs(1);
@@ -115,7 +117,7 @@ impl<E: Env> ControllerDriver<E> {
         let tasks = queue.map(|queue| {
             self.env.spawn_lasting("controller", leadership::run(Arc::clone(self), queue))
         });
-        tasks.into_iter().collect()
+        tasks.into_iter().chain(self.start_token_sweep()).collect()
     }
 
     /// Whether this node is the active controller.

@@ -147,7 +147,7 @@ impl<E: Env> Porter<E> {
         while !login.has_failed {
             let request = self.env.timeout(SILENCE_MAX, read(&mut stream)).await;
             let request = request.map_err(io::Error::other)??;
-            let Some(answer) = self.answer_to(request, &mut login) else { break };
+            let Some(answer) = self.answer_to(request, &mut login).await else { break };
             if login.has_failed {
                 let delay = self.cell.get().sasl.failed_delay_ms.unsigned_abs();
                 self.env.sleep(Duration::from_millis(delay.into())).await;
@@ -159,7 +159,7 @@ impl<E: Env> Porter<E> {
     }
 
     /// Encodes the answer with its length field. `None` for requests that are not supported here.
-    fn answer_to(&self, frame: Bytes, login: &mut PorterLogin) -> Option<Vec<u8>> {
+    async fn answer_to(&self, frame: Bytes, login: &mut PorterLogin) -> Option<Vec<u8>> {
         let mut code = Decoder::new(frame.clone());
         let key = ApiKey::from_i16(code.i16("RequestApiKey").ok()?)?;
         let version = code.i16("RequestApiVersion").ok()?;
@@ -186,7 +186,7 @@ impl<E: Env> Porter<E> {
             }
             ApiKey::SaslAuthenticate if wants_login => {
                 let asked = SaslAuthenticateRequest::decode(body, version).ok()?;
-                encode(key, version, id, &self.authenticate(&asked.auth_bytes, login)?)
+                encode(key, version, id, &self.authenticate(&asked.auth_bytes, login).await?)
             }
             ApiKey::DescribeCluster if !wants_login => {
                 let waiting = DescribeClusterResponse {
@@ -201,7 +201,7 @@ impl<E: Env> Porter<E> {
         }
     }
 
-    fn authenticate(
+    async fn authenticate(
         &self,
         message: &[u8],
         login: &mut PorterLogin,
@@ -215,7 +215,7 @@ impl<E: Env> Porter<E> {
             secret: self.secret.clone()?,
         };
         let mut response = SaslAuthenticateResponse::default();
-        match login.session.step(&realm, message) {
+        match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message) | SaslStep::Done { message, .. }) => {
                 response.auth_bytes = message.into()
             }

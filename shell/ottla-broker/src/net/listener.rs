@@ -269,7 +269,7 @@ fn log_end(peer: SocketAddr, end: ConnectionEnd) {
         ),
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,
-            "connection closed: the client did not log in again within connections.max.reauth.ms"
+            "connection closed: the client did not log in again within connections.max.reauth.ms, or before its token expired"
         ),
         ConnectionEnd::Stalled => tracing::info!(
             %peer,

@@ -6,21 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, LoginMechanism};
-use ottla_config::secured::PeerListener;
+use ottla_config::secured::{self, PeerListener};
 use ottla_config::{BrokerConfig, Layers, NodeListener, SecurityProtocol};
 use ottla_env::{Env, MonoTime};
-use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism, SecretBytes};
+use ottla_sasl::oauth::OAUTHBEARER;
+use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 use ottla_tls::{ServerTls, TlsSettings};
 use parking_lot::Mutex;
 
+use super::issuer::TokenIssuer;
 use super::sources::{self, PeerSource};
+use super::token_keys::TokenKeys;
+use crate::users;
 
 /// The same warning is logged again after this time.
 const WARNED_FOR: Duration = Duration::from_secs(600);
 /// Most warnings that are remembered for this. Further ones are dropped.
 const WARNINGS_MAX: usize = 256;
-/// Length of the salts that Kafka's tools make.
-const SALT_BYTES: usize = 25;
 
 /// The keys of a node. The protocols of its listeners never change while it runs.
 pub(crate) struct Keyring {
@@ -31,6 +33,9 @@ pub(crate) struct Keyring {
     /// Whether the configuration names peers of that role. A single node starts without a login of its own.
     needs_peer: [bool; 2],
     keys: Mutex<Arc<NodeKeys>>,
+    /// For each listener with SASL. A fault counts only while the listener offers OAUTHBEARER.
+    issuers: BTreeMap<String, Result<TokenIssuer, String>>,
+    pub(super) token_keys: TokenKeys,
     /// Held during a refresh, so that older settings never replace newer ones.
     refreshing: tokio::sync::Mutex<()>,
     warned: Mutex<BTreeMap<String, MonoTime>>,
@@ -73,6 +78,10 @@ impl Keyring {
             peers: [Err(String::new()), Err(String::new())],
             users: [None, None],
         };
+        let issuers = config.served_listeners().filter(|one| one.protocol.has_login());
+        let issuers = issuers.map(|one| {
+            (one.name.clone(), TokenIssuer::open(env.disk(), &config.layers, &one.name))
+        });
         let keyring = Keyring {
             listeners: config
                 .served_listeners()
@@ -85,16 +94,26 @@ impl Keyring {
             ],
             needs_peer: [config.has_peers() && config.is_broker(), config.has_peers()],
             keys: Mutex::new(Arc::new(keys)),
+            issuers: issuers.collect(),
+            token_keys: TokenKeys::default(),
             refreshing: tokio::sync::Mutex::new(()),
             warned: Mutex::default(),
         };
         let faults = keyring.load(env, &config.layers);
+        for (name, issuer) in keyring.offered_issuers(&config.layers) {
+            if issuer.as_ref().is_ok_and(TokenIssuer::is_unsecured) {
+                tracing::warn!(
+                    "listener {name} accepts unsecured OAuth tokens: every client can log in as any user"
+                );
+            }
+        }
         if faults.is_empty() { Ok(Arc::new(keyring)) } else { Err(faults) }
     }
 
     /// Whether there is anything to refresh.
     pub(crate) fn is_used(&self) -> bool {
         !self.listeners.is_empty()
+            || self.issuers.values().any(Result::is_ok)
             || self.peers.iter().any(|peer| peer.protocol != SecurityProtocol::Plaintext)
     }
 
@@ -116,6 +135,60 @@ impl Keyring {
                 format!("changed security settings are refused, and the old ones stay: {fault}"),
             );
         }
+    }
+
+    /// Fetches the keys of the token issuers that are due. May wait for the network.
+    pub(crate) async fn refresh_issuers<E: Env>(&self, env: &E, layers: &Layers) {
+        for (name, issuer) in self.offered_issuers(layers) {
+            if let Ok(issuer) = issuer
+                && let Some(fault) = issuer.refresh(env).await
+            {
+                self.warn(env, format!("listener {name} {fault}"));
+            }
+        }
+    }
+
+    pub(super) fn issuer(&self, listener: &str) -> Option<&TokenIssuer> {
+        self.issuers.get(listener)?.as_ref().ok()
+    }
+
+    fn offered_issuers(&self, layers: &Layers) -> Vec<(&String, &Result<TokenIssuer, String>)> {
+        self.issuers
+            .iter()
+            .filter(|(name, _)| secured::mechanisms(layers, name).contains(OAUTHBEARER))
+            .collect()
+    }
+
+    /// Tries other settings on the listeners that they affect, and changes nothing. Waits for the disk.
+    ///
+    /// # Errors
+    /// The first fault for which a refresh would refuse them.
+    pub(crate) fn try_settings<E: Env>(
+        &self,
+        env: &E,
+        layers: &Layers,
+        affects: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
+        let fault = |name: &str, fault: &str| format!("listener {name}: {fault}");
+        for NodeListener { name, protocol, .. } in
+            self.listeners.iter().filter(|one| affects(&one.name))
+        {
+            let Some(current) = self.tls(name) else { continue };
+            let settings = sources::tls_settings(env.disk(), layers, name, *protocol);
+            settings
+                .and_then(|settings| current.renewed(&settings))
+                .map_err(|text| fault(name, &text))?;
+        }
+        for (peer, is_needed) in self.peers.iter().zip(self.needs_peer) {
+            if is_needed && affects(&peer.name) {
+                let source = PeerSource::read(env.disk(), layers, peer);
+                source.and_then(|source| source.open()).map_err(|text| fault(&peer.name, &text))?;
+            }
+        }
+        for (name, issuer) in self.offered_issuers(layers) {
+            issuer.as_ref().map_err(|text| fault(name, text))?;
+        }
+        Ok(())
     }
 
     /// The current TLS of a listener. `None` if its protocol has none.
@@ -196,6 +269,9 @@ impl Keyring {
                 Err(fault) => drop(faults.insert(&peer.name, fault)),
             }
         }
+        for (name, issuer) in self.offered_issuers(layers) {
+            faults.extend(issuer.as_ref().err().map(|fault| (name, fault.clone())));
+        }
         for (name, (_, tls)) in &keys.listeners {
             if tls.expires_at_ms() < env.wall_ms() {
                 self.warn(env, format!("the certificate of listener {name} has expired; renew it"));
@@ -258,14 +334,7 @@ impl NodeKeys {
                 LoginMechanism::Scram256 => ScramMechanism::Sha256,
                 LoginMechanism::Scram512 => ScramMechanism::Sha512,
             };
-            let mut salt = SecretBytes(vec![0; SALT_BYTES]);
-            env.fill_random(&mut salt.0);
-            let keys = ScramKeys::of_password(
-                mechanism,
-                &login.password,
-                salt.text().as_bytes(),
-                ITERATIONS,
-            );
+            let keys = users::new_keys(env, mechanism, &login.password);
             Some(OwnUser { login, mechanism, keys })
         });
     }

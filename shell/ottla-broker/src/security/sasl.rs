@@ -1,16 +1,17 @@
 //! The login of one connection: SaslHandshake chooses a mechanism, then SaslAuthenticate carries its messages. Clients
 //! of the oldest protocol send them without a header.
 //!
-//! With `connections.max.reauth.ms`, a client logs in again before its session ends.
+//! A session ends after `connections.max.reauth.ms`, or when its token expires. A client logs in again before that.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, secured};
 use ottla_env::{Env, MonoTime};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_sasl::LoginRefusal;
+use ottla_sasl::oauth::{BearerMessage, OAUTHBEARER};
 use ottla_sasl::plain::PlainLogin;
 use ottla_sasl::scram::{Challenge, ClientFirst, ScramKeys, ScramMechanism, SecretBytes};
 
@@ -19,13 +20,15 @@ use crate::users::{self, PLAIN};
 
 /// Random bytes of the server's nonce.
 const NONCE_BYTES: usize = 26;
+/// Ten years. Clients overflow on sessions of centuries.
+const SESSION_MS_MAX: i64 = 3650 * 86_400_000;
 
 /// The login of a connection.
 pub(crate) struct SaslSession {
     listener: Arc<str>,
     state: SaslState,
-    /// The user who has logged in. Another one cannot take over the connection.
-    user: Option<Str>,
+    /// The user who has logged in, and the mechanism. A later login on the connection must have the same.
+    user: Option<(Str, MechanismKind)>,
     /// Requests after this time close the connection, unless the client has logged in again.
     ends_at: Option<MonoTime>,
 }
@@ -41,7 +44,32 @@ pub(crate) struct LoginRealm<'a, E> {
     pub(crate) secret: SecretBytes,
 }
 
-impl<E> LoginRealm<'_, E> {
+impl<E: Env> LoginRealm<'_, E> {
+    /// The keys of a delegation token. An unknown token gets keys that no password fits.
+    async fn token_keys(&self, mechanism: ScramMechanism, token_id: &str) -> ScramKeys {
+        // Its salt differs from that of an unknown user of this name. Otherwise the two would tell who exists.
+        let secret = SecretBytes([&self.secret.0[..], b"token"].concat());
+        let decoy = ScramKeys::decoy(mechanism, &secret, token_id);
+        let is_known =
+            self.image.is_some_and(|image| image.delegation_tokens.get(token_id).is_some());
+        let Some(secret) = self.config.security.token_secret().filter(|_| is_known) else {
+            return decoy;
+        };
+        let keys =
+            self.keyring.token_keys.get(self.env, secret, token_id, mechanism, decoy.salt.clone());
+        keys.await.unwrap_or(decoy)
+    }
+
+    fn token_owner(&self, token_id: &str) -> Result<ProvenUser, LoginRefusal> {
+        let token = self.image.and_then(|image| image.delegation_tokens.get(token_id));
+        let token = token.ok_or(LoginRefusal::Token("has been removed"))?;
+        let name = token
+            .owner
+            .strip_prefix("User:")
+            .ok_or(LoginRefusal::Token("does not belong to a user"))?;
+        Ok(ProvenUser { name: name.to_owned(), until_ms: Some(token.end_ms()), is_delegated: true })
+    }
+
     /// An unknown user gets keys that no password fits, so that nobody can find out who exists.
     fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
         let stored = self.image.and_then(|image| users::scram_credential(image, mechanism, user));
@@ -59,22 +87,50 @@ enum SaslState {
     /// Waits for SaslHandshake.
     Begun,
     Chosen(ChosenMechanism),
-    Challenged(ChosenMechanism, Box<Challenge>),
+    Challenged {
+        chosen: ChosenMechanism,
+        challenge: Box<Challenge>,
+        is_token: bool,
+    },
     Done,
 }
 
 /// The mechanism that the client has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChosenMechanism {
-    /// `None` for PLAIN.
-    scram: Option<ScramMechanism>,
+    kind: MechanismKind,
     /// The messages come without a header.
     pub(crate) is_bare: bool,
 }
 
 impl ChosenMechanism {
     pub(crate) fn name(self) -> &'static str {
-        self.scram.map_or(PLAIN, ScramMechanism::name)
+        match self.kind {
+            MechanismKind::Plain => PLAIN,
+            MechanismKind::Scram(mechanism) => mechanism.name(),
+            MechanismKind::Bearer => OAUTHBEARER,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum MechanismKind {
+    Plain,
+    Scram(ScramMechanism),
+    Bearer,
+}
+
+/// The outcome of a mechanism.
+struct ProvenUser {
+    name: String,
+    /// The time of day at which the user's token expires.
+    until_ms: Option<i64>,
+    is_delegated: bool,
+}
+
+impl ProvenUser {
+    fn by_password(name: &str) -> ProvenUser {
+        ProvenUser { name: name.to_owned(), until_ms: None, is_delegated: false }
     }
 }
 
@@ -82,8 +138,8 @@ impl ChosenMechanism {
 pub(crate) enum SaslStep {
     /// The client has to go on.
     Continue(Vec<u8>),
-    /// The client has logged in.
-    Done { message: Vec<u8>, user: Str, session: Option<Duration> },
+    /// The client has logged in, with a delegation token if `is_delegated`.
+    Done { message: Vec<u8>, user: Str, is_delegated: bool, session: Option<Duration> },
 }
 
 impl SaslSession {
@@ -108,19 +164,23 @@ impl SaslSession {
     /// The mechanism that the client has chosen, while its login goes on.
     pub(crate) fn chosen(&self) -> Option<ChosenMechanism> {
         match &self.state {
-            SaslState::Chosen(mechanism) | SaslState::Challenged(mechanism, _) => Some(*mechanism),
+            SaslState::Chosen(chosen) | SaslState::Challenged { chosen, .. } => Some(*chosen),
             SaslState::Begun | SaslState::Done => None,
         }
     }
 
     /// Chooses a mechanism. Returns false if the listener does not offer it.
     pub(crate) fn choose(&mut self, offered: &[String], name: &str, is_bare: bool) -> bool {
-        let scram = ScramMechanism::by_name(name);
-        let is_known = scram.is_some() || name.eq_ignore_ascii_case(PLAIN);
-        if !is_known || !offered.iter().any(|one| one.eq_ignore_ascii_case(name)) {
+        let kind = match ScramMechanism::by_name(name) {
+            Some(mechanism) => MechanismKind::Scram(mechanism),
+            None if name.eq_ignore_ascii_case(PLAIN) => MechanismKind::Plain,
+            None if name.eq_ignore_ascii_case(OAUTHBEARER) => MechanismKind::Bearer,
+            None => return false,
+        };
+        if !offered.iter().any(|one| one.eq_ignore_ascii_case(name)) {
             return false;
         }
-        self.state = SaslState::Chosen(ChosenMechanism { scram, is_bare });
+        self.state = SaslState::Chosen(ChosenMechanism { kind, is_bare });
         true
     }
 
@@ -128,63 +188,107 @@ impl SaslSession {
     ///
     /// # Errors
     /// If the login has failed. The session is useless then.
-    pub(crate) fn step<E: Env>(
+    pub(crate) async fn step<E: Env>(
         &mut self,
         realm: &LoginRealm<'_, E>,
         message: &[u8],
     ) -> Result<SaslStep, LoginRefusal> {
-        match std::mem::replace(&mut self.state, SaslState::Begun) {
-            SaslState::Chosen(chosen) => match chosen.scram {
-                None => self.plain(realm, message),
-                Some(mechanism) => {
+        let (chosen, user, answer) = match std::mem::replace(&mut self.state, SaslState::Begun) {
+            SaslState::Chosen(chosen) => match chosen.kind {
+                MechanismKind::Plain => (chosen, self.plain(realm, message)?, Vec::new()),
+                MechanismKind::Bearer => (chosen, self.bearer(realm, message).await?, Vec::new()),
+                MechanismKind::Scram(mechanism) => {
                     let first = ClientFirst::parse(mechanism, message)?;
-                    let mut random = [0; NONCE_BYTES];
+                    let (mut random, is_token) = ([0; NONCE_BYTES], first.is_token);
                     realm.env.fill_random(&mut random);
-                    let known = realm.scram_keys(&self.listener, mechanism, &first.user);
-                    let challenge = first.challenge(known, &SecretBytes(random.to_vec()).text());
+                    let known = match is_token {
+                        true => realm.token_keys(mechanism, &first.user).await,
+                        false => realm.scram_keys(&self.listener, mechanism, &first.user),
+                    };
+                    let challenge =
+                        Box::new(first.challenge(known, &SecretBytes(random.to_vec()).text()));
                     let answer = challenge.message.clone().into_bytes();
-                    self.state = SaslState::Challenged(chosen, Box::new(challenge));
-                    Ok(SaslStep::Continue(answer))
+                    self.state = SaslState::Challenged { chosen, challenge, is_token };
+                    return Ok(SaslStep::Continue(answer));
                 }
             },
-            SaslState::Challenged(_, challenge) => {
-                let user = challenge.user().to_owned();
-                let answer = challenge.check(message)?;
-                self.finish(realm, &user, answer.into_bytes())
+            SaslState::Challenged { chosen, challenge, is_token } => {
+                let named = ProvenUser::by_password(challenge.user());
+                let answer = challenge.check(message)?.into_bytes();
+                (chosen, if is_token { realm.token_owner(&named.name)? } else { named }, answer)
             }
             SaslState::Begun | SaslState::Done => {
-                Err(LoginRefusal::Malformed("the client has not chosen a mechanism"))
+                return Err(LoginRefusal::Malformed("the client has not chosen a mechanism"));
             }
-        }
+        };
+        self.finish(realm, chosen, user, answer)
     }
 
     fn plain<E: Env>(
-        &mut self,
+        &self,
         realm: &LoginRealm<'_, E>,
         message: &[u8],
-    ) -> Result<SaslStep, LoginRefusal> {
+    ) -> Result<ProvenUser, LoginRefusal> {
         let login = PlainLogin::parse(message)?;
         // A change of the configuration is checked before it is stored, so this has users.
         let users = users::plain_users(realm.config, &self.listener).ok();
         login.check(users.as_ref().and_then(|users| users.password(login.user)))?;
-        self.finish(realm, login.user, Vec::new())
+        Ok(ProvenUser::by_password(login.user))
+    }
+
+    async fn bearer<E: Env>(
+        &self,
+        realm: &LoginRealm<'_, E>,
+        message: &[u8],
+    ) -> Result<ProvenUser, LoginRefusal> {
+        let message = BearerMessage::parse(message)?;
+        let issuer = realm.keyring.issuer(&self.listener);
+        let issuer =
+            issuer.ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
+        let holder = issuer.check(realm.env, message.token).await?;
+        message.check_user(&holder.user)?;
+        Ok(ProvenUser {
+            name: holder.user,
+            until_ms: Some(holder.session_end_ms),
+            is_delegated: false,
+        })
     }
 
     fn finish<E: Env>(
         &mut self,
         realm: &LoginRealm<'_, E>,
-        user: &str,
+        chosen: ChosenMechanism,
+        proven: ProvenUser,
         message: Vec<u8>,
     ) -> Result<SaslStep, LoginRefusal> {
-        let user = Str::from(user.to_owned());
-        if self.user.as_ref().is_some_and(|former| *former != user) {
-            return Err(LoginRefusal::OtherIdentity);
+        let user = Str::from(proven.name);
+        match &self.user {
+            Some((former, _)) if *former != user => return Err(LoginRefusal::OtherIdentity),
+            Some((_, former)) if *former != chosen.kind => {
+                return Err(LoginRefusal::Malformed("the session began with another mechanism"));
+            }
+            _ => {}
         }
-        let session = u64::try_from(realm.config.sasl.max_reauth_ms).ok().filter(|ms| *ms > 0);
-        let session = session.map(Duration::from_millis);
+        let left_ms = proven.until_ms.map(|until_ms| until_ms.saturating_sub(realm.env.wall_ms()));
+        // A lifetime of 0 would mean a session without an end.
+        if left_ms.is_some_and(|left_ms| left_ms <= 0) {
+            return Err(LoginRefusal::Token("has expired"));
+        }
+        let limit = secured::sasl_text(
+            &realm.config.layers,
+            &self.listener,
+            chosen.name(),
+            "connections.max.reauth.ms",
+        );
+        let limit_ms = limit.and_then(|text| text.trim().parse::<i64>().ok()).filter(|ms| *ms > 0);
+        let session_ms = left_ms.into_iter().chain(limit_ms).min();
+        let session =
+            session_ms.map(|ms| Duration::from_millis(ms.min(SESSION_MS_MAX).unsigned_abs()));
         self.ends_at = session.map(|session| realm.env.now() + session);
-        self.user = Some(user.clone());
+        let event = if self.user.is_some() { "session renewed" } else { "logged in" };
+        tracing::debug!(user = user.as_str(), mechanism = chosen.name(), session_ms, "{event}");
+        self.user = Some((user.clone(), chosen.kind));
         self.state = SaslState::Done;
-        Ok(SaslStep::Done { message, user, session })
+        Ok(SaslStep::Done { message, user, is_delegated: proven.is_delegated, session })
     }
 }

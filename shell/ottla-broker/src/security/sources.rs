@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use ottla_client::{ClientSecurity, Login, LoginMechanism};
+use ottla_client::{ClientSecurity, Login, LoginMechanism, TokenLogin};
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{Layers, SecurityProtocol, resolve};
 use ottla_env::Disk;
 use ottla_sasl::jaas;
+use ottla_sasl::oauth::OAUTHBEARER;
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 /// TLS and login with which a node of these settings connects to brokers.
@@ -21,10 +22,11 @@ pub fn security_towards_brokers(
 }
 
 /// The settings for connections to one listener of other nodes.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct PeerSource {
     tls: Option<TlsSettings>,
     login: Option<Login>,
+    token: Option<TokenLogin>,
 }
 
 impl PeerSource {
@@ -36,15 +38,20 @@ impl PeerSource {
         let tls =
             peer.protocol.has_tls().then(|| tls_settings(disk, layers, &peer.name, peer.protocol));
         let file = |path: &Path| disk.read_file(path, STORE_BYTES_MAX);
+        let token = own_token(disk, layers, peer)?;
+        let has_password = peer.protocol.has_login() && token.is_none();
         Ok(PeerSource {
             tls: tls.transpose()?.map(|settings| settings.or_system_roots(file)),
-            login: peer.protocol.has_login().then(|| own_login(layers, peer)).transpose()?,
+            login: has_password.then(|| own_login(layers, peer)).transpose()?,
+            token,
         })
     }
 
     pub(super) fn open(&self) -> Result<ClientSecurity, String> {
         let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
-        Ok(ClientSecurity::new(tls, self.login.clone()))
+        let mut security = ClientSecurity::new(tls, self.login.clone());
+        security.token.clone_from(&self.token);
+        Ok(security)
     }
 }
 
@@ -58,13 +65,33 @@ pub(super) fn tls_settings(
     TlsSettings::read(value, |path| disk.read_file(path, STORE_BYTES_MAX))
 }
 
+/// The source of this node's tokens, if it logs in to others by OAUTHBEARER.
+fn own_token(
+    disk: &impl Disk,
+    layers: &Layers,
+    peer: &PeerListener,
+) -> Result<Option<TokenLogin>, String> {
+    let mechanism = layers.set_value(peer.mechanism_key).unwrap_or_default();
+    if !peer.protocol.has_login() || !mechanism.trim().eq_ignore_ascii_case(OAUTHBEARER) {
+        return Ok(None);
+    }
+    let value = |key: &str| match key {
+        "sasl.mechanism" => Some(OAUTHBEARER.to_owned()),
+        _ => secured::sasl_text(layers, &peer.name, OAUTHBEARER, key),
+    };
+    let security = ClientSecurity::default().with_sasl(value, disk);
+    security
+        .map(|security| security.token)
+        .map_err(|fault| format!("nodes log in to each other here; {fault}"))
+}
+
 /// The user as which this node logs in to others.
 pub(super) fn own_login(layers: &Layers, peer: &PeerListener) -> Result<Login, String> {
     let name = resolve::broker_text(layers, peer.mechanism_key).unwrap_or_default();
     let name = name.trim().to_ascii_lowercase();
     let mechanism = LoginMechanism::by_name(&name).ok_or_else(|| {
         format!(
-            "nodes log in to each other here; set {} to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+            "nodes log in to each other here; set {} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             peer.mechanism_key
         )
     })?;

@@ -13,7 +13,10 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::plain;
 use ottla_sasl::scram::{ClientStart, ScramKeys, ScramMechanism};
 
-use crate::world::{Client, Node, Place, framed};
+use crate::world::{Client, Node, Place, framed, on_sim};
+
+mod delegation;
+mod oauth;
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
     user_ann=\"ann's password\" user_bob=\"b\";";
@@ -221,4 +224,32 @@ fn a_session_is_renewed_or_ends() {
 #[test]
 fn a_mistake_in_the_users_prevents_the_start() {
     everywhere!(mistakes_prevent_the_start);
+}
+
+/// The clock is simulated, so the times are exact.
+#[test]
+fn every_kind_of_failure_is_delayed() {
+    on_sim(async |place| {
+        let node = start(&place, &[("connection.failed.authentication.delay.ms", "5000")]).await;
+        for (version, mechanism) in
+            [(1, "GSSAPI"), (1, "PLAIN"), (1, "SCRAM-SHA-256"), (0, "PLAIN"), (0, "SCRAM-SHA-256")]
+        {
+            for user in ["ann", "nobody"] {
+                let (mut client, began) = (connect(&node).await, node.env.now());
+                let chosen = client
+                    .call(version, &SaslHandshakeRequest { mechanism: mechanism.into() })
+                    .await;
+                let message = plain::message(user, "wrong");
+                match (chosen.error_code, version) {
+                    (0, 0) => {
+                        client.send(&framed(&message)).await;
+                        assert!(client.is_closed().await);
+                    }
+                    (0, _) => assert_eq!(authenticate(&mut client, &message).await.error_code, 58),
+                    (code, _) => assert_eq!(code, 33),
+                }
+                assert_eq!((node.env.now() - began).as_secs(), 5, "{mechanism} v{version}");
+            }
+        }
+    });
 }

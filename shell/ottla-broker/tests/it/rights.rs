@@ -22,7 +22,7 @@ const PROTOCOLS: (&str, &str) = (
 const MECHANISM: (&str, &str) = ("sasl.enabled.mechanisms", "PLAIN");
 const USERS: (&str, &str) = (
     "listener.name.login.plain.sasl.jaas.config",
-    "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\";",
+    "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\" user_bob=\"a\";",
 );
 
 /// An ACL for all users and all names that begin with [`prefix`].
@@ -33,6 +33,7 @@ fn prefix(resource_type: AclResourceType) -> &'static str {
         AclResourceType::Topic => "orders",
         AclResourceType::Group => "billing",
         AclResourceType::TransactionalId => "pay",
+        AclResourceType::User | AclResourceType::DelegationToken => "carol",
         _ => CLUSTER_NAME,
     }
 }
@@ -43,6 +44,8 @@ struct Stage<E: Env> {
     client: Client<E>,
     /// The same client on the controller listener.
     controller: Client<E>,
+    /// Such a client with a login.
+    user: Client<E>,
 }
 
 impl<E: Env> Stage<E> {
@@ -57,6 +60,7 @@ impl<E: Env> Stage<E> {
             MECHANISM,
             USERS,
             ("super.users", "User:ann"),
+            ("delegation.token.secret.key", "secret"),
             ("node.id", "1"),
             ("listeners", &listeners),
             ("controller.listener.names", "CONTROLLER"),
@@ -67,13 +71,18 @@ impl<E: Env> Stage<E> {
         let node = place.start(&settings).await;
         let open = |port| Client::open(&place.env, (place.ip, port).into());
         let admin = as_ann(open(9094).await).await;
-        (node, Stage { admin, client: open(9092).await, controller: open(9093).await })
+        let user = logged_in(open(9094).await, "bob").await;
+        (node, Stage { admin, user, client: open(9092).await, controller: open(9093).await })
     }
 }
 
-async fn as_ann<E: Env>(mut client: Client<E>) -> Client<E> {
+async fn as_ann<E: Env>(client: Client<E>) -> Client<E> {
+    logged_in(client, "ann").await
+}
+
+async fn logged_in<E: Env>(mut client: Client<E>, user: &str) -> Client<E> {
     client.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await;
-    let auth_bytes = b"\0ann\0a"[..].into();
+    let auth_bytes = ottla_sasl::plain::message(user, "a").into();
     let answer =
         client.call(2, &SaslAuthenticateRequest { auth_bytes, ..Default::default() }).await;
     assert_eq!(answer.error_code, 0);
@@ -111,8 +120,14 @@ fn all_acls() -> Value {
 
 fn creations(grants: &[Grant]) -> Value {
     let creations = grants.iter().map(|(permission, operation, on)| {
+        let (name, pattern) = match on {
+            // The ids of tokens are random.
+            AclResourceType::DelegationToken => ("*".to_owned(), 3),
+            AclResourceType::User => (format!("User:{}", prefix(*on)), 4),
+            _ => (prefix(*on).to_owned(), 4),
+        };
         json!({
-            "resourceType": on.code(), "resourceName": prefix(*on), "resourcePatternType": 4,
+            "resourceType": on.code(), "resourceName": name, "resourcePatternType": pattern,
             "principal": "User:*", "host": "*",
             "operation": operation.code(), "permissionType": permission.code(),
         })

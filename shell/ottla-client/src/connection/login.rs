@@ -8,21 +8,49 @@ use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_sasl::oauth::OAUTHBEARER;
 use ottla_sasl::plain;
 use ottla_sasl::scram::{ClientStart, ScramMechanism, SecretBytes};
 
 use super::Connection;
+use crate::bearer::BearerLogin;
 use crate::error::{Error, Result};
 use crate::login::Login;
+use crate::security::{ClientSecurity, TokenLogin};
 
 /// Random bytes of the client's nonce.
 const NONCE_BYTES: usize = 26;
 
 impl<E: Env> Connection<E> {
     /// Logs in, as the first thing on a new connection. Returns the lifetime of the session in milliseconds; 0 if it has no end.
-    pub(super) async fn log_in(&self, login: &Login) -> Result<i64> {
-        let scram = login.mechanism.scram();
-        let mechanism = scram.map_or("PLAIN", ScramMechanism::name);
+    pub(super) async fn log_in(&self, security: &ClientSecurity) -> Result<i64> {
+        match (&security.token, &security.login) {
+            (Some(TokenLogin::Bearer(bearer)), _) => self.show_token(bearer).await,
+            (Some(TokenLogin::Delegation(login)), _) => self.prove_password(login, true).await,
+            (None, Some(login)) => self.prove_password(login, false).await,
+            (None, None) => Ok(0),
+        }
+    }
+
+    async fn show_token(&self, bearer: &BearerLogin) -> Result<i64> {
+        const DOING: &str = "log in with an OAuth token";
+        self.choose(OAUTHBEARER).await?;
+        let error = match self.send_message(DOING, bearer.message(&self.env).await?).await {
+            Ok(answer) if answer.auth_bytes.is_empty() => return Ok(answer.session_lifetime_ms),
+            // Kafka refuses a token with a message, and without an error code.
+            Ok(answer) => {
+                let message = String::from_utf8_lossy(&answer.auth_bytes);
+                Error::answer(ErrorCode::SaslAuthenticationFailed.code(), DOING, Some(&message))
+            }
+            Err(error) => error,
+        };
+        if !error.is_retriable() {
+            bearer.refused(self.env.wall_ms()).await;
+        }
+        Err(error)
+    }
+
+    async fn choose(&self, mechanism: &'static str) -> Result<()> {
         let request = SaslHandshakeRequest { mechanism: Str::from(mechanism) };
         let answer = self.call(&request, Duration::ZERO).await?;
         if answer.error_code == ErrorCode::IllegalSaslState.code() {
@@ -36,34 +64,45 @@ impl<E: Env> Connection<E> {
             let names: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
             format!("log in by {mechanism}; the broker offers {}", names.join(", "))
         };
-        Error::check(answer.error_code, offered, None)?;
+        Error::check(answer.error_code, offered, None)
+    }
+
+    async fn prove_password(&self, login: &Login, is_token: bool) -> Result<i64> {
+        let scram = login.mechanism.scram();
+        if is_token && scram.is_none() {
+            return Err(Error::Invalid(
+                "a delegation token needs SCRAM-SHA-256 or SCRAM-SHA-512".to_owned(),
+            ));
+        }
+        self.choose(scram.map_or("PLAIN", ScramMechanism::name)).await?;
+        let doing = &format!("log in as {:?}", login.user);
         let Some(scram) = scram else {
             let answer =
-                self.send_message(login, plain::message(&login.user, &login.password)).await?;
+                self.send_message(doing, plain::message(&login.user, &login.password)).await?;
             return Ok(answer.session_lifetime_ms);
         };
         let mut random = [0; NONCE_BYTES];
         self.env.fill_random(&mut random);
         let start = ClientStart::new(scram, &login.user, &SecretBytes(random.to_vec()).text());
+        let start = if is_token { start.with_token() } else { start };
         let refused =
             |refusal| Error::Invalid(format!("cannot log in to {}: {refusal}", self.address));
-        let challenge = self.send_message(login, start.message.clone().into_bytes()).await?;
+        let challenge = self.send_message(doing, start.message.clone().into_bytes()).await?;
         let last = start.prove(&login.password, &challenge.auth_bytes).map_err(refused)?;
-        let answer = self.send_message(login, last.message.clone().into_bytes()).await?;
+        let answer = self.send_message(doing, last.message.clone().into_bytes()).await?;
         last.check(&answer.auth_bytes).map_err(refused)?;
         Ok(answer.session_lifetime_ms)
     }
 
     async fn send_message(
         &self,
-        login: &Login,
+        doing: &str,
         message: Vec<u8>,
     ) -> Result<SaslAuthenticateResponse> {
         let request =
             SaslAuthenticateRequest { auth_bytes: Bytes::from(message), ..Default::default() };
         let answer = self.call(&request, Duration::ZERO).await?;
-        let doing = || format!("log in as {:?}", login.user);
-        Error::check(answer.error_code, doing, answer.error_message.as_deref())?;
+        Error::check(answer.error_code, || doing.to_owned(), answer.error_message.as_deref())?;
         Ok(answer)
     }
 }

@@ -75,11 +75,15 @@ fn exit_of(error: &Error) -> Exit {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::GroupIdNotFound
+            | ErrorCode::DelegationTokenNotFound
             | ErrorCode::TransactionalIdNotFound => Exit::NotFound,
             ErrorCode::TopicAuthorizationFailed
             | ErrorCode::TransactionalIdAuthorizationFailed
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::DelegationTokenAuthorizationFailed
+            | ErrorCode::DelegationTokenOwnerMismatch
+            | ErrorCode::DelegationTokenRequestNotAllowed
             | ErrorCode::SaslAuthenticationFailed => Exit::Denied,
             ErrorCode::RequestTimedOut => Exit::TimedOut,
             _ => Exit::Failed,

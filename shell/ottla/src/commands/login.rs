@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use ottla_client::{ClientSecurity, Login, LoginMechanism};
+use ottla_client::ClientSecurity;
 use ottla_config::{SecurityProtocol, parse};
 use ottla_env::{Disk as _, os};
-use ottla_sasl::jaas;
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 use super::Failure;
+use crate::image_security::{JAAS, jaas_file};
 use crate::output;
 
 /// Largest file that is read.
@@ -52,26 +52,21 @@ fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, St
     let file = |path: &Path| os::OsDisk.read_file(path, STORE_BYTES_MAX);
     let tls = || ClientTls::new(&TlsSettings::read(&value, file)?.or_system_roots(file));
     let tls = protocol.has_tls().then(tls).transpose()?;
-    let login = protocol.has_login().then(|| login(&value)).transpose()?;
-    Ok(ClientSecurity::new(tls, login))
-}
-
-fn login(value: impl Fn(&str) -> Option<String>) -> Result<Login, String> {
-    let mechanism = value("sasl.mechanism").unwrap_or_default();
-    let mechanism = LoginMechanism::by_name(&mechanism).ok_or_else(|| {
-        format!("set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not to {mechanism:?}")
-    })?;
-    let module = value("sasl.jaas.config").ok_or("sasl.jaas.config is missing")?;
-    let module = jaas::module(&module).map_err(|fault| format!("sasl.jaas.config: {fault}"))?;
-    let option = |name: &str| {
-        let found = module.option(name).map(str::to_owned);
-        found.ok_or_else(|| format!("sasl.jaas.config has no {name}"))
+    let security = ClientSecurity::new(tls, None);
+    if !protocol.has_login() {
+        return Ok(security);
+    }
+    let module = match value(JAAS) {
+        None => jaas_file::client_module(&value("sasl.mechanism").unwrap_or_default())?,
+        own => own,
     };
-    Ok(Login { mechanism, user: option("username")?, password: option("password")? })
+    security.with_sasl(|key| if key == JAAS { module.clone() } else { value(key) }, &os::OsDisk)
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::{Login, LoginMechanism};
+
     use super::*;
 
     fn of(text: &str) -> Result<Option<Login>, String> {

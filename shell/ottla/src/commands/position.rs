@@ -98,7 +98,7 @@ fn time_position(text: &str) -> Result<Position, String> {
     })
 }
 
-fn ago_ms(text: &str) -> Result<i64, String> {
+pub(super) fn ago_ms(text: &str) -> Result<i64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match &text[digits.len()..] {
         "ms" => 1,

@@ -148,3 +148,9 @@ impl Guarded for SaslAuthenticateRequest {
         Admitted::All
     }
 }
+
+impl Guarded for ottla_protocol::messages::DescribeDelegationTokenRequest {
+    fn admit(&mut self, _: &RequestAccess) -> Admitted<Self::Response> {
+        Admitted::All
+    }
+}

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::machine::ControllerMachine;
 use super::{ControllerDriver, Decided, Submission};
 use crate::drivers::raft::{QuorumView, Unplaced};
+use crate::users;
 
 /// Pause before a new leader retries to become the active controller, and before a failed timer is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -178,7 +179,8 @@ impl<E: Env> ControllerDriver<E> {
                 );
                 ErrorCode::KafkaStorageError
             })?;
-            self.step(&mut machine, ControllerCommand::Bootstrap(formatted)).await?;
+            let first = [users::first_records(&self.env, &self.config.get()), formatted].concat();
+            self.step(&mut machine, ControllerCommand::Bootstrap(first)).await?;
         }
         Ok(machine)
     }

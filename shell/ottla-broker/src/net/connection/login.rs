@@ -100,24 +100,26 @@ impl<E: Env> ClientConnection<E> {
             };
         }
         self.settle().await?;
-        let (answer, failure) = self.answer_login(frame)?;
-        if failure.is_some() {
+        // Boxed, because a login is large and would be part of every connection's future.
+        let answered = Box::pin(self.answer_login(frame)).await;
+        if matches!(answered, Ok((_, Some(_))) | Err(ConnectionEnd::LoginFailed(_))) {
             // Slows down a client that guesses passwords.
             let delay = self.node.config.get().sasl.failed_delay_ms.unsigned_abs();
             self.node.env.sleep(Duration::from_millis(delay.into())).await;
         }
+        let (answer, failure) = answered?;
         self.socket.outgoing.push(answer.chunks, answer.length);
         self.active_at = self.node.env.now();
         failure.map_or(Ok(None), |failure| Err(ConnectionEnd::LoginFailed(failure)))
     }
 
-    fn answer_login(
+    async fn answer_login(
         &mut self,
         frame: Bytes,
     ) -> Result<(EncodedResponse, Option<LoginFailure>), ConnectionEnd> {
         let login = self.login.as_deref().expect("the caller has checked it");
         if login.session.chosen().is_some_and(|chosen| chosen.is_bare) {
-            let (message, failure) = match self.log_in(&frame) {
+            let (message, failure) = match self.log_in(&frame).await {
                 Ok((message, _)) => (message, None),
                 // No answer of the oldest protocol tells of a failure.
                 Err(failure) => return Err(ConnectionEnd::LoginFailed(failure)),
@@ -131,7 +133,7 @@ impl<E: Env> ClientConnection<E> {
             ApiKey::ApiVersions => api_versions::serve(&self.node, &self.context, request.body)
                 .map(|answer| (answer, None)),
             ApiKey::SaslHandshake => self.handshake(request.body),
-            ApiKey::SaslAuthenticate => self.authenticate(request.body),
+            ApiKey::SaslAuthenticate => self.authenticate(request.body).await,
             key => return Err(ConnectionEnd::NotLoggedIn(key)),
         };
         answered.map_err(ConnectionEnd::Refused)
@@ -153,9 +155,9 @@ impl<E: Env> ClientConnection<E> {
         Ok((answer, failure))
     }
 
-    fn authenticate(&mut self, body: Bytes) -> LoginAnswer {
+    async fn authenticate(&mut self, body: Bytes) -> LoginAnswer {
         let asked: SaslAuthenticateRequest = body::read(body, self.context.version)?;
-        let (response, failure) = match self.log_in(&asked.auth_bytes) {
+        let (response, failure) = match self.log_in(&asked.auth_bytes).await {
             Ok((auth_bytes, session)) => {
                 let session = session.map_or(0, |session| session.as_millis());
                 let response = SaslAuthenticateResponse {
@@ -186,7 +188,7 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Takes a message of the mechanism. Returns the server's message, and how long the session lasts.
-    fn log_in(&mut self, message: &[u8]) -> Result<(Bytes, Option<Duration>), LoginFailure> {
+    async fn log_in(&mut self, message: &[u8]) -> Result<(Bytes, Option<Duration>), LoginFailure> {
         let ClientConnection { node, context, login, limits, .. } = self;
         let login = login.as_mut().expect("the caller has checked it");
         let mechanism = login.session.chosen().map_or("none", ChosenMechanism::name);
@@ -198,10 +200,11 @@ impl<E: Env> ClientConnection<E> {
             image: Some(&image),
             secret: SecretBytes(node.identity.directory_id.0.to_vec()),
         };
-        match login.session.step(&realm, message) {
+        match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),
-            Ok(SaslStep::Done { message, user, session }) => {
-                context.principal = Principal::user(user);
+            Ok(SaslStep::Done { message, user, is_delegated, session }) => {
+                context.principal =
+                    Principal { token_authenticated: is_delegated, ..Principal::user(user) };
                 *limits = login.later;
                 Ok((message.into(), session))
             }

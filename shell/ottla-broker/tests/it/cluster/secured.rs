@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::{
-    Client, ClientOptions, Lane, Login, LoginMechanism, ProducerRecord, Target, TransactionOptions,
-    TransactionWriter,
+    Admin, Client, ClientOptions, Lane, Login, LoginMechanism, ProducerRecord, Target, TokenLogin,
+    TransactionOptions, TransactionWriter,
 };
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
+use ottla_protocol::ErrorCode;
 
 use super::{Cluster, create_request};
 use crate::tls::{security, store, values};
@@ -121,5 +123,49 @@ fn a_node_without_the_right_login_stays_out() {
             assert!(error.to_string().contains(fault), "{error}");
         }
         cluster.try_start(1, &usual).await.unwrap();
+    });
+}
+
+/// Goal: nodes log in to the controller with OAuth tokens that expire, and forward requests about tokens and stores.
+#[test]
+fn tokens_work_across_a_cluster() {
+    Cluster::new(4, &["controller", "broker", "broker", "broker"]).run(async |cluster| {
+        let mut settings = settings("OAUTHBEARER");
+        let own =
+            "a.Module required unsecuredLoginStringClaim_sub=node unsecuredLoginLifetimeSeconds=5;";
+        settings.extend([
+            ("listener.name.controller.sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("listener.name.controller.oauthbearer.sasl.jaas.config", own),
+            ("ottla.oauthbearer.allow.unsecured", "true"),
+            ("delegation.token.secret.key", "s"),
+        ]);
+        let nodes = cluster.start_with(&settings).await;
+        let admin = Admin::new(client(cluster, &nodes[1], LoginMechanism::Plain).await.unwrap());
+        let token = admin.create_token(None, &[], None).await.unwrap();
+        assert_eq!(token.owner.as_str(), "node");
+        let login = Login {
+            mechanism: LoginMechanism::Scram256,
+            user: token.id.to_string(),
+            password: token.hmac.password(),
+        };
+        let security = security("ca.crt", "").with_token(TokenLogin::Delegation(login));
+        let options = ClientOptions::new(&nodes[2].address.to_string());
+        let connect =
+            || Client::connect_with(cluster.client.clone(), options.clone(), security.clone());
+        let holder = connect().await.unwrap();
+        commit_everywhere(holder.clone(), 4).await;
+        let refused = Admin::new(holder).renew_token(&token.hmac, None).await.unwrap_err();
+        assert_eq!(refused.code(), Some(ErrorCode::DelegationTokenRequestNotAllowed));
+        admin.expire_token(&token.hmac, None).await.unwrap();
+        assert_eq!(
+            connect().await.err().unwrap().code(),
+            Some(ErrorCode::SaslAuthenticationFailed)
+        );
+
+        let change =
+            ConfigChange::Set("listener.name.plaintext.ssl.keystore.key".into(), "damaged".into());
+        let refused =
+            admin.alter_configs(&Resource::Broker(Some(3)), &[change], false).await.unwrap_err();
+        assert!(refused.to_string().contains("it has no private key"), "{refused}");
     });
 }

@@ -4,7 +4,7 @@
 //! `requests.json` has the requests; an API that is not there gets one with default values. Their fields:
 //!
 //! - `from`, `to`: the versions, if not all. `controller`: only for controller listeners, or only for the others.
-//! - `cases`: the cases of the table that apply.
+//! - `cases`: the cases of the table that apply. `login`: the client has logged in.
 //! - `errorsFrom`: the first version whose answer can report the denial. Earlier answers must be empty.
 //! - `creates`: the topic `$new` exists, and `$id` is its id. Otherwise `$new` is unused, and `$id` belongs to `orders`.
 
@@ -66,6 +66,8 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
         "v3AndBelowTopics": [{"name": "orders", "partitions": [0]}],
     });
     admin.ask(ApiKey::AddPartitionsToTxn, 3, &add).await;
+    let token = json!({"ownerPrincipalType": "User", "ownerPrincipalName": "carol"});
+    admin.ask(ApiKey::CreateDelegationToken, 3, &token).await;
     topic_id
 }
 
@@ -105,7 +107,8 @@ impl<E: Env> Matrix<E> {
                 {
                     untried.remove(&version);
                     let body = self.body(&sample).await;
-                    let Stage { client, controller, .. } = &mut self.stage;
+                    let Stage { client, controller, user, .. } = &mut self.stage;
+                    let client = if sample["login"] == true { user } else { client };
                     let client = if is_controller { controller } else { client };
                     let answer = client.ask(key, version, &body).await;
                     let is_right = match missing {
@@ -158,7 +161,8 @@ fn trials(needed: &[Right]) -> Vec<(Vec<Grant>, Option<Right>)> {
     ];
     trials.dedup();
     for right in needed {
-        let all = [Topic, Group, TransactionalId, Cluster].map(|on| (Allow, All, on));
+        let all = [Topic, Group, TransactionalId, Cluster, right.resource_type]
+            .map(|on| (Allow, All, on));
         let grants = all.into_iter().chain([own(Deny, right)]).chain(instead(Deny, right));
         trials.push((grants.collect(), Some(*right)));
     }
@@ -166,7 +170,7 @@ fn trials(needed: &[Right]) -> Vec<(Vec<Grant>, Option<Right>)> {
 }
 
 fn is_served(needed: &[Right], answer: &Value) -> bool {
-    let is_denial = |code: &i64| [29, 30, 31, 53].contains(code);
+    let is_denial = |code: &i64| [29, 30, 31, 53, 65].contains(code);
     !errors(answer).iter().any(is_denial) && !needed.iter().any(|right| is_denied(right, answer))
 }
 

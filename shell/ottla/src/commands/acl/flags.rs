@@ -17,7 +17,7 @@ pub(super) struct AclGrant {
     #[command(flatten)]
     resources: AclResources,
     /// Operations, separated by commas: read, write, create, delete, alter, describe, describe-configs,
-    /// alter-configs, cluster-action, idempotent-write, all.
+    /// alter-configs, cluster-action, idempotent-write, create-tokens, describe-tokens, all.
     #[arg(long, value_delimiter = ',', value_parser = operation)]
     operation: Vec<AclOperation>,
     /// The rights of a producer: write, describe and create on topics; write and describe on transactional ids.
@@ -140,6 +140,12 @@ struct AclResources {
     /// A transactional id, or '*' for all. May be repeated.
     #[arg(long, value_name = "NAME", group = "named")]
     transactional_id: Vec<String>,
+    /// A user as the owner of delegation tokens, or '*' for all. May be repeated.
+    #[arg(long, value_name = "USER", group = "named", value_parser = owner)]
+    token_owner: Vec<String>,
+    /// The id of a delegation token, or '*' for all. May be repeated.
+    #[arg(long, value_name = "ID", group = "named")]
+    token: Vec<String>,
     /// The cluster.
     #[arg(long)]
     cluster: bool,
@@ -151,8 +157,13 @@ struct AclResources {
 impl AclResources {
     fn patterns(&self) -> Vec<(AclResourceType, AclPatternType, Str)> {
         let kind = if self.prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal };
-        let named =
-            [(Topic, &self.topic), (Group, &self.group), (TransactionalId, &self.transactional_id)];
+        let named = [
+            (Topic, &self.topic),
+            (Group, &self.group),
+            (TransactionalId, &self.transactional_id),
+            (AclResourceType::User, &self.token_owner),
+            (AclResourceType::DelegationToken, &self.token),
+        ];
         let named = named.into_iter().flat_map(|(resource_type, names)| {
             names.iter().map(move |name| (resource_type, kind, Str::from(name)))
         });
@@ -172,6 +183,12 @@ fn principal(text: &str) -> Result<Str, &'static str> {
         "" => Err("the name is empty"),
         name => Ok(format!("User:{name}").into()),
     }
+}
+
+/// The resource of a user has the name of its principal.
+fn owner(text: &str) -> Result<String, &'static str> {
+    let name = principal(text)?;
+    Ok(if name.as_str() == "User:*" { WILDCARD } else { &name }.to_owned())
 }
 
 /// Takes `describe-configs`, and Kafka's `DescribeConfigs` and `DESCRIBE_CONFIGS`.

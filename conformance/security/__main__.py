@@ -1,0 +1,23 @@
+"""`python -m security [PART...]` starts the binary $OTTLA and prints one line `ok` or `not ok` per check.
+
+The clients are those that `cargo xtask conformance` installs.
+"""
+
+import pathlib
+import sys
+import tempfile
+
+from . import canaries, certificates, clients, logins, report, tokens
+from .node import Node
+
+PARTS = {"clients": clients.run, "certificates": certificates.run, "logins": logins.run, "tokens": tokens.run, "canaries": canaries.run}
+
+with tempfile.TemporaryDirectory() as folder:
+    node = Node(pathlib.Path(folder))
+    try:
+        node.await_start()
+        for part in sys.argv[1:] or PARTS:
+            PARTS[part](node)
+    finally:
+        node.stop()
+sys.exit(bool(report.failures))

@@ -1,0 +1,7 @@
+//! See `ottla_fuzz::target::logins`.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_fuzz::target::logins::BEARER;
+
+fuzz_target!(init: BEARER.begin(), |data: &[u8]| BEARER.execute(data));

@@ -1,0 +1,25 @@
+//! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): a client shows a JSON web token, and the server checks it with the public
+//! keys of its issuer.
+
+mod jwks;
+mod jwt;
+mod message;
+
+pub use jwks::IssuerKeys;
+pub use jwt::{ClaimRules, TokenHolder, WebToken, unsecured_token};
+pub use message::{BearerMessage, message};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+/// The name of the mechanism.
+pub const OAUTHBEARER: &str = "OAUTHBEARER";
+
+/// RFC 7515 forbids padding, but some issuers write it.
+fn decode64(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+fn encode64(bytes: impl AsRef<[u8]>) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
+}

@@ -1,0 +1,161 @@
+//! JSON web tokens (RFC 7519). A server reads the claims only after it has checked the signature. Keys and URLs in a
+//! token's header are never used.
+
+use serde_json::{Value, json};
+
+use super::{IssuerKeys, decode64, encode64};
+use crate::LoginRefusal::{self, Token};
+
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+const USER_BYTES_MAX: usize = 1024;
+/// Most values in the header and in the claims. Parsed JSON is far larger than its text.
+const HEADER_VALUES_MAX: usize = 32;
+const CLAIM_VALUES_MAX: usize = 4096;
+const NO_JWT: LoginRefusal = Token("is not a JSON web token");
+
+/// A token that nobody has checked yet.
+pub struct WebToken<'a> {
+    header: Value,
+    /// Header and claims as they were sent.
+    signed: &'a str,
+    claims: &'a str,
+    signature: Vec<u8>,
+}
+
+/// The claims that a server wants.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimRules {
+    /// `None` accepts every issuer.
+    pub issuer: Option<String>,
+    /// A token must name one of them. An empty list accepts every audience.
+    pub audiences: Vec<String>,
+    /// The claim with the user's name.
+    pub user_claim: String,
+    pub clock_skew_ms: i64,
+}
+
+/// The user of an accepted token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenHolder {
+    pub user: String,
+    /// Milliseconds since 1970, later than the check.
+    pub session_end_ms: i64,
+}
+
+impl<'a> WebToken<'a> {
+    /// # Errors
+    /// If the text is not `header.claims.signature`.
+    pub fn parse(text: &'a str) -> Result<WebToken<'a>, LoginRefusal> {
+        if text.len() > TOKEN_BYTES_MAX {
+            return Err(Token("is larger than 64 KiB"));
+        }
+        let (signed, signature) = text.rsplit_once('.').ok_or(NO_JWT)?;
+        let (header, claims) = signed.split_once('.').ok_or(NO_JWT)?;
+        let header = object(header, HEADER_VALUES_MAX)?;
+        if header.get("crit").is_some() {
+            return Err(Token("has critical extensions, which are not supported"));
+        }
+        Ok(WebToken { header, signed, claims, signature: decode64(signature).ok_or(NO_JWT)? })
+    }
+
+    /// Checks the signature, then the claims. `now_ms` counts from 1970.
+    ///
+    /// # Errors
+    /// If either is wrong.
+    pub fn check(
+        &self,
+        keys: &IssuerKeys,
+        rules: &ClaimRules,
+        now_ms: i64,
+    ) -> Result<TokenHolder, LoginRefusal> {
+        self.check_signature(keys)?;
+        let claims = object(self.claims, CLAIM_VALUES_MAX)?;
+        time_ms(&claims, "iat")?.ok_or(Token("has no time of issue (iat)"))?;
+        rules.check(&claims, now_ms)
+    }
+
+    /// Whether newer keys of the issuer might accept a signature that these refuse.
+    pub fn needs_other_key(&self, keys: &IssuerKeys) -> bool {
+        !self.signature.is_empty() && self.check_signature(keys).is_err()
+    }
+
+    /// Checks the claims of a token without a signature. Everybody can make such a token.
+    ///
+    /// # Errors
+    /// If they are wrong, or the token has a signature: its sender believes that it is checked.
+    pub fn check_unsecured(
+        &self,
+        rules: &ClaimRules,
+        now_ms: i64,
+    ) -> Result<TokenHolder, LoginRefusal> {
+        if self.header["alg"] != "none" || !self.signature.is_empty() {
+            return Err(Token("is signed; set sasl.oauthbearer.jwks.endpoint.url to check it"));
+        }
+        rules.check(&object(self.claims, CLAIM_VALUES_MAX)?, now_ms)
+    }
+
+    /// The unchecked expiry, for a client that holds the token.
+    pub fn expires_at_ms(&self) -> Option<i64> {
+        time_ms(&object(self.claims, CLAIM_VALUES_MAX).ok()?, "exp").ok()?
+    }
+
+    fn check_signature(&self, keys: &IssuerKeys) -> Result<(), LoginRefusal> {
+        if self.signature.is_empty() {
+            return Err(Token("has no signature"));
+        }
+        let algorithm = self.header["alg"].as_str().ok_or(NO_JWT)?;
+        keys.verify(self.header["kid"].as_str(), algorithm, self.signed.as_bytes(), &self.signature)
+    }
+}
+
+impl ClaimRules {
+    fn check(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, LoginRefusal> {
+        let expiry_ms = time_ms(claims, "exp")?.ok_or(Token("has no expiry (exp)"))?;
+        // The session of a token that only the skew lets in lasts for the rest of the skew.
+        let ends = [expiry_ms, expiry_ms.saturating_add(self.clock_skew_ms)];
+        let session_end_ms =
+            ends.into_iter().find(|end| *end > now_ms).ok_or(Token("has expired"))?;
+        if time_ms(claims, "nbf")? > Some(now_ms.saturating_add(self.clock_skew_ms)) {
+            return Err(Token("is not valid yet; check the clocks"));
+        }
+        if self.issuer.as_ref().is_some_and(|issuer| claims["iss"] != *issuer) {
+            return Err(Token("is not from sasl.oauthbearer.expected.issuer"));
+        }
+        let named =
+            claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        let is_named = |audience: &String| named.iter().any(|one| one == audience);
+        if !self.audiences.is_empty() && !self.audiences.iter().any(is_named) {
+            return Err(Token("is not for sasl.oauthbearer.expected.audience"));
+        }
+        match claims[&self.user_claim].as_str() {
+            Some(user) if !user.trim().is_empty() && user.len() <= USER_BYTES_MAX => {
+                Ok(TokenHolder { user: user.to_owned(), session_end_ms })
+            }
+            _ => Err(Token("names no user; check sasl.oauthbearer.sub.claim.name")),
+        }
+    }
+}
+
+/// A token without a signature, for development.
+pub fn unsecured_token(claims: &[(String, String)], now_ms: i64, lifetime_seconds: u32) -> String {
+    let mut all = json!({"iat": now_ms / 1000, "exp": now_ms / 1000 + i64::from(lifetime_seconds)});
+    for (name, value) in claims {
+        all[name] = value.as_str().into();
+    }
+    format!("{}.{}.", encode64(r#"{"alg":"none"}"#), encode64(all.to_string()))
+}
+
+fn object(part: &str, values_max: usize) -> Result<Value, LoginRefusal> {
+    let bytes = decode64(part).ok_or(NO_JWT)?;
+    if bytes.iter().filter(|byte| b"{[,".contains(byte)).count() > values_max {
+        return Err(Token("has too many values"));
+    }
+    serde_json::from_slice(&bytes).ok().filter(Value::is_object).ok_or(NO_JWT)
+}
+
+/// Times are seconds, and may have a fraction.
+fn time_ms(claims: &Value, name: &str) -> Result<Option<i64>, LoginRefusal> {
+    let Some(time) = claims.get(name) else { return Ok(None) };
+    let seconds = time.as_f64().ok_or(Token("has a time that is not a number"))?;
+    Ok(Some((seconds * 1000.0) as i64))
+}

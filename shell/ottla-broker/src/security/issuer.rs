@@ -1,0 +1,191 @@
+//! Checks the OAuth tokens of one listener, and keeps the public keys of their issuer current. The last keys stay in
+//! use while the issuer cannot be reached.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::issuer::{DOCUMENT_BYTES_MAX, IssuerUrl};
+use ottla_config::parse::text::{self, Unmarked};
+use ottla_config::{Layers, list, secured};
+use ottla_env::{Disk, Env, MonoTime};
+use ottla_sasl::oauth::{ClaimRules, IssuerKeys, OAUTHBEARER, TokenHolder, WebToken};
+use ottla_sasl::{LoginRefusal, jaas};
+use parking_lot::Mutex;
+
+const URL_KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const UNSECURED_KEY: &str = "ottla.oauthbearer.allow.unsecured";
+
+/// The issuer that a listener trusts. Its settings never change while the node runs.
+pub(crate) struct TokenIssuer {
+    rules: ClaimRules,
+    /// `None` if the listener accepts unsecured tokens.
+    feed: Option<KeyFeed>,
+}
+
+struct KeyFeed {
+    url: IssuerUrl,
+    refresh: Duration,
+    pause_min: Duration,
+    pause_max: Duration,
+    keys: Mutex<Arc<IssuerKeys>>,
+    /// Held during a fetch, so that many logins cause one.
+    last: tokio::sync::Mutex<Option<KeyFetch>>,
+}
+
+struct KeyFetch {
+    ended_at: MonoTime,
+    /// Doubles with each fetch that brings nothing new, so that strangers cannot make this node flood the issuer.
+    pause: Duration,
+    fault: Option<String>,
+}
+
+impl TokenIssuer {
+    /// Reads the settings, and the keys if they are in a file.
+    ///
+    /// # Errors
+    /// If signature, issuer or audience would go unchecked, and no setting allows that.
+    pub(super) fn open(
+        disk: &impl Disk,
+        layers: &Layers,
+        listener: &str,
+    ) -> Result<TokenIssuer, String> {
+        let value = |key: &str| {
+            let text = secured::sasl_text(layers, listener, OAUTHBEARER, key)?;
+            Some(text.trim().to_owned()).filter(|text| !text.is_empty())
+        };
+        let own = |key: &str| value(&format!("sasl.oauthbearer.{key}"));
+        let is_on =
+            |text: Option<String>| text.is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        let number = |key| own(key).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0).max(0);
+        let audiences = own("expected.audience").unwrap_or_default();
+        let audiences = list::elements(&audiences).into_iter().filter(|one| !one.is_empty());
+        let rules = ClaimRules {
+            issuer: own("expected.issuer"),
+            audiences: audiences.map(str::to_owned).collect(),
+            user_claim: own("sub.claim.name").ok_or("sasl.oauthbearer.sub.claim.name is empty")?,
+            clock_skew_ms: number("clock.skew.seconds").saturating_mul(1000),
+        };
+        let Some(url) = value(URL_KEY) else {
+            return is_on(value(UNSECURED_KEY)).then_some(TokenIssuer { rules, feed: None }).ok_or_else(|| {
+                format!("OAUTHBEARER needs the keys of the issuer; set {URL_KEY}, or for tests {UNSECURED_KEY}=true")
+            });
+        };
+        for (claim, is_missing) in
+            [("issuer", rules.issuer.is_none()), ("audience", rules.audiences.is_empty())]
+        {
+            if is_missing && !is_on(own(&format!("allow.unverified.{claim}"))) {
+                return Err(format!(
+                    "OAUTHBEARER would accept tokens of every {claim}; set sasl.oauthbearer.expected.{claim}, \
+                     or sasl.oauthbearer.allow.unverified.{claim}=true"
+                ));
+            }
+        }
+        // As in Kafka, the truststore for the issuer is an option of the login module.
+        let module = value("sasl.jaas.config").map(|text| jaas::module(&text)).transpose();
+        let module = module.map_err(|fault| format!("sasl.jaas.config: {fault}"))?;
+        let ssl = |key: &str| module.as_ref()?.option(key).map(str::to_owned);
+        let url =
+            IssuerUrl::parse(&url, ssl, disk).map_err(|fault| format!("{URL_KEY}: {fault}"))?;
+        let keys = first_keys(disk, &url).map_err(|fault| format!("{URL_KEY}: {url}: {fault}"))?;
+        let time = |key| Duration::from_millis(number(key).unsigned_abs().max(1));
+        let feed = KeyFeed {
+            refresh: if matches!(url, IssuerUrl::File(_)) {
+                Duration::ZERO
+            } else {
+                time("jwks.endpoint.refresh.ms")
+            },
+            url,
+            pause_min: time("jwks.endpoint.retry.backoff.ms"),
+            pause_max: time("jwks.endpoint.retry.backoff.max.ms"),
+            keys: Mutex::new(Arc::new(keys)),
+            last: tokio::sync::Mutex::default(),
+        };
+        Ok(TokenIssuer { rules, feed: Some(feed) })
+    }
+
+    pub(super) fn is_unsecured(&self) -> bool {
+        self.feed.is_none()
+    }
+
+    /// Checks a token. If no known key fits, the issuer may have a new one: the login then waits for a fetch.
+    pub(super) async fn check<E: Env>(
+        &self,
+        env: &E,
+        token: &str,
+    ) -> Result<TokenHolder, LoginRefusal> {
+        let token = WebToken::parse(token)?;
+        let Some(feed) = &self.feed else {
+            return token.check_unsecured(&self.rules, env.wall_ms());
+        };
+        let keys = feed.keys();
+        match token.check(&keys, &self.rules, env.wall_ms()) {
+            Err(refusal) if token.needs_other_key(&keys) => {
+                let fault = feed.fetch_after(env, Duration::ZERO).await;
+                match feed.keys() {
+                    newer if newer != keys => token.check(&newer, &self.rules, env.wall_ms()),
+                    _ if fault.is_some() => Err(LoginRefusal::Token(
+                        "fits no known key, and the issuer's keys cannot be fetched",
+                    )),
+                    _ => Err(refusal),
+                }
+            }
+            checked => checked,
+        }
+    }
+
+    /// Fetches the keys if that is due. Returns the fault of the last fetch.
+    pub(super) async fn refresh<E: Env>(&self, env: &E) -> Option<String> {
+        let feed = self.feed.as_ref()?;
+        let fault = feed.fetch_after(env, feed.refresh).await?;
+        Some(format!("cannot use the token issuer's keys at {}, and retries: {fault}", feed.url))
+    }
+}
+
+impl KeyFeed {
+    fn keys(&self) -> Arc<IssuerKeys> {
+        Arc::clone(&self.keys.lock())
+    }
+
+    /// Fetches the keys unless they are younger than `age`, or the pause lasts. Returns the fault of the last fetch.
+    async fn fetch_after<E: Env>(&self, env: &E, age: Duration) -> Option<String> {
+        let asked_at = env.now();
+        let mut last = self.last.lock().await;
+        if let Some(KeyFetch { ended_at, pause, fault }) = &*last {
+            let wait = if fault.is_some() { *pause } else { age.max(*pause) };
+            if asked_at <= *ended_at || asked_at - *ended_at < wait {
+                return fault.clone();
+            }
+        }
+        let mut pause = last.as_ref().map_or(self.pause_min, |last| last.pause.saturating_mul(2));
+        let fetched = self.url.fetch(env, None).await.and_then(|(status, bytes)| match status {
+            200 => read_keys(&bytes),
+            _ => Err(format!("HTTP status {status}; check {URL_KEY}")),
+        });
+        // An empty set counts too: the issuer has withdrawn its keys.
+        let fault = fetched.map_or_else(Some, |keys| {
+            let fault = keys.is_empty().then(|| NO_KEY.to_owned());
+            if *self.keys() != keys {
+                tracing::info!("loaded the token issuer's keys from {}", self.url);
+                *self.keys.lock() = Arc::new(keys);
+                pause = self.pause_min;
+            }
+            fault
+        });
+        let fetch = KeyFetch { ended_at: env.now(), pause: pause.min(self.pause_max), fault };
+        last.insert(fetch).fault.clone()
+    }
+}
+
+/// A wrong file prevents the start. An issuer on the network may start later than this node.
+fn first_keys(disk: &impl Disk, url: &IssuerUrl) -> Result<IssuerKeys, String> {
+    let IssuerUrl::File(path) = url else { return Ok(IssuerKeys::default()) };
+    let keys =
+        read_keys(&disk.read_file(path, DOCUMENT_BYTES_MAX).map_err(|error| error.to_string())?)?;
+    if keys.is_empty() { Err(NO_KEY.to_owned()) } else { Ok(keys) }
+}
+
+fn read_keys(bytes: &[u8]) -> Result<IssuerKeys, String> {
+    IssuerKeys::parse(&text::decode("", bytes, Unmarked::Utf8).map_err(|error| error.message)?)
+}
+
+const NO_KEY: &str = "it has no signing key of the types RSA, P-256, P-384 or Ed25519";

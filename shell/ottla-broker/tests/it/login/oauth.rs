@@ -1,0 +1,187 @@
+//! OAUTHBEARER in simulated time: sessions that end, keys that change, an issuer that fails. `conformance/security`
+//! has the bad tokens.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use ottla_client::{BearerLogin, ClientOptions, ClientSecurity, Connection, TokenLogin};
+use ottla_env::sim::SimEnv;
+use ottla_env::{Disk as _, Env, Listener as _};
+use ottla_protocol::messages::SaslHandshakeRequest;
+use ottla_sasl::oauth;
+use parking_lot::Mutex;
+use ring::signature::{Ed25519KeyPair, KeyPair as _};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::{authenticate, connect, is_served};
+use crate::world::{Client, Node, Place, on_sim};
+
+fn pair(key: u8) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[key; 32]).unwrap()
+}
+
+fn key_set(key: u8) -> String {
+    let x = BASE64.encode(pair(key).public_key());
+    json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": x}]}).to_string()
+}
+
+fn token(env: &SimEnv, key: u8, life_ms: i64) -> String {
+    let expiry = (env.wall_ms() + life_ms) as f64 / 1000.0;
+    let claims = json!({"name": "ann", "iss": "i", "aud": "a", "iat": 0, "exp": expiry});
+    let parts = [json!({"alg": "EdDSA", "kid": key.to_string()}), claims];
+    let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
+    format!("{signed}.{}", BASE64.encode(pair(key).sign(signed.as_bytes())))
+}
+
+/// A web server with one answer. It hangs while that is empty.
+#[derive(Default)]
+struct WebPage {
+    answer: String,
+    requests: usize,
+}
+
+async fn serve(place: &Place<SimEnv>) -> (Arc<Mutex<WebPage>>, String) {
+    let listener = place.env.listen((place.ip, 80).into()).await.unwrap();
+    let page = Arc::new(Mutex::new(WebPage::default()));
+    let served = Arc::clone(&page);
+    drop(place.env.spawn("issuer", async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            served.lock().requests += 1;
+            let answer = served.lock().answer.clone();
+            let _gone = stream.write_all(answer.as_bytes()).await;
+            let _gone = stream.read_to_end(&mut Vec::new()).await;
+        }
+    }));
+    (page, format!("http://{}/page", place.ip))
+}
+
+fn found(body: &str) -> String {
+    format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+async fn start(place: &Place<SimEnv>, url: &str) -> Node<SimEnv> {
+    let settings = [
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("sasl.oauthbearer.jwks.endpoint.url", url),
+        ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "60000"),
+        ("sasl.oauthbearer.expected.issuer", "i"),
+        ("sasl.oauthbearer.expected.audience", "a"),
+        ("sasl.oauthbearer.sub.claim.name", "name"),
+    ];
+    super::start(place, &settings).await
+}
+
+fn put_keys(place: &Place<SimEnv>, text: &str) -> &'static str {
+    place.env.disk().create_dir_all("/etc".as_ref()).unwrap();
+    place.env.disk().replace_file("/etc/keys".as_ref(), text.as_bytes()).unwrap();
+    "file:/etc/keys"
+}
+
+/// The whole seconds of the session, or the error code.
+async fn show(client: &mut Client<SimEnv>, token: &str) -> Result<i64, i16> {
+    client.call(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() }).await;
+    let answer = authenticate(client, &oauth::message(token, &[])).await;
+    if answer.error_code == 0 {
+        Ok(answer.session_lifetime_ms / 1000)
+    } else {
+        Err(answer.error_code)
+    }
+}
+
+async fn accepts(node: &Node<SimEnv>, key: u8) -> bool {
+    show(&mut connect(node).await, &token(&node.env, key, 60_000)).await.is_ok()
+}
+
+async fn pass(node: &Node<SimEnv>, seconds: u64) {
+    node.env.sleep(Duration::from_secs(seconds)).await;
+}
+
+#[test]
+fn a_session_ends_with_its_token() {
+    on_sim(async |place| {
+        let node = start(&place, put_keys(&place, &key_set(1))).await;
+        let mut client = connect(&node).await;
+        // The second token has expired, but within the tolerated difference of clocks.
+        for life_ms in [10_500, -19_500] {
+            assert_eq!(show(&mut client, &token(&node.env, 1, life_ms)).await, Ok(10));
+            pass(&node, 9).await;
+            assert!(is_served(&mut client).await);
+        }
+        pass(&node, 2).await;
+        assert!(!is_served(&mut client).await);
+        assert_eq!(show(&mut connect(&node).await, &token(&node.env, 1, -30_000)).await, Err(58));
+    });
+}
+
+#[test]
+fn a_changed_key_file_counts_unless_it_is_damaged() {
+    on_sim(async |place| {
+        let node = start(&place, put_keys(&place, &key_set(1))).await;
+        for (text, expected) in
+            [("{\"ke", [true, false]), (&key_set(2), [false, true]), ("{\"keys\":[]}", [false; 2])]
+        {
+            put_keys(&place, text);
+            pass(&node, 15).await;
+            assert_eq!([accepts(&node, 1).await, accepts(&node, 2).await], expected, "{text}");
+        }
+    });
+}
+
+#[test]
+fn keys_follow_the_issuer_and_outlast_its_failures() {
+    on_sim(async |place| {
+        let (page, url) = serve(&place).await;
+        let node = start(&place, &url).await;
+        assert!(!accepts(&node, 1).await, "the node starts before its issuer");
+        for key in [1, 2] {
+            page.lock().answer = found(&key_set(key));
+            pass(&node, 20).await;
+            assert!(accepts(&node, key).await, "the first token of a new key gets in");
+        }
+        page.lock().answer = found(&key_set(3));
+        pass(&node, 65).await;
+        assert!(!accepts(&node, 2).await, "the refresh drops a withdrawn key");
+
+        page.lock().requests = 0;
+        for _ in 0..60 {
+            assert!(!accepts(&node, 9).await);
+        }
+        assert!(page.lock().requests <= 7, "unknown keys do not flood the issuer");
+
+        let moved = "HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n";
+        for answer in ["", "SSH-2.0\r\n", moved, &found("<html>"), &found(&" ".repeat(2 << 20))] {
+            *page.lock() = WebPage { answer: answer.to_owned(), requests: 0 };
+            pass(&node, 65).await;
+            assert!(accepts(&node, 3).await && page.lock().requests > 0);
+        }
+    });
+}
+
+#[test]
+fn the_client_asks_its_issuer_once_for_each_lifetime() {
+    on_sim(async |place| {
+        let node = start(&place, put_keys(&place, &key_set(1))).await;
+        let (page, url) = serve(&place).await;
+        let value = |key: &str| match key.rsplit('.').next()? {
+            "mechanism" => Some("OAUTHBEARER".to_owned()),
+            "url" | "id" | "secret" => Some(url.clone()),
+            _ => None,
+        };
+        let security = ClientSecurity::default().with_sasl(value, place.env.disk()).unwrap();
+        let address = node.broker.local_addrs()[1].1.to_string();
+        let options = ClientOptions::new(&address);
+        for requests in [1, 1, 2] {
+            page.lock().answer =
+                found(&json!({"access_token": token(&node.env, 1, 100_000)}).to_string());
+            Connection::open_with(&node.env, &address, &options, &security).await.unwrap();
+            assert_eq!(page.lock().requests, requests);
+            pass(&node, 45).await;
+        }
+        let own = BearerLogin::from_fn(move || token(&place.env, 1, 1000));
+        let security = security.with_token(TokenLogin::Bearer(own));
+        Connection::open_with(&node.env, &address, &options, &security).await.unwrap();
+    });
+}
