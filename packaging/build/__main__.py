@@ -1,10 +1,10 @@
 """Builds Ottla's container image and packages. Needs Python 3.11; `image` and `deb` need Debian's apt and dpkg.
 
-  image    the root folder, and an archive for `docker load` or `podman load`
-  deb      a Debian package with a systemd unit, completions and man pages
-  npm      an npm package that carries the binary
-  wheel    a Python package that carries the binary
-  static   static binaries (musl); needs rustup, and cargo-zigbuild with zig
+image    the root folder, and an archive for `docker load` or `podman load`
+deb      a Debian package with a systemd unit, completions and man pages
+npm      an npm package that carries the binary
+wheel    a Python package that carries the binary
+static   static binaries (musl); needs rustup, and cargo-zigbuild with zig
 """
 
 import argparse
@@ -21,7 +21,9 @@ KINDS = {"image": image.build, "deb": packages.deb, "npm": packages.npm, "wheel"
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser("packaging/build", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser = argparse.ArgumentParser(
+        "packaging/build", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
     parser.add_argument("kinds", nargs="+", choices=[*KINDS, "static"])
     parser.add_argument("--binary", type=Path, help="the binary to pack; without it, cargo builds a release")
     parser.add_argument("--native", type=Path, help="a binary that runs here, if --binary is for another processor")

@@ -99,7 +99,10 @@ def lay_out(root: Path, binary: Binary) -> None:
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).symlink_to(os.path.relpath(root / target, (root / path).parent))
     users = [("root", 0, 0), ("appuser", 1000, 1000), ("kafka", 1001, 0)]
-    put(root / "etc/passwd", "".join(f"{name}:x:{user}:{group}::/home/appuser:/bin/bash\n" for name, user, group in users))
+    put(
+        root / "etc/passwd",
+        "".join(f"{name}:x:{user}:{group}::/home/appuser:/bin/bash\n" for name, user, group in users),
+    )
     put(root / "etc/group", "root:x:0:\nappuser:x:1000:\n")
     put(root / "etc/nsswitch.conf", "hosts: files dns\n")
     for folder in ["proc", "sys", "dev", "run", "docker-entrypoint-initdb.d", *OPEN_FOLDERS.split()]:
@@ -161,7 +164,14 @@ def write_archive(path: Path, layer: bytes, binary: Binary, level: int) -> None:
     layers = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     index, docker = [], []
     for tag, settings in variants(binary.version).items():
-        whole = {"architecture": binary.architecture, "os": "linux", "config": settings, "rootfs": layers}
+        whole: dict[str, Any] = {
+            "architecture": binary.architecture,
+            "os": "linux",
+            "config": settings,
+            "rootfs": layers,
+        }
+        # A fixed date, so that the same files give the same digest.
+        whole |= {"created": "1970-01-01T00:00:00Z", "history": [{"created_by": "packaging/build image"}]}
         config = blob("config.v1+json", json.dumps(whole).encode())
         kind = "application/vnd.oci.image.manifest.v1+json"
         manifest = {"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [packed]}

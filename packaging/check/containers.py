@@ -104,7 +104,10 @@ class Host:
         with tarfile.open(archive) as files:
             files.extractall(loaded, filter="data")
         images = json.loads((loaded / "manifest.json").read_text())
-        self.tags = {one["RepoTags"][0].split(":")[1]: json.loads((loaded / one["Config"]).read_text())["config"] for one in images}
+        self.tags = {
+            one["RepoTags"][0].split(":")[1]: json.loads((loaded / one["Config"]).read_text())["config"]
+            for one in images
+        }
         self.root.mkdir()
         run("tar", "-xpf", loaded / images[0]["Layers"][0], "--numeric-owner", "-C", self.root)
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
@@ -165,10 +168,23 @@ class Container:
         if spec.memory_mib:
             (self.folder / "meminfo").write_text(f"MemTotal: {spec.memory_mib * 1024} kB\n")
             setup += "mount --bind meminfo root/proc/meminfo; "
-        apart = ["unshare", "--uts", "--mount", "--pid", "--fork", "sh", "-ec", setup + 'exec "$@"', "sh", self.hostname]
+        apart = [
+            "unshare",
+            "--uts",
+            "--mount",
+            "--pid",
+            "--fork",
+            "sh",
+            "-ec",
+            setup + 'exec "$@"',
+            "sh",
+            self.hostname,
+        ]
         inside = ["unshare", "--root=root", f"--wd={spec.folder or self.image['WorkingDir']}", *self._as_user(command)]
         with (self.folder / "log").open("wb") as log:
-            self.process = subprocess.Popen(network + apart + inside, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                network + apart + inside, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         until("the first process", self._has_entered, 0.001)
         return self
 
@@ -193,7 +209,17 @@ class Container:
         first = self._first_process()
         if not first:
             raise Failed(f"{self.name} does not run: {self.log()[-600:]}")
-        return ["nsenter", f"--target={first}", "--mount", "--uts", "--net", "--pid", "--root", "--wd", *self._as_user(command)]
+        return [
+            "nsenter",
+            f"--target={first}",
+            "--mount",
+            "--uts",
+            "--net",
+            "--pid",
+            "--root",
+            "--wd",
+            *self._as_user(command),
+        ]
 
     def shell(self, script: str) -> str:
         return run(*self.entering(["sh", "-ec", script]), input="")
@@ -237,7 +263,15 @@ class Container:
         ids = (self.spec.user or self.image["User"]).replace("root", "0").replace("appuser", "1000")
         user, _, group = ids.partition(":")
         variables = [f"{name}={value}" for name, value in {"HOSTNAME": self.hostname, **self.spec.variables}.items()]
-        return [f"--setuid={user}", f"--setgid={group or 0}", "/usr/bin/env", "-i", *self.image["Env"], *variables, *command]
+        return [
+            f"--setuid={user}",
+            f"--setgid={group or 0}",
+            "/usr/bin/env",
+            "-i",
+            *self.image["Env"],
+            *variables,
+            *command,
+        ]
 
     def _mount(self) -> None:
         for name in ["root", "upper", "work"]:
@@ -263,7 +297,9 @@ class Container:
             run("mount", "-o", "remount,bind,ro", self.root)
 
     def _connect(self) -> None:
-        outside = f"netns add {self.id}\nlink add v{self.id} up master bridge0 type veth peer name eth0 netns {self.id}\n"
+        outside = (
+            f"netns add {self.id}\nlink add v{self.id} up master bridge0 type veth peer name eth0 netns {self.id}\n"
+        )
         inside = f"link set lo up\nlink set eth0 up\naddress add {self.address}/16 dev eth0\nroute add default via {GATEWAY}\n"
         run("ip", "-batch", "-", input=outside)
         run("ip", "-n", self.id, "-batch", "-", input=inside)

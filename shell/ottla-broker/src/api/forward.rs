@@ -12,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
-use ottla_protocol::messages::{EnvelopeRequest, RequestHeader};
+use ottla_protocol::messages::{
+    AlterConfigsRequest, EnvelopeRequest, IncrementalAlterConfigsRequest, RequestHeader,
+};
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Message};
 
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
@@ -21,6 +23,7 @@ use super::context::RequestContext;
 use super::guard::{self, Guarded};
 use super::local_configs;
 use super::table::{CallFuture, ControllerCall};
+use super::{delegation_tokens, security_changes};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
 
@@ -38,15 +41,37 @@ pub(crate) fn serve<'a, E: Env>(
     call: ControllerCall<E>,
     body: Bytes,
 ) -> CallFuture<'a, ControllerAnswer> {
-    let decide = move |body| match context.is_controller {
-        true => call(node, context, body, None),
-        false => Box::pin(from_active_controller(node, context, key, call, body)),
-    };
+    let decide = move |body| to_controller(node, context, key, call, body);
     match key {
         ApiKey::IncrementalAlterConfigs => {
             Box::pin(local_configs::serve(node, context, body, decide))
         }
         _ => decide(body),
+    }
+}
+
+/// Serves the part of a request that the controller decides.
+fn to_controller<'a, E: Env>(
+    node: &'a Arc<Node<E>>,
+    context: &'a RequestContext,
+    key: ApiKey,
+    call: ControllerCall<E>,
+    body: Bytes,
+) -> CallFuture<'a, ControllerAnswer> {
+    if context.is_controller || delegation_tokens::is_refused_here(key, context) {
+        return call(node, context, body, None);
+    }
+    let forward = move |body| from_active_controller(node, context, key, call, body);
+    match key {
+        ApiKey::AlterConfigs => Box::pin(security_changes::serve::<AlterConfigsRequest, E, _>(
+            node, context, body, forward,
+        )),
+        ApiKey::IncrementalAlterConfigs => {
+            Box::pin(security_changes::serve::<IncrementalAlterConfigsRequest, E, _>(
+                node, context, body, forward,
+            ))
+        }
+        _ => Box::pin(forward(body)),
     }
 }
 
