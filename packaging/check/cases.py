@@ -93,7 +93,7 @@ def the_refusal_of_brokers_with_logins_has_settings_that_work(host: Host) -> Non
         "KAFKA_SUPER_USERS": "User:n",
     }
     start(host, tag="zookeeper", names=["zookeeper"])
-    expect(start(host, variables=secured).wait_for(READY).shell("nc -z localhost 9390 || echo closed"), "closed\n")
+    expect(start(host, variables=secured).wait_for(READY).shell("nc -z localhost 9392 || echo closed"), "closed\n")
     second = start(host, variables=secured | IMPATIENT)
     refused(second, "must name their controllers")
     added = dict(re.findall(r"(KAFKA_\w+)=(\S+)", second.log().splitlines()[-1].replace("ID", "")))

@@ -30,8 +30,11 @@ const MEMBER: &str = "member";
 /// Marks the data directory of a broker that is not the controller. Its metadata log is only a copy.
 const MEMBER_FILE: &str = "member.properties";
 const LISTENER: &str = "OTTLA_CONTROLLER";
-/// The controller listens on the first of these that is free.
-const PORTS: std::ops::Range<u16> = 9390..9400;
+/// The controller's port is the brokers' port plus the first of these that gives a free one. So two clusters that start
+/// on one machine do not race for a port.
+const PORT_STEPS: [u16; 3] = [300, 400, 500];
+/// The controllers' port in the settings that messages suggest.
+const SUGGESTED_PORT: u16 = 9392;
 /// Ids for brokers without one. Kafka's begin at the same number.
 const GENERATED_IDS: std::ops::Range<i32> = 1001..2001;
 const TRY_EVERY: Duration = Duration::from_millis(100);
@@ -254,12 +257,17 @@ impl Meeting {
             }
             hosts.push(ip.to_string());
         }
-        for port in PORTS.filter(|port| self.config.listeners.iter().all(|own| own.port != *port)) {
+        let ports = PORT_STEPS
+            .map(|step| listener.port.checked_add(step).unwrap_or_else(|| listener.port - step));
+        for port in ports
+            .into_iter()
+            .filter(|port| self.config.listeners.iter().all(|own| own.port != *port))
+        {
             if self.env.listen((ip, port).into()).await.is_ok() {
                 return Ok(hosts.into_iter().map(|host| VoterAddress { id, host, port }).collect());
             }
         }
-        Err(io::Error::other(format!("no port in {PORTS:?} is free for the controller")))
+        Err(io::Error::other(format!("no port in {ports:?} is free for the controller")))
     }
 
     /// Returns whether ZooKeeper agrees with this broker's role.
@@ -389,7 +397,7 @@ fn quorum_lines(config: &BrokerConfig, connect: &Setting) -> String {
     let protocol = config
         .inter_broker_listener()
         .map_or(SecurityProtocol::Plaintext, |listener| listener.protocol);
-    let (port, map) = (PORTS.start, "listener.security.protocol.map");
+    let (port, map) = (SUGGESTED_PORT, "listener.security.protocol.map");
     let mut lines = vec![
         ("process.roles", "broker,controller".to_owned()),
         ("controller.quorum.voters", format!("ID1@HOST1:{port},ID2@HOST2:{port},ID3@HOST3:{port}")),
