@@ -25,12 +25,16 @@ from containers import Failed, Host, run
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser("packaging/check", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser = argparse.ArgumentParser(
+        "packaging/check", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
     parser.add_argument("what", choices=["packages", "image", "compose", "engine", "measure"])
     parser.add_argument("words", nargs="*")
     parser.add_argument("--binary", type=Path, help="the binary to pack; without it, cargo builds a release")
     parser.add_argument("--image", type=Path, help="an archive that is built already")
-    parser.add_argument("--top", type=Path, help="compose: the folder whose files may be mounted; the file's by default")
+    parser.add_argument(
+        "--top", type=Path, help="compose: the folder whose files may be mounted; the file's by default"
+    )
     parser.add_argument("--if-possible", action="store_true", help="succeed if this machine cannot run containers")
     parser.add_argument("--isolated", type=Path, help=argparse.SUPPRESS)
     flags = parser.parse_args()

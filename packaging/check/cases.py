@@ -37,7 +37,10 @@ def kafkajs_uses_a_file_for_bitnami(host: Host) -> None:
     project.down()
     project.up()
     printed = host.scratch / "consumed"
-    with printed.open("w") as output, subprocess.Popen(["node", KAFKAJS / "consumer.js"], stdout=output, stderr=output) as consumer:
+    with (
+        printed.open("w") as output,
+        subprocess.Popen(["node", KAFKAJS / "consumer.js"], stdout=output, stderr=output) as consumer,
+    ):
         try:
             until("the consumer's records", lambda: "hello world" in printed.read_text())
         finally:
@@ -90,7 +93,7 @@ def the_refusal_of_brokers_with_logins_has_settings_that_work(host: Host) -> Non
         "KAFKA_SUPER_USERS": "User:n",
     }
     start(host, tag="zookeeper", names=["zookeeper"])
-    expect(start(host, variables=secured).wait_for(READY).shell("nc -z localhost 9390 || echo closed"), "closed\n")
+    expect(start(host, variables=secured).wait_for(READY).shell("nc -z localhost 9392 || echo closed"), "closed\n")
     second = start(host, variables=secured | IMPATIENT)
     refused(second, "must name their controllers")
     added = dict(re.findall(r"(KAFKA_\w+)=(\S+)", second.log().splitlines()[-1].replace("ID", "")))
@@ -129,7 +132,9 @@ def a_volume_keeps_its_cluster_and_names_its_owner(host: Host) -> None:
 def init_scripts_run_once_and_a_mounted_file_counts(host: Host) -> None:
     folder = host.scratch / "init"
     folder.mkdir()
-    (folder / "1.sh").write_text("echo ran >> /bitnami/runs\ncub kafka-ready -b localhost:9092 1 60 && ottla topic create early &\n")
+    (folder / "1.sh").write_text(
+        "echo ran >> /bitnami/runs\ncub kafka-ready -b localhost:9092 1 60 && ottla topic create early &\n"
+    )
     (folder / "server.properties").write_text("num.partitions=7\r\n", "utf-16")
     volumes = {"/docker-entrypoint-initdb.d": folder, "/mnt/shared/config": folder}
     node = start(host, volumes={**volumes, "/bitnami": "records"}).wait_for(READY)
@@ -165,7 +170,9 @@ def the_stop_script_stops_only_what_the_start_script_started(host: Host) -> None
     node = start(host, command=["ottla", "--set", "client.id=kafka-server-start"]).wait_for(READY)
     for number in [2, 3]:
         settings = [f"node.id={number}", f"log.dirs=/tmp/{number}", f"listeners=PLAINTEXT://:909{number + 2}"]
-        node.shell(f"bin/kafka-server-start.sh -daemon config/server.properties --override {' --override '.join(settings)}")
+        node.shell(
+            f"bin/kafka-server-start.sh -daemon config/server.properties --override {' --override '.join(settings)}"
+        )
         node.shell(f"cub kafka-ready -b localhost:909{number + 2} 1 60")
     running = "pgrep -fl 'ottla kafka-[s]erver' | wc -l"
     node.shell("kafka-server-stop.sh --node-id=2")

@@ -12,7 +12,17 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from containers import GATEWAY, WAIT_SECONDS, Container, Failed, Host, Spec, expect, run, until
+from containers import (
+    GATEWAY,
+    WAIT_SECONDS,
+    Container,
+    Failed,
+    Host,
+    Spec,
+    expect,
+    run,
+    until,
+)
 
 READY = "Kafka Server started"
 # The tag that takes the place of an image. The first match counts.
@@ -113,7 +123,9 @@ class Project:
 
         def is_healthy() -> bool:
             line = self.containers[name].entering(command if kind == "CMD" else ["sh", "-c", *command])
-            return subprocess.run(line, input=b"", capture_output=True, timeout=WAIT_SECONDS, check=False).returncode == 0
+            return (
+                subprocess.run(line, input=b"", capture_output=True, timeout=WAIT_SECONDS, check=False).returncode == 0
+            )
 
         if kind != "NONE":
             until(f"the health check of {name}: {command}", is_healthy, 0.1)
@@ -137,7 +149,9 @@ def try_file(host: Host, file: Path, top: Path | None) -> str:
                 job = f"ottla topic create {flags} >&2; echo one | ottla produce {flags}; "
                 job += f"ottla consume {flags} --group check --from beginning --num 1"
                 outside = node.published.get(int(address.rsplit(":")[-1]))
-                advertised = [value for key, value in node.spec.variables.items() if key.endswith("ADVERTISED_LISTENERS")]
+                advertised = [
+                    value for key, value in node.spec.variables.items() if key.endswith("ADVERTISED_LISTENERS")
+                ]
                 if outside and re.search(rf"\b{name}://(localhost|127)", str(advertised)):
                     job = job.replace(flags, f"compose-check -b 127.0.0.1:{outside} --timeout 15")
                     expect(run("chroot", node.root, "sh", "-ec", job), "one\n")
@@ -172,7 +186,11 @@ def read_variables(file: Path) -> dict[str, str]:
 def pairs(given: Any, separator: str) -> dict[str, str]:
     if not isinstance(given, dict):
         return dict(entry.split(separator, 1) for entry in given or [] if separator in entry)
-    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in given.items() if value is not None}
+    return {
+        name: str(value).lower() if isinstance(value, bool) else str(value)
+        for name, value in given.items()
+        if value is not None
+    }
 
 
 def listed(given: Any) -> list[Any]:

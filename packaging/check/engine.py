@@ -23,7 +23,14 @@ DATE = "2020-01-01T00:00:00Z"
 FIXED: dict[str, Any] = {
     "/_ping": "OK",
     "/version": {"ApiVersion": "1.44", "Version": "25.0.0", "Os": "linux", "Components": []},
-    "/info": {"ServerVersion": "25.0.0", "OSType": "linux", "OperatingSystem": "Linux", "MemTotal": 1 << 30, "Labels": [], "Runtimes": {}},
+    "/info": {
+        "ServerVersion": "25.0.0",
+        "OSType": "linux",
+        "OperatingSystem": "Linux",
+        "MemTotal": 1 << 30,
+        "Labels": [],
+        "Runtimes": {},
+    },
     "/networks": [{"Name": "bridge"}],
     "/networks/bridge": {"Name": "bridge", "IPAM": {"Config": [{"Gateway": GATEWAY}]}},
     "/volumes": {"Volumes": []},
@@ -40,7 +47,12 @@ def run_with_engine(host: Host, command: list[str]) -> int:
     server = socketserver.ThreadingUnixStreamServer(str(path), Call)
     server.daemon_threads = True
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    variables = {"RYUK_DISABLED": "true", "CHECKS_DISABLE": "true", "HOST_OVERRIDE": "127.0.0.1", "CONNECTION_MODE": "docker_host"}
+    variables = {
+        "RYUK_DISABLED": "true",
+        "CHECKS_DISABLE": "true",
+        "HOST_OVERRIDE": "127.0.0.1",
+        "CONNECTION_MODE": "docker_host",
+    }
     variables = {f"TESTCONTAINERS_{name}": value for name, value in variables.items()}
     return subprocess.call(command, env={**os.environ, **variables, "DOCKER_HOST": f"unix://{path}"})
 
@@ -87,12 +99,19 @@ class Call(BaseHTTPRequestHandler):
             self.answer(201, {"Id": name})
         elif verb == "archive":
             unpack = "-xzp" if body.startswith(b"\x1f\x8b") else "-xp"
-            subprocess.run(["tar", unpack, "-C", f"{container.root}/{query['path']}"], input=body, capture_output=True, check=True)
-            self.answer(200, {})
+            subprocess.run(
+                ["tar", unpack, "-C", f"{container.root}/{query['path']}"], input=body, capture_output=True, check=True
+            )
+            self.answer(200)
         else:
             # The modules make a shell the first process. It ignores SIGTERM, so Docker also ends with a kill.
             kill = partial(container.stop, signal.SIGKILL)
-            steps: dict[str, Callable[[], object]] = {"start": container.start, "stop": kill, "kill": kill, "": container.remove}
+            steps: dict[str, Callable[[], object]] = {
+                "start": container.start,
+                "stop": kill,
+                "kill": kill,
+                "": container.remove,
+            }
             steps[verb]()
             self.answer(204)
 
@@ -151,7 +170,10 @@ def spec_of(request: dict[str, Any]) -> Spec:
 def inspected(container: Container) -> dict[str, Any]:
     is_running = container.process is not None and container.exit_code() is None
     status = "running" if is_running else "exited" if container.process else "created"
-    ports = {f"{inside}/tcp": [{"HostIp": "0.0.0.0", "HostPort": str(outside)}] for inside, outside in container.published.items()}
+    ports = {
+        f"{inside}/tcp": [{"HostIp": "0.0.0.0", "HostPort": str(outside)}]
+        for inside, outside in container.published.items()
+    }
     state = {"Status": status, "Running": is_running, "ExitCode": container.exit_code() or 0}
     network = {"IPAddress": container.address, "Gateway": GATEWAY, "NetworkID": "bridge"}
     return {

@@ -48,7 +48,9 @@ def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -
     run("dpkg-deb", "--extract", next(scratch.glob("*.deb")), root)
     expect(b"partitions" in gzip.decompress((root / "usr/share/man/man1/ottla-topic-create.1.gz").read_bytes()), True)
     unit = (root / "usr/lib/systemd/system/ottla.service").read_text()
-    command = [f"{root}{word}" if word[0] == "/" else word for word in unit.split("ExecStart=")[1].splitlines()[0].split()]
+    command = [
+        f"{root}{word}" if word[0] == "/" else word for word in unit.split("ExecStart=")[1].splitlines()[0].split()
+    ]
     command += ["--data=data", "--listen=127.0.0.1:0", "--set=ottla.http.listen=off"]
     systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     systemd.bind(f"{root}/notify")
@@ -86,7 +88,17 @@ def use_commands(root: Path, address: str) -> None:
 
 def the_npm_package_runs_a_broker(scratch: Path) -> None:
     folder = scratch / "node"
-    run("npm", "install", "--offline", "--no-audit", "--cache", folder / "cache", "--prefix", folder, next(scratch.glob("*.tgz")))
+    run(
+        "npm",
+        "install",
+        "--offline",
+        "--no-audit",
+        "--cache",
+        folder / "cache",
+        "--prefix",
+        folder,
+        next(scratch.glob("*.tgz")),
+    )
     use_in(folder, "node", "--input-type=module", "--eval", IN_NODE)
 
 

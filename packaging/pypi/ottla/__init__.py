@@ -70,7 +70,7 @@ class Broker:
         self._last_log = self.log()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def __enter__(self) -> Broker:
+    def __enter__(self) -> Broker:  # noqa: PYI034 (Python 3.9 has no Self)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -99,7 +99,9 @@ class Broker:
         command = [BINARY, "server", f"--with-parent={self._owner}", *flags]
         with (self._folder / "log").open("a") as log:
             try:
-                self._process = subprocess.Popen(command, env=self._variables, stdout=subprocess.PIPE, stderr=log, text=True)
+                self._process = subprocess.Popen(
+                    command, env=self._variables, stdout=subprocess.PIPE, stderr=log, text=True
+                )
                 with self._process:
                     for number, line in enumerate(self._process.stdout or []):
                         if number == 1:
