@@ -173,6 +173,13 @@ async fn by_leader<E: Env>(
 ) -> Result<ByLeader> {
     let mut names: Vec<Str> = wanted.iter().map(|(partition, _)| partition.topic.clone()).collect();
     names.dedup();
+    // A group can assign a partition that was added after the metadata was read.
+    let cached = client.cluster();
+    for (TopicPartition { topic, partition }, _) in wanted {
+        if cached.topic(topic).is_some_and(|known| known.partition(*partition).is_none()) {
+            client.forget(topic);
+        }
+    }
     let cluster = client.topics(&names, false).await?;
     let mut by_leader = ByLeader::new();
     for (partition, spec) in wanted {
