@@ -148,7 +148,9 @@ class Run:
             }
             command = [str(self.flags.server), *(f"--set={key}={value}" for key, value in settings.items())]
             quiet = subprocess.DEVNULL
-            stack.enter_context(running(command, env={"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"}, stdout=quiet, stderr=quiet))
+            stack.enter_context(
+                running(command, env={"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"}, stdout=quiet, stderr=quiet)
+            )
         for address in addresses[:nodes]:
             self.until("", [str(self.flags.ottla), "cub", "kafka-ready", "-b", address, str(nodes), "60"])
 
@@ -164,7 +166,9 @@ class Run:
         return shlex.split(text.replace("$B", self.broker).replace("$C", self.controller))
 
     def process(self, command: list[str], given: str) -> tuple[int, str, str]:
-        done = subprocess.run(command, input=given.encode(), capture_output=True, cwd=self.folder, timeout=SECONDS_MAX, check=False)
+        done = subprocess.run(
+            command, input=given.encode(), capture_output=True, cwd=self.folder, timeout=SECONDS_MAX, check=False
+        )
         return done.returncode, done.stdout.decode(errors="replace"), done.stderr.decode(errors="replace")
 
     def call(self, script: str, arguments: list[str], given: str) -> tuple[int, str, str]:
@@ -214,7 +218,9 @@ class Run:
                 elif word == "$":
                     yield self.case(step)
         if self.java:
-            path.write_text("".join(f"{line}\n" for step in steps for line in [step.line, *step.details, *step.recorded]))
+            path.write_text(
+                "".join(f"{line}\n" for step in steps for line in [step.line, *step.details, *step.recorded])
+            )
 
 
 def main() -> int:
@@ -234,7 +240,13 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         run = Run(flags, pathlib.Path(folder), None)
         if flags.record:
-            java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", f"-Dlog4j2.configurationFile={HERE}/log4j2.properties"]
+            java = [
+                "java",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:+UseSerialGC",
+                "-Dfile.encoding=UTF-8",
+                f"-Dlog4j2.configurationFile={HERE}/log4j2.properties",
+            ]
             java += ["-cp", flags.record, str(HERE / "Originals.java")]
             run.java = stack.enter_context(running(java, cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         else:

@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::acl::CLUSTER_NAME;
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, ScriptFlags};
 use crate::layout::{joined, shown};
 use crate::script::{CONFIG, CONTROLLER, ClientScript, SERVER};
@@ -57,7 +57,7 @@ struct NamedResource {
     pattern: &'static str,
 }
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     act(call).await.inspect_err(|error| {
         if error.is_failure() {
             say!(call, "Error while executing ACL command: {error}\n");
@@ -65,7 +65,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     })
 }
 
-async fn act(call: &ScriptCall) -> ScriptResult {
+async fn act(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let action = flags.one_of(&["add", "remove", "list"])?;
     flags.excludes(
@@ -113,7 +113,7 @@ async fn act(call: &ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-fn resources(flags: &ScriptFlags) -> ScriptResult<BTreeSet<NamedResource>> {
+fn resources(flags: &ScriptFlags) -> ScriptOutcome<BTreeSet<NamedResource>> {
     let pattern = flags
         .choices("resource-pattern-type", &["LITERAL", "PREFIXED", "ANY", "MATCH"])?
         .pop()
@@ -143,7 +143,7 @@ fn resources(flags: &ScriptFlags) -> ScriptResult<BTreeSet<NamedResource>> {
 }
 
 /// Empty if `--producer` and `--consumer` need nothing on this kind of resource.
-fn operations(flags: &ScriptFlags, kind: AclResourceType) -> ScriptResult<BTreeSet<AclOperation>> {
+fn operations(flags: &ScriptFlags, kind: AclResourceType) -> ScriptOutcome<BTreeSet<AclOperation>> {
     use AclOperation::{All, Create, Describe, IdempotentWrite, Read, Write};
     const ROLES: [(&str, AclResourceType, &[AclOperation]); 5] = [
         ("producer", AclResourceType::Topic, &[Write, Describe, Create]),
@@ -181,7 +181,7 @@ fn bindings(
     flags: &ScriptFlags,
     resource: &NamedResource,
     operations: &BTreeSet<AclOperation>,
-) -> ScriptResult<BTreeSet<AclBinding>> {
+) -> ScriptOutcome<BTreeSet<AclBinding>> {
     let mut found = BTreeSet::new();
     for (permission, principals, hosts) in [
         (AclPermission::Allow, "allow-principal", "allow-host"),
@@ -215,7 +215,7 @@ async fn add(
     admin: &OsAdmin,
     resource: &NamedResource,
     acls: BTreeSet<AclBinding>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let existing = matching(admin, resource.filters()).await?;
     for acl in acls.intersection(&existing) {
         say!(call, "Acl (pattern={resource}, entry={}) already exists.", entry(acl));
@@ -237,7 +237,7 @@ async fn remove(
     admin: &OsAdmin,
     resource: &NamedResource,
     acls: &BTreeSet<AclBinding>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let mut filters = resource.filters();
     let mut question = "delete all ACLs for".to_owned();
     if !acls.is_empty() {
@@ -266,7 +266,7 @@ async fn remove(
     Ok(())
 }
 
-async fn list(call: &ScriptCall, resources: &BTreeSet<NamedResource>) -> ScriptResult {
+async fn list(call: &ScriptCall, resources: &BTreeSet<NamedResource>) -> ScriptOutcome {
     let filters = resources
         .iter()
         .flat_map(NamedResource::filters)
@@ -299,7 +299,7 @@ async fn list(call: &ScriptCall, resources: &BTreeSet<NamedResource>) -> ScriptR
     Ok(())
 }
 
-async fn matching(admin: &OsAdmin, filters: Vec<AclFilter>) -> ScriptResult<BTreeSet<AclBinding>> {
+async fn matching(admin: &OsAdmin, filters: Vec<AclFilter>) -> ScriptOutcome<BTreeSet<AclBinding>> {
     let mut found = BTreeSet::new();
     for filter in &filters {
         found.extend(admin.list_acls(filter).await?);

@@ -5,7 +5,7 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 
 use crate::call::{OsAdmin, ScriptCall, address, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::flags::FlagSyntax;
 use crate::layout::{joined, or};
 use crate::requests;
@@ -19,13 +19,13 @@ pub(crate) const SCRIPT: ClientScript = ClientScript {
     main: |call| Box::pin(main(call)),
 };
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     // A health check wants its answer at once, also if the advertised address cannot be reached from here.
     call.properties.set_default("default.api.timeout.ms", "0");
     print(call, &call.admin_of(&call.bootstrap()?)?).await
 }
 
-pub(crate) async fn print(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(crate) async fn print(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     for node in call.nodes(admin).await?.brokers {
         let (address, rack) = (address(&node), or(node.rack.as_ref(), "null"));
         let title =

@@ -2,7 +2,6 @@
 
 use std::cell::OnceCell;
 use std::io::{self, Write};
-use std::time::Duration;
 
 use ottla_client::cluster::Broker;
 use ottla_client::{Admin, Client, ClientSecurity, Error, Target};
@@ -10,7 +9,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::ScriptFlags;
 use crate::layout::escaped;
 use crate::properties::ScriptProperties;
@@ -55,34 +54,36 @@ impl ScriptCall {
 
     /// Connects to the brokers, or with `--bootstrap-controller` to the active controller. It waits for a cluster that is
     /// still starting: setup containers rely on that.
-    pub(crate) async fn connect(&self) -> ScriptResult<OsAdmin> {
-        let admin = self.admin_of(&self.bootstrap()?)?;
+    pub(crate) async fn connect(&self) -> ScriptOutcome<OsAdmin> {
         if self.flags.has("bootstrap-controller") {
+            let admin = self.admin_of(&self.bootstrap()?)?;
             let found = self.nodes(&admin).await?;
             let active = found.brokers.iter().find(|node| node.broker_id == found.controller_id);
             return active.map_or(Ok(admin), |node| self.admin_of(&address(node)));
         }
-        let client = admin.client();
-        match Client::connect_with(
-            self.env.clone(),
-            client.options().clone(),
-            client.security().clone(),
-        )
-        .await
-        {
-            Ok(client) => return Ok(Admin::new(client)),
-            Err(error) if !error.is_retriable() => return Err(error.into()),
-            Err(error) => {
-                let limit: Duration = client.options().api_timeout;
-                note(&format!("warning: retrying for {limit:?}: {error}"));
-            }
+        let admin = self.try_connect().await?;
+        if admin.client().cluster().brokers.is_empty() {
+            admin.client().metadata(Some(&[])).await?;
         }
-        client.metadata(Some(&[])).await?;
         Ok(admin)
     }
 
+    /// Makes one attempt. If no broker answers, it warns and returns an admin whose calls try again.
+    pub(crate) async fn try_connect(&self) -> ScriptOutcome<OsAdmin> {
+        let admin = self.admin_of(&self.bootstrap()?)?;
+        let (options, security) = (admin.client().options(), admin.client().security());
+        match Client::connect_with(self.env.clone(), options.clone(), security.clone()).await {
+            Ok(client) => Ok(Admin::new(client)),
+            Err(error) if !error.is_retriable() => Err(error.into()),
+            Err(error) => {
+                note(&format!("warning: waiting for the cluster: {error}"));
+                Ok(admin)
+            }
+        }
+    }
+
     /// An admin that has not connected yet. Until it reads metadata, it sends to these addresses only.
-    pub(crate) fn admin_of(&self, addresses: &str) -> ScriptResult<OsAdmin> {
+    pub(crate) fn admin_of(&self, addresses: &str) -> ScriptOutcome<OsAdmin> {
         let addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty());
         let options = self.properties.client(addresses.map(host_and_port).collect())?;
         let security = (self.security)(&|key| self.properties.text(key).map(str::to_owned))?;
@@ -90,7 +91,7 @@ impl ScriptCall {
     }
 
     /// The brokers, or with `--bootstrap-controller` the controllers, by their ids.
-    pub(crate) async fn nodes(&self, admin: &OsAdmin) -> ScriptResult<DescribeClusterResponse> {
+    pub(crate) async fn nodes(&self, admin: &OsAdmin) -> ScriptOutcome<DescribeClusterResponse> {
         let request = DescribeClusterRequest {
             endpoint_type: if self.flags.has("bootstrap-controller") { 2 } else { 1 },
             include_fenced_brokers: self.flags.has("include-fenced-brokers"),
@@ -109,7 +110,7 @@ impl ScriptCall {
     }
 
     /// An admin that sends to one node.
-    pub(crate) async fn node(&self, admin: &OsAdmin, id: i32) -> ScriptResult<OsAdmin> {
+    pub(crate) async fn node(&self, admin: &OsAdmin, id: i32) -> ScriptOutcome<OsAdmin> {
         let nodes = self.nodes(admin).await?.brokers;
         let node = nodes.iter().find(|node| node.broker_id == id);
         self.admin_of(&address(
@@ -117,7 +118,7 @@ impl ScriptCall {
         ))
     }
 
-    pub(crate) fn bootstrap(&self) -> ScriptResult<String> {
+    pub(crate) fn bootstrap(&self) -> ScriptOutcome<String> {
         self.flags.excludes("bootstrap-server", &["bootstrap-controller"])?;
         let flag =
             self.flags.text("bootstrap-server")?.or(self.flags.text("bootstrap-controller")?);
@@ -135,7 +136,7 @@ impl ScriptCall {
     }
 
     /// For the scripts in which `--broker-list` was the name of `--bootstrap-server`.
-    pub(crate) fn take_broker_list(&mut self) -> ScriptResult {
+    pub(crate) fn take_broker_list(&mut self) -> ScriptOutcome {
         if self.flags.has("broker-list") {
             note("warning: Kafka 4 has dropped --broker-list; it is taken as --bootstrap-server.");
         }

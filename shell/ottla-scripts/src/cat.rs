@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stdin};
 
 use crate::call::ScriptCall;
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::{FlagSyntax, ScriptFlags};
 use crate::script::ClientScript;
 use crate::template;
@@ -56,7 +56,7 @@ const HELP: &str = r"
   -v                              Ignored.
   -d TOPICS                       Ignored.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties = settings::read(&call.flags)?;
     let given = call
         .flags
@@ -82,7 +82,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
 }
 
 /// The ends of a key and of a record. The first is empty without `-K`.
-fn delimiters(flags: &ScriptFlags) -> ScriptResult<(Vec<u8>, Vec<u8>)> {
+fn delimiters(flags: &ScriptFlags) -> ScriptOutcome<(Vec<u8>, Vec<u8>)> {
     Ok((
         template::unescaped(flags.text("K")?.unwrap_or(""))?,
         template::unescaped(flags.text("D")?.unwrap_or("\n"))?,
@@ -90,6 +90,6 @@ fn delimiters(flags: &ScriptFlags) -> ScriptResult<(Vec<u8>, Vec<u8>)> {
 }
 
 /// The limit of `-c`.
-fn count(flags: &ScriptFlags) -> ScriptResult<usize> {
+fn count(flags: &ScriptFlags) -> ScriptOutcome<usize> {
     Ok(flags.get::<i64>("c")?.filter(|count| *count > 0).map_or(usize::MAX, |count| count as usize))
 }

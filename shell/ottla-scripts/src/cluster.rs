@@ -6,7 +6,7 @@ use ottla_protocol::messages::UnregisterControllerRequest;
 
 use crate::api_versions;
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::flags::FlagSyntax;
 use crate::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::layout::{or, row, table};
@@ -34,7 +34,7 @@ unregister: Make the cluster forget a broker.
 unregister-controller: Make the cluster forget a controller.
   --id, -i ID";
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     call.flags.excludes("include-fenced-brokers", &["bootstrap-controller"])?;
     let admin = call.connect().await?;
     match call.flags.verb {
@@ -55,7 +55,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-pub(crate) async fn unregister_controller(admin: &OsAdmin, controller_id: i32) -> ScriptResult {
+pub(crate) async fn unregister_controller(admin: &OsAdmin, controller_id: i32) -> ScriptOutcome {
     let request = UnregisterControllerRequest { controller_id, ..Default::default() };
     let answered = requests::ask(admin, Target::Controller, &request, |answer| {
         vec![(answer.error_code, answer.error_message.as_deref())]
@@ -63,7 +63,7 @@ pub(crate) async fn unregister_controller(admin: &OsAdmin, controller_id: i32) -
     answered.await.map(|_| ())
 }
 
-async fn endpoints(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+async fn endpoints(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let kind = if call.flags.has("bootstrap-controller") { "controller" } else { "broker" };
     let nodes = call.nodes(admin).await?.brokers;
     let rows = nodes.iter().map(|node| {

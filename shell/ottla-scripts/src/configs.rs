@@ -1,7 +1,7 @@
 //! `kafka-configs`: finds the entity and the changes that the flags name.
 
 use crate::call::{ScriptCall, say};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, ScriptFlags};
 use crate::properties::ScriptProperties;
 use crate::script::{CONFIG, CONTROLLER, ClientScript, SERVER, ZOOKEEPER};
@@ -60,7 +60,7 @@ type ChosenEntity<'a> = (&'static str, EntityChoice<'a>);
 /// Keys with their new values. A key without a value is deleted.
 type KeyChanges<'a> = [(&'a str, Option<&'a str>)];
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     flags.only_with(&["add-config", "add-config-file", "delete-config"], "alter")?;
     flags.excludes("add-config", &["add-config-file"])?;
@@ -80,7 +80,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     }
 }
 
-async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptResult {
+async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptOutcome {
     let flags = &call.flags;
     let added = match flags.text("add-config-file")? {
         Some(path) => ScriptProperties::read(path)?,
@@ -114,7 +114,7 @@ async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptResult
 }
 
 /// At least one entity. The first name or default belongs to the first type, and the second to the second.
-fn entities(flags: &ScriptFlags) -> ScriptResult<Vec<ChosenEntity<'_>>> {
+fn entities(flags: &ScriptFlags) -> ScriptOutcome<Vec<ChosenEntity<'_>>> {
     let known =
         |word: &str| KINDS.into_iter().find(|kind| *kind == word.strip_suffix('s').unwrap_or(word));
     let (mut kinds, mut choices) = (Vec::new(), Vec::new());
@@ -155,7 +155,7 @@ fn entities(flags: &ScriptFlags) -> ScriptResult<Vec<ChosenEntity<'_>>> {
 }
 
 /// Parses `a=1,b=[x,y]`. The error does not repeat the text, which may hold a password.
-fn pairs(text: &str) -> ScriptResult<ScriptProperties> {
+fn pairs(text: &str) -> ScriptOutcome<ScriptProperties> {
     let (mut depth, mut found) = (0, ScriptProperties::default());
     let fault = || {
         fail(

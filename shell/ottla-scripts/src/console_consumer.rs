@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_client::{OffsetSpec, TopicPartition};
 
 use crate::call::{ScriptCall, note};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, parsed};
 use crate::reading::{ReadScope, ScriptReader};
 use crate::script::{ClientScript, SERVER, ZOOKEEPER};
@@ -45,12 +45,12 @@ const HELP: &str = "
   --enable-systest-events         Print shutdown_complete at the end.
   --new-consumer                  Ignored.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     configure(call)?;
     let flags = &call.flags;
     let formatter = RecordFormatter::of(flags)?;
     let mut scope = ReadScope::of(call)?;
-    let admin = call.connect().await?;
+    let admin = call.try_connect().await?;
     let mut partition = None;
     if let (Some(index), ReadScope::Topics(names)) = (flags.get("partition")?, &scope) {
         let cluster = admin.client().topics(names, true).await?;
@@ -61,7 +61,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
             partition.insert(TopicPartition::new(&names[0], index)).clone(),
         ]);
     }
-    let mut reader = ScriptReader::open(call, &admin, scope).await?;
+    let mut reader = ScriptReader::open(call, &admin, scope)?;
     let idle_ms = flags.get::<i64>("timeout-ms")?.and_then(|ms| u32::try_from(ms).ok());
     reader.idle_max = idle_ms.map(|ms| Duration::from_millis(ms.into()));
     if let Some(partition) = &partition {
@@ -84,7 +84,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
     copied.and(closed)
 }
 
-fn configure(ScriptCall { flags, properties, .. }: &mut ScriptCall) -> ScriptResult {
+fn configure(ScriptCall { flags, properties, .. }: &mut ScriptCall) -> ScriptOutcome {
     flags.only_with(&["offset"], "partition")?;
     flags.only_with(&["partition"], "topic")?;
     flags.excludes("offset", &["from-beginning"])?;
@@ -111,7 +111,7 @@ async fn copy(
     reader: &mut ScriptReader<'_>,
     formatter: &RecordFormatter,
     count: &mut usize,
-) -> ScriptResult {
+) -> ScriptOutcome {
     const POLL: Duration = Duration::from_millis(250);
     let limit =
         call.flags.get::<i64>("max-messages")?.and_then(|limit| usize::try_from(limit).ok());

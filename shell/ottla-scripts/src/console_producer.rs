@@ -8,7 +8,7 @@ use ottla_protocol::Str;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::call::{ScriptCall, note};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::FlagSyntax;
 use crate::java;
 use crate::properties::ScriptProperties;
@@ -59,7 +59,7 @@ const KEYS: &[(&str, &str)] = &[
     ("timeout", "linger.ms"),
 ];
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.take_broker_list()?;
     if call.flags.has("compression-codec") {
         call.properties.set("compression.type", "gzip");
@@ -119,7 +119,7 @@ struct LineFormat {
 }
 
 impl LineFormat {
-    fn of(call: &ScriptCall) -> ScriptResult<Self> {
+    fn of(call: &ScriptCall) -> ScriptOutcome<Self> {
         if let Some(class) =
             call.flags.text("line-reader")?.filter(|class| !class.ends_with("LineMessageReader"))
         {

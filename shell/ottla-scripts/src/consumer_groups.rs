@@ -10,7 +10,7 @@ use ottla_protocol::messages::offset_delete_request::{
 };
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::flags::{FlagSyntax, ScriptFlags, parsed};
 use crate::java;
 use crate::layout::ColumnWidth::{AtLeast, Fixed};
@@ -60,7 +60,7 @@ const HELP: &str = "
   --timeout MS                    Time limit for each request with its retries.
   --new-consumer                  Ignored.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties.set_from(&call.flags, &[("timeout", "default.api.timeout.ms")])?;
     call.properties.set_default("default.api.timeout.ms", "30000");
     let flags = &call.flags;
@@ -95,7 +95,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
     }
 }
 
-async fn act(call: &ScriptCall, action: &str) -> ScriptResult {
+async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     let admin = call.connect().await?;
     let mut groups: BTreeSet<Str> =
         call.flags.all("group").into_iter().map(Str::copy_from).collect();
@@ -116,7 +116,7 @@ async fn act(call: &ScriptCall, action: &str) -> ScriptResult {
     Ok(())
 }
 
-async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     const STATES: [&str; 7] = [
         "PreparingRebalance",
         "CompletingRebalance",
@@ -168,7 +168,7 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) {
     }
 }
 
-async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let group = Str::from(call.flags.needed::<String>("group")?);
     let coordinator =
         Target::Broker(admin.client().coordinator(CoordinatorKind::Group, &group).await?);
@@ -203,7 +203,7 @@ async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
 async fn named_partitions(
     flags: &ScriptFlags,
     admin: &OsAdmin,
-) -> ScriptResult<Vec<TopicPartition>> {
+) -> ScriptOutcome<Vec<TopicPartition>> {
     let mut found = BTreeSet::new();
     for text in flags.all("topic") {
         let Some((topic, indexes)) = text.split_once(':') else {

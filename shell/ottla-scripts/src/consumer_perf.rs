@@ -7,7 +7,7 @@ use ottla_env::Env;
 use ottla_env::MonoTime;
 
 use crate::call::{ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::flags::FlagSyntax;
 use crate::java;
 use crate::reading::{ReadScope, ScriptReader};
@@ -48,7 +48,7 @@ struct ReadTally {
     joining: Duration,
 }
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.take_broker_list()?;
     call.properties.set_from(
         &call.flags,
@@ -67,7 +67,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
     measure(call).await
 }
 
-async fn measure(call: &ScriptCall) -> ScriptResult {
+async fn measure(call: &ScriptCall) -> ScriptOutcome {
     let (flags, env) = (&call.flags, &call.env);
     let (count, is_detailed) =
         (flags.needed::<usize>("num-records")?, flags.has("show-detailed-stats"));
@@ -75,7 +75,7 @@ async fn measure(call: &ScriptCall) -> ScriptResult {
         (flags.duration("timeout", 10_000)?, flags.duration("reporting-interval", 5000)?);
     let pattern = flags.text("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
     let (scope, admin) = (ReadScope::of(call)?, call.connect().await?);
-    let mut reader = ScriptReader::open(call, &admin, scope).await?;
+    let mut reader = ScriptReader::open(call, &admin, scope)?;
     reader.idle_max = Some(idle);
     let (began, first) = (
         java::date(pattern, env.wall_ms())?,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_env::Env;
 
 use crate::call::{ScriptCall, note};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, parsed};
 use crate::script::ClientScript;
 
@@ -25,7 +25,7 @@ kafka-ready: BROKERS SECONDS. Waits until the cluster has so many brokers.
   --command-config, --config, -c FILE  Settings of the client, such as TLS and login.
   --security-protocol, --security_protocol, -s NAME  Ignored: the file names the protocol.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     const PAUSE: Duration = Duration::from_millis(200);
     let [expected, seconds] = &call.flags.words[..] else {
         return usage(format!("{} needs two arguments", call.flags.verb));
@@ -50,7 +50,10 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
         }
     };
     tokio::select! {
+        biased;
         () = waiting => Ok(()),
-        () = call.env.sleep(Duration::from_secs(seconds.into())) => fail(format!("expected {expected} brokers within {seconds} s: {last}")),
+        () = call.env.sleep(Duration::from_secs(seconds.into())) => {
+            fail(format!("expected {expected} brokers within {seconds} s: {last}"))
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! `kafka-delete-records`.
 
 use crate::call::{ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::files;
 use crate::flags::FlagSyntax;
 use crate::requests;
@@ -18,7 +18,7 @@ pub(crate) const SCRIPT: ClientScript = ClientScript {
 const HELP: &str = r#"
   --offset-json-file FILE         {"partitions":[{"topic":"t","partition":0,"offset":5}]}. Offset -1 means the end."#;
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     let path: String = call.flags.needed("offset-json-file")?;
     let offsets = files::partitions(&path, r#","offset":5"#, |entry| entry["offset"].as_i64())?;
     let admin = call.connect().await?;
@@ -26,7 +26,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     for (partition, offset) in offsets {
         let deleted = async {
             requests::existing(&admin, &partition).await?;
-            ScriptResult::Ok(admin.delete_records(&partition, offset).await?)
+            ScriptOutcome::Ok(admin.delete_records(&partition, offset).await?)
         };
         match deleted.await {
             Ok(start) => say!(call, "partition: {partition}\tlow_watermark: {start}"),

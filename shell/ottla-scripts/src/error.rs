@@ -19,13 +19,13 @@ pub(crate) enum ScriptError {
     Exit(u8),
 }
 
-pub(crate) type ScriptResult<T = ()> = Result<T, ScriptError>;
+pub(crate) type ScriptOutcome<T = ()> = Result<T, ScriptError>;
 
-pub(crate) fn usage<T>(text: impl Into<String>) -> ScriptResult<T> {
+pub(crate) fn usage<T>(text: impl Into<String>) -> ScriptOutcome<T> {
     Err(ScriptError::Usage(text.into()))
 }
 
-pub(crate) fn fail<T>(text: impl Into<String>) -> ScriptResult<T> {
+pub(crate) fn fail<T>(text: impl Into<String>) -> ScriptOutcome<T> {
     Err(ScriptError::Failed(text.into()))
 }
 

@@ -7,7 +7,7 @@ use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 
 use crate::call::{ScriptCall, say};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, ScriptFlags, parsed};
 use crate::layout::{joined, or};
 use crate::requests::{self, TIMEOUT_MS};
@@ -57,7 +57,7 @@ const FEATURES: [(&str, &[i16]); 6] = [
     ("streams.version", &[29]),
 ];
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     match call.flags.verb {
         "describe" => describe(call).await,
         "version-mapping" => {
@@ -76,7 +76,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     }
 }
 
-async fn describe(call: &ScriptCall) -> ScriptResult {
+async fn describe(call: &ScriptCall) -> ScriptOutcome {
     let mut admin = call.connect().await?;
     if let Some(id) = call.flags.get("node-id")? {
         admin = call.node(&admin, id).await?;
@@ -98,13 +98,14 @@ async fn describe(call: &ScriptCall) -> ScriptResult {
         });
         say!(
             call,
-            "Feature: {name:40}  SupportedMinVersion: {min:15}  SupportedMaxVersion: {max:15}  FinalizedVersionLevel: {level:15}  Epoch: {epoch}"
+            "Feature: {name:40}  SupportedMinVersion: {min:15}  SupportedMaxVersion: {max:15}  \
+             FinalizedVersionLevel: {level:15}  Epoch: {epoch}"
         );
     }
     Ok(())
 }
 
-fn dependencies(call: &ScriptCall) -> ScriptResult {
+fn dependencies(call: &ScriptCall) -> ScriptOutcome {
     call.flags.one_of(&["feature"])?;
     for (name, level) in named_levels(&call.flags)? {
         let is_known =
@@ -123,7 +124,7 @@ fn dependencies(call: &ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-async fn update(call: &ScriptCall, verb: &str) -> ScriptResult {
+async fn update(call: &ScriptCall, verb: &str) -> ScriptOutcome {
     let flags = &call.flags;
     flags.excludes("release-version", &["feature", "metadata"])?;
     let mut levels = named_levels(flags)?;
@@ -167,7 +168,7 @@ async fn update(call: &ScriptCall, verb: &str) -> ScriptResult {
     answered.map(|_| ())
 }
 
-fn named_levels(flags: &ScriptFlags) -> ScriptResult<Vec<(&str, i16)>> {
+fn named_levels(flags: &ScriptFlags) -> ScriptOutcome<Vec<(&str, i16)>> {
     let levels = flags.all("feature").into_iter().map(|text| match text.split_once('=') {
         _ if flags.verb == "disable" => Ok((text, 0)),
         Some((name, level)) => Ok((name.trim(), parsed("feature", level.trim())?)),
@@ -183,7 +184,7 @@ fn defaults<'a>(metadata: i16) -> impl Iterator<Item = (&'a str, i16)> {
 }
 
 /// `4.1` and `4.1.2` mean the last level of that release.
-fn level_of(release: &str) -> ScriptResult<i16> {
+fn level_of(release: &str) -> ScriptOutcome<i16> {
     let short = joined(release.split('.').take(2), ".");
     let name = METADATA_VERSIONS
         .iter()

@@ -9,16 +9,16 @@ use ottla_config::parse::text::{Unmarked, decode};
 use ottla_env::os::open_input;
 use serde_json::Value;
 
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 
 /// Largest file that is read.
 pub(crate) const FILE_BYTES_MAX: u64 = 256 << 20;
 
-pub(crate) fn open(path: &str) -> ScriptResult<impl Read + use<>> {
+pub(crate) fn open(path: &str) -> ScriptOutcome<impl Read + use<>> {
     open_input(Path::new(path)).or_else(|error| fail(format!("cannot open {path}: {error}")))
 }
 
-pub(crate) fn bytes(path: &str) -> ScriptResult<Vec<u8>> {
+pub(crate) fn bytes(path: &str) -> ScriptOutcome<Vec<u8>> {
     let mut bytes = Vec::new();
     match open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes) {
         Ok(count) if count as u64 <= FILE_BYTES_MAX => Ok(bytes),
@@ -27,12 +27,12 @@ pub(crate) fn bytes(path: &str) -> ScriptResult<Vec<u8>> {
     }
 }
 
-pub(crate) fn text(path: &str) -> ScriptResult<String> {
+pub(crate) fn text(path: &str) -> ScriptOutcome<String> {
     decode(path, &bytes(path)?, Unmarked::Latin1).or_else(|error| fail(error.to_string()))
 }
 
 /// The entries of a JSON file of the form `{"version": 1, "LIST": [...]}`.
-pub(crate) fn entries(path: &str, list: &str) -> ScriptResult<Vec<Value>> {
+pub(crate) fn entries(path: &str, list: &str) -> ScriptOutcome<Vec<Value>> {
     let document: Value = serde_json::from_str(&text(path)?)
         .map_err(|error| format!("{path} is not valid JSON: {error}"))?;
     if let Some(version) = document.get("version").filter(|version| **version != 1) {
@@ -49,7 +49,7 @@ pub(crate) fn partitions<T>(
     path: &str,
     shape: &str,
     rest: impl Fn(&Value) -> Option<T>,
-) -> ScriptResult<BTreeMap<TopicPartition, T>> {
+) -> ScriptOutcome<BTreeMap<TopicPartition, T>> {
     let read = |entry: &Value| {
         Some((
             TopicPartition::new(entry["topic"].as_str()?.to_owned(), integer(&entry["partition"])?),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ottla_client::TopicPartition;
 
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 
 /// A parsed command line.
 #[derive(Debug, Default, PartialEq)]
@@ -45,7 +45,7 @@ impl ScriptFlags {
         help: &[&'static str],
         syntax: FlagSyntax,
         mut line: VecDeque<String>,
-    ) -> ScriptResult<Self> {
+    ) -> ScriptOutcome<Self> {
         let (declared, verbs) = declarations(help);
         let mut flags = ScriptFlags::default();
         let is_flag = |word: &str| word.len() > 1 && word.starts_with('-');
@@ -113,7 +113,7 @@ impl ScriptFlags {
         given.filter_map(|(_, value)| value.as_deref()).collect()
     }
 
-    pub(crate) fn text(&self, name: &str) -> ScriptResult<Option<&str>> {
+    pub(crate) fn text(&self, name: &str) -> ScriptOutcome<Option<&str>> {
         match self.all(name)[..] {
             // With getopt, whose flags are letters, the last value counts.
             [_, _, ..] if name.len() > 1 => fail(format!(
@@ -123,16 +123,16 @@ impl ScriptFlags {
         }
     }
 
-    pub(crate) fn get<T: FromStr>(&self, name: &str) -> ScriptResult<Option<T>> {
+    pub(crate) fn get<T: FromStr>(&self, name: &str) -> ScriptOutcome<Option<T>> {
         self.text(name)?.map(|text| parsed(name, text)).transpose()
     }
 
-    pub(crate) fn needed<T: FromStr>(&self, name: &str) -> ScriptResult<T> {
+    pub(crate) fn needed<T: FromStr>(&self, name: &str) -> ScriptOutcome<T> {
         self.get(name)?.map_or_else(|| usage(format!("Missing required argument \"[{name}]\"")), Ok)
     }
 
     /// The items of a value, which commas separate.
-    pub(crate) fn list<T: FromStr>(&self, name: &str) -> ScriptResult<Vec<T>> {
+    pub(crate) fn list<T: FromStr>(&self, name: &str) -> ScriptOutcome<Vec<T>> {
         let items = self.all(name).into_iter().flat_map(|text| text.split(','));
         items
             .map(str::trim)
@@ -146,7 +146,7 @@ impl ScriptFlags {
         &self,
         name: &str,
         known: &[&'static str],
-    ) -> ScriptResult<Vec<&'static str>> {
+    ) -> ScriptOutcome<Vec<&'static str>> {
         let choice = |item: &String| match known.iter().find(|word| word.eq_ignore_ascii_case(item))
         {
             Some(word) => Ok(*word),
@@ -155,17 +155,17 @@ impl ScriptFlags {
         self.list(name)?.iter().map(choice).collect()
     }
 
-    pub(crate) fn duration(&self, name: &str, default_ms: u64) -> ScriptResult<Duration> {
+    pub(crate) fn duration(&self, name: &str, default_ms: u64) -> ScriptOutcome<Duration> {
         Ok(Duration::from_millis(self.get(name)?.unwrap_or(default_ms).min(u32::MAX.into())))
     }
 
     /// From `--topic` and `--partition`.
-    pub(crate) fn partition(&self) -> ScriptResult<TopicPartition> {
+    pub(crate) fn partition(&self) -> ScriptOutcome<TopicPartition> {
         Ok(TopicPartition::new(self.needed::<String>("topic")?, self.needed("partition")?))
     }
 
     /// The only one of these flags that was given.
-    pub(crate) fn one_of(&self, names: &[&'static str]) -> ScriptResult<&'static str> {
+    pub(crate) fn one_of(&self, names: &[&'static str]) -> ScriptOutcome<&'static str> {
         match names.iter().filter(|name| self.has(name)).collect::<Vec<_>>()[..] {
             [name] => Ok(name),
             _ => usage(format!("Command must include exactly one of: --{}", names.join(", --"))),
@@ -173,7 +173,7 @@ impl ScriptFlags {
     }
 
     /// Rejects a flag together with any of the others.
-    pub(crate) fn excludes(&self, name: &str, others: &[&str]) -> ScriptResult {
+    pub(crate) fn excludes(&self, name: &str, others: &[&str]) -> ScriptOutcome {
         match others.iter().find(|other| self.has(name) && self.has(other)) {
             Some(other) => {
                 usage(format!("Option \"[{name}]\" can't be used with option \"[{other}]\""))
@@ -183,7 +183,7 @@ impl ScriptFlags {
     }
 
     /// Rejects any of these flags unless another one is given.
-    pub(crate) fn only_with(&self, names: &[&str], other: &str) -> ScriptResult {
+    pub(crate) fn only_with(&self, names: &[&str], other: &str) -> ScriptOutcome {
         match names.iter().find(|name| self.has(name) && !self.has(other)) {
             Some(name) => usage(format!("Option \"[{name}]\" needs option \"[{other}]\"")),
             None => Ok(()),
@@ -192,7 +192,7 @@ impl ScriptFlags {
 }
 
 /// Parses the value of a flag, or a part of it.
-pub(crate) fn parsed<T: FromStr>(name: &str, text: &str) -> ScriptResult<T> {
+pub(crate) fn parsed<T: FromStr>(name: &str, text: &str) -> ScriptOutcome<T> {
     text.parse().or_else(|_| fail(format!("Cannot parse argument '{text}' of option {name}")))
 }
 
@@ -211,7 +211,7 @@ fn find<'a>(
     verb: &str,
     name: &str,
     syntax: FlagSyntax,
-) -> ScriptResult<&'a DeclaredFlag> {
+) -> ScriptOutcome<&'a DeclaredFlag> {
     let known = || declared.iter().filter(|flag| flag.verb.is_empty() || flag.verb == verb);
     if let Some(flag) = known().find(|flag| flag.names.contains(&name)) {
         return Ok(flag);

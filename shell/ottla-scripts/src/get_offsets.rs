@@ -6,7 +6,7 @@ use ottla_client::{OffsetSpec, TopicPartition};
 use ottla_protocol::Str;
 
 use crate::call::{ScriptCall, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::{FlagSyntax, parsed};
 use crate::requests::{self, TopicPattern};
 use crate::script::{BROKER_LIST, CONFIG, ClientScript, SERVER};
@@ -27,7 +27,7 @@ const HELP: &str = "
                                   earliest-local (-4), latest-tiered (-5), earliest-pending-upload (-6).
   --exclude-internal-topics       Leave out Kafka's own topics.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     const TIMES: [&str; 6] = [
         "latest",
         "earliest",
@@ -50,7 +50,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
         .list::<String>("topic-partitions")?
         .iter()
         .map(|text| rule(text))
-        .collect::<ScriptResult<Vec<_>>>()?;
+        .collect::<ScriptOutcome<Vec<_>>>()?;
     let admin = call.connect().await?;
     let cluster = admin.list_topics().await?;
     let topics = cluster
@@ -82,7 +82,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-fn rule(text: &str) -> ScriptResult<(TopicPattern, Range<i32>)> {
+fn rule(text: &str) -> ScriptOutcome<(TopicPattern, Range<i32>)> {
     let (topics, range) = text.split_once(':').unwrap_or((text, ""));
     let number = |text: &str, missing: i32| {
         if text.is_empty() { Ok(missing) } else { parsed("topic-partitions", text) }

@@ -3,7 +3,7 @@
 use ottla_client::admin::GroupListing;
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::flags::FlagSyntax;
 use crate::layout::ColumnWidth::Fixed;
 use crate::layout::{longest, row, table};
@@ -27,7 +27,15 @@ const HELP: &str = "
 
 const KINDS: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
+    list(call).await.inspect_err(|error| {
+        if error.is_failure() {
+            say!(call, "Error while executing groups command : {}", error.message());
+        }
+    })
+}
+
+async fn list(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     flags.one_of(&["list"])?;
     flags.excludes("consumer", &["group-type", "protocol", "share", "streams"])?;
@@ -52,7 +60,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
 pub(crate) async fn listed(
     admin: &OsAdmin,
     only_consumers: bool,
-) -> ScriptResult<Vec<GroupListing>> {
+) -> ScriptOutcome<Vec<GroupListing>> {
     let mut groups = admin.list_groups().await?;
     groups.retain(|one| !only_consumers || matches!(&*one.protocol_type, "" | "consumer"));
     groups.sort_by(|a, b| a.group.cmp(&b.group));

@@ -9,7 +9,7 @@ use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::files;
 use crate::flags::FlagSyntax;
 use crate::java;
@@ -33,7 +33,7 @@ const HELP: &str = r#"
   --all-topic-partitions          All partitions.
   --path-to-json-file FILE        {"partitions":[{"topic":"t","partition":0}]}"#;
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let [kind] = flags.choices("election-type", &["PREFERRED", "UNCLEAN"])?[..] else {
         return usage("Missing required option(s): election-type");
@@ -83,7 +83,7 @@ async fn elect(
     admin: &OsAdmin,
     is_unclean: bool,
     partitions: Option<Vec<TopicPartition>>,
-) -> ScriptResult<Fates> {
+) -> ScriptOutcome<Fates> {
     let topic_partitions = partitions.map(|sorted| {
         let topics = sorted.chunk_by(|a, b| a.topic == b.topic).map(|run| TopicPartitions {
             topic: run[0].topic.clone(),

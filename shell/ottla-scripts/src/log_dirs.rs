@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use crate::call::{ScriptCall, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::FlagSyntax;
 use crate::layout::{joined, quoted};
 use crate::requests;
@@ -24,7 +24,7 @@ const HELP: &str = "
   --broker-list IDS               Only these brokers, separated by commas.
   --topic-list NAMES              Only these topics, separated by commas.";
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     call.flags.one_of(&["describe"])?;
     let (mut ids, topics) = (
         BTreeSet::<i32>::from_iter(call.flags.list("broker-list")?),

@@ -10,7 +10,7 @@ use ottla_protocol::messages::describe_quorum_response::{Node, ReplicaState};
 
 use crate::call::{ScriptCall, say};
 use crate::cluster::unregister_controller;
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::{FlagSyntax, parsed};
 use crate::layout::{joined, or, quoted, row, tabbed};
 use crate::properties::ScriptProperties;
@@ -38,7 +38,7 @@ remove-controller: Remove a voter.
   --unregister                    Also make the cluster forget the controller.
   --dry-run                       Change nothing.";
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     match call.flags.verb {
         "describe" => describe(call).await,
         "add-controller" => add(call).await,
@@ -46,7 +46,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     }
 }
 
-async fn describe(call: &ScriptCall) -> ScriptResult {
+async fn describe(call: &ScriptCall) -> ScriptOutcome {
     let view = call.flags.one_of(&["status", "replication"])?;
     call.flags.only_with(&["human-readable"], "replication")?;
     let admin = call.connect().await?;
@@ -137,7 +137,7 @@ fn endpoint(name: &str, host: &str, port: u16) -> String {
     }
 }
 
-async fn add(call: &ScriptCall) -> ScriptResult {
+async fn add(call: &ScriptCall) -> ScriptOutcome {
     let (path, node) = (call.flags.needed::<String>("command-config")?, &call.properties);
     let needed = |key| {
         node.text(key).ok_or_else(|| {
@@ -200,7 +200,7 @@ fn listener(node: &ScriptProperties, name: &str) -> Option<Listener> {
     })
 }
 
-async fn remove(call: &ScriptCall) -> ScriptResult {
+async fn remove(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let (id, directory): (i32, Uuid) =
         (flags.needed("controller-id")?, flags.needed("controller-directory-id")?);

@@ -35,7 +35,7 @@ impl FromStr for Position {
         }
         match text.parse::<i64>() {
             Ok(offset) if offset >= 0 && !text.starts_with('-') => Ok(Position::Offset(offset)),
-            Ok(before) => Ok(Position::BeforeEnd(-before)),
+            Ok(before) => Ok(Position::BeforeEnd(before.saturating_neg())),
             Err(_) => Err(format!(
                 "\"{text}\" is not beginning, end, an offset, -N (N before the end) or @time"
             )),

@@ -11,7 +11,7 @@ use ottla_env::MonoTime;
 use ottla_protocol::Str;
 
 use crate::call::{ScriptCall, note, say};
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::files;
 use crate::flags::FlagSyntax;
 use crate::java;
@@ -46,7 +46,7 @@ const HELP: &str = "
   --reporting-interval MS         Time between lines of progress. The default is 5000.
   --print-metrics                 Ignored: those are metrics of Java's client.";
 
-async fn main(call: &mut ScriptCall) -> ScriptResult {
+async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     if call.flags.given.is_empty() {
         note("`kafka-producer-perf-test --help` lists the options.");
         return Ok(());
@@ -62,7 +62,7 @@ async fn main(call: &mut ScriptCall) -> ScriptResult {
     measure(call).await
 }
 
-async fn measure(call: &ScriptCall) -> ScriptResult {
+async fn measure(call: &ScriptCall) -> ScriptOutcome {
     let (flags, env) = (&call.flags, &call.env);
     let (count, rate) =
         (flags.needed::<NonZeroU64>("num-records")?.get(), flags.needed::<f64>("throughput")?);
@@ -133,7 +133,7 @@ async fn measure(call: &ScriptCall) -> ScriptResult {
 }
 
 /// Makes the record with a number.
-fn records(call: &ScriptCall) -> ScriptResult<impl Fn(u64) -> ProducerRecord> {
+fn records(call: &ScriptCall) -> ScriptOutcome<impl Fn(u64) -> ProducerRecord> {
     let flags = &call.flags;
     let (topic, seed) = (
         Str::from(flags.needed::<String>("topic")?),
@@ -185,7 +185,7 @@ fn records(call: &ScriptCall) -> ScriptResult<impl Fn(u64) -> ProducerRecord> {
 }
 
 /// At least one value.
-fn payloads(call: &ScriptCall) -> ScriptResult<Vec<Bytes>> {
+fn payloads(call: &ScriptCall) -> ScriptOutcome<Vec<Bytes>> {
     let path: String = call.flags.needed("payload-file")?;
     say!(call, "Reading payloads from: {}", std::path::absolute(&path)?.display());
     let end =

@@ -12,7 +12,7 @@ use ottla_config::parse;
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
 
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::ScriptFlags;
 use crate::layout::joined;
 use crate::{files, java};
@@ -23,7 +23,7 @@ pub(crate) struct ScriptProperties(pub(crate) BTreeMap<String, String>);
 
 impl ScriptProperties {
     /// Reads the file that one flag names, then the `key=value` pairs of another.
-    pub(crate) fn of(flags: &ScriptFlags, file: &str, pairs: &str) -> ScriptResult<Self> {
+    pub(crate) fn of(flags: &ScriptFlags, file: &str, pairs: &str) -> ScriptOutcome<Self> {
         let mut properties = flags.text(file)?.map(Self::read).transpose()?.unwrap_or_default();
         for pair in flags.all(pairs) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -32,7 +32,7 @@ impl ScriptProperties {
         Ok(properties)
     }
 
-    pub(crate) fn read(path: &str) -> ScriptResult<Self> {
+    pub(crate) fn read(path: &str) -> ScriptOutcome<Self> {
         let settings = parse::properties::parse(path, &files::text(path)?);
         let settings = settings.map_err(|errors| joined(errors, "\n"))?;
         Ok(Self(settings.into_iter().map(|one| (one.key, one.value)).collect()))
@@ -47,7 +47,11 @@ impl ScriptProperties {
     }
 
     /// Sets the keys that flags stand for. Each pair is a flag and its key.
-    pub(crate) fn set_from(&mut self, flags: &ScriptFlags, pairs: &[(&str, &str)]) -> ScriptResult {
+    pub(crate) fn set_from(
+        &mut self,
+        flags: &ScriptFlags,
+        pairs: &[(&str, &str)],
+    ) -> ScriptOutcome {
         for (flag, key) in pairs {
             if let Some(value) = flags.text(flag)? {
                 self.set(key, value);
@@ -70,19 +74,19 @@ impl ScriptProperties {
         self.text(key).map_or(default, |value| value.eq_ignore_ascii_case("true"))
     }
 
-    pub(crate) fn number<T: FromStr>(&self, key: &str, default: T) -> ScriptResult<T> {
+    pub(crate) fn number<T: FromStr>(&self, key: &str, default: T) -> ScriptOutcome<T> {
         self.text(key).map_or(Ok(default), |value| {
             value.parse().or_else(|_| self.invalid(key, "a number in its range"))
         })
     }
 
-    pub(crate) fn duration(&self, key: &str, default: Duration) -> ScriptResult<Duration> {
+    pub(crate) fn duration(&self, key: &str, default: Duration) -> ScriptOutcome<Duration> {
         // Java's users write Long.MAX_VALUE for "for ever", which no clock can add.
         let ms = self.number(key, default.as_millis() as u64)?;
         Ok(Duration::from_millis(ms.min(i32::MAX as u64)))
     }
 
-    fn invalid<T>(&self, key: &str, expected: &str) -> ScriptResult<T> {
+    fn invalid<T>(&self, key: &str, expected: &str) -> ScriptOutcome<T> {
         let value = self.text(key).unwrap_or_default();
         fail(format!("Invalid value {value} for configuration {key}: expected {expected}"))
     }
@@ -91,7 +95,7 @@ impl ScriptProperties {
         self.text(key).unwrap_or(default).to_ascii_lowercase()
     }
 
-    pub(crate) fn client(&self, bootstrap: Vec<String>) -> ScriptResult<ClientOptions> {
+    pub(crate) fn client(&self, bootstrap: Vec<String>) -> ScriptOutcome<ClientOptions> {
         let usual = ClientOptions::default();
         let api_timeout = self.duration("default.api.timeout.ms", usual.api_timeout)?;
         let api_timeout = self.duration("max.block.ms", api_timeout)?;
@@ -108,7 +112,7 @@ impl ScriptProperties {
         })
     }
 
-    pub(crate) fn producer(&self) -> ScriptResult<ProducerOptions> {
+    pub(crate) fn producer(&self) -> ScriptOutcome<ProducerOptions> {
         let usual = ProducerOptions::default();
         let acks = acks(&self.word("acks", "all"))?;
         let in_flight_max =
@@ -128,7 +132,7 @@ impl ScriptProperties {
         })
     }
 
-    pub(crate) fn consumer(&self, now_ms: i64) -> ScriptResult<ConsumerOptions> {
+    pub(crate) fn consumer(&self, now_ms: i64) -> ScriptOutcome<ConsumerOptions> {
         let usual = ConsumerOptions::default();
         let name = |key| self.text(key).map(Str::copy_from);
         let commits = name("group.id").is_some() && self.is_on("enable.auto.commit", true);
@@ -167,7 +171,7 @@ impl ScriptProperties {
         })
     }
 
-    pub(crate) fn isolation(&self) -> ScriptResult<Isolation> {
+    pub(crate) fn isolation(&self) -> ScriptOutcome<Isolation> {
         match self.word("isolation.level", "read_uncommitted").as_str() {
             "read_committed" => Ok(Isolation::ReadCommitted),
             "read_uncommitted" => Ok(Isolation::ReadUncommitted),
@@ -175,7 +179,7 @@ impl ScriptProperties {
         }
     }
 
-    pub(crate) fn group_protocol(&self) -> ScriptResult<GroupProtocol> {
+    pub(crate) fn group_protocol(&self) -> ScriptOutcome<GroupProtocol> {
         let assignor = self.text("group.remote.assignor").map(Str::copy_from);
         match self.word("group.protocol", "classic").as_str() {
             "classic" => Ok(GroupProtocol::Classic),
@@ -184,7 +188,7 @@ impl ScriptProperties {
         }
     }
 
-    fn assignors(&self) -> ScriptResult<Vec<Assignor>> {
+    fn assignors(&self) -> ScriptOutcome<Vec<Assignor>> {
         const KEY: &str = "partition.assignment.strategy";
         let named = |name: &str| match name
             .trim()

@@ -12,7 +12,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::call::{OsAdmin, ScriptCall, note};
-use crate::error::{ScriptError, ScriptResult};
+use crate::error::{ScriptError, ScriptOutcome};
 use crate::requests::{self, TopicPattern};
 
 pub(crate) struct ScriptReader<'a> {
@@ -43,7 +43,7 @@ pub(crate) struct FollowingConsumer<'a> {
 
 impl ReadScope {
     /// From `--topic` or `--include`.
-    pub(crate) fn of(call: &ScriptCall) -> ScriptResult<Self> {
+    pub(crate) fn of(call: &ScriptCall) -> ScriptOutcome<Self> {
         let flag = call.flags.one_of(&["topic", "include"])?;
         let text: String = call.flags.needed(flag)?;
         Ok(if flag == "topic" {
@@ -56,27 +56,14 @@ impl ReadScope {
 
 impl<'a> ScriptReader<'a> {
     /// Joins a group only if `group.id` is set, and the scope is not one of partitions.
-    pub(crate) async fn open(
+    pub(crate) fn open(
         call: &'a ScriptCall,
         admin: &'a OsAdmin,
         scope: ReadScope,
-    ) -> ScriptResult<Self> {
+    ) -> ScriptOutcome<Self> {
         let mut consumer = consumer(call, admin)?;
-        match &scope {
-            ReadScope::Partitions(partitions) => consumer.assign(partitions.iter().cloned()),
-            ReadScope::Topics(names) if call.properties.is_on("allow.auto.create.topics", true) => {
-                let topics = names.iter().map(|name| MetadataRequestTopic {
-                    name: Some(name.clone()),
-                    ..Default::default()
-                });
-                let request = MetadataRequest {
-                    topics: Some(topics.collect()),
-                    allow_auto_topic_creation: true,
-                    ..Default::default()
-                };
-                requests::ask(admin, Target::Any, &request, |_| Vec::new()).await?;
-            }
-            _ => {}
+        if let ReadScope::Partitions(partitions) = &scope {
+            consumer.assign(partitions.iter().cloned());
         }
         let now = call.env.now();
         Ok(ScriptReader {
@@ -99,7 +86,7 @@ impl<'a> ScriptReader<'a> {
     pub(crate) async fn next(
         &mut self,
         wait: Duration,
-    ) -> ScriptResult<Option<Vec<ConsumedRecord>>> {
+    ) -> ScriptOutcome<Option<Vec<ConsumedRecord>>> {
         let env = &self.following.call.env;
         let (began, left) =
             (env.now(), self.idle_max.unwrap_or_default().saturating_sub(self.idle));
@@ -119,7 +106,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Keeps records that were not written from being committed.
-    pub(crate) fn give_back(&mut self, records: &[ConsumedRecord]) -> ScriptResult {
+    pub(crate) fn give_back(&mut self, records: &[ConsumedRecord]) -> ScriptOutcome {
         for record in records.iter().rev() {
             self.following
                 .consumer
@@ -129,8 +116,9 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Commits and leaves the group. A signal ends the wait for a cluster that is gone.
-    pub(crate) async fn close(mut self) -> ScriptResult {
+    pub(crate) async fn close(mut self) -> ScriptOutcome {
         tokio::select! {
+            biased;
             closed = self.following.consumer.close() => {
                 // As in Java, a rebalance at this moment is no failure: the next member reads the records again.
                 closed.unwrap_or_else(|error| note(&format!("warning: {error}")));
@@ -142,7 +130,7 @@ impl<'a> ScriptReader<'a> {
 }
 
 impl FollowingConsumer<'_> {
-    async fn poll(&mut self, wait: Duration) -> ScriptResult<Vec<ConsumedRecord>> {
+    async fn poll(&mut self, wait: Duration) -> ScriptOutcome<Vec<ConsumedRecord>> {
         let polled = async {
             if self.call.env.now() >= self.next_look {
                 self.look().await?;
@@ -161,11 +149,16 @@ impl FollowingConsumer<'_> {
     }
 
     /// Reads the metadata, and takes up new topics and partitions.
-    async fn look(&mut self) -> ScriptResult {
+    async fn look(&mut self) -> ScriptOutcome {
         let client = self.admin.client();
         let topics: Vec<Str> = match &self.scope {
             ReadScope::Partitions(_) => return Ok(()),
             ReadScope::Topics(names) => {
+                if self.topics.is_none()
+                    && self.call.properties.is_on("allow.auto.create.topics", true)
+                {
+                    create(self.admin, names).await?;
+                }
                 let cluster = client.metadata(Some(names)).await?;
                 for topic in cluster.topics.values() {
                     if !ErrorCode::from_code_or_unknown(topic.error_code).is_retriable() {
@@ -208,7 +201,21 @@ impl FollowingConsumer<'_> {
     }
 }
 
-fn consumer(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<Consumer<OsEnv>> {
+/// Lets the broker create missing topics, if its settings allow that.
+async fn create(admin: &OsAdmin, names: &[Str]) -> ScriptOutcome {
+    let topics = names
+        .iter()
+        .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });
+    let request = MetadataRequest {
+        topics: Some(topics.collect()),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    requests::ask(admin, Target::Any, &request, |_| Vec::new()).await?;
+    Ok(())
+}
+
+fn consumer(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<Consumer<OsEnv>> {
     let consumer =
         Consumer::new(admin.client().clone(), call.properties.consumer(call.env.wall_ms())?);
     Ok(consumer.with_protocol(call.properties.group_protocol()?))

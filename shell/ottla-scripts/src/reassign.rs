@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_client::admin::Fates;
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptError, ScriptResult};
+use crate::error::{ScriptError, ScriptOutcome};
 use crate::flags::FlagSyntax;
 use crate::java;
 use crate::layout::joined;
@@ -44,7 +44,7 @@ const HELP: &str = r#"
   --preserve-throttles            Leave the throttles in place.
   --timeout MS                    Longest wait for a new replica that is to move to a directory."#;
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     act(call).await.inspect_err(|error| {
         if error.is_failure() {
             say!(call, "Error: {error}\n");
@@ -52,7 +52,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     })
 }
 
-async fn act(call: &ScriptCall) -> ScriptResult {
+async fn act(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let action = flags.one_of(&["generate", "execute", "verify", "cancel", "list"])?;
     flags.only_with(
@@ -80,7 +80,7 @@ async fn act(call: &ScriptCall) -> ScriptResult {
     }
 }
 
-async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let active = admin.list_reassignments().await?;
     call.line(if active.is_empty() {
         "No partition reassignments found."
@@ -100,7 +100,7 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
     Ok(())
 }
 
-async fn execute(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptResult {
+async fn execute(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptOutcome {
     let active = admin.list_reassignments().await?;
     if !active.is_empty() && !call.flags.has("additional") {
         call.line("Cannot execute because there is an existing partition assignment.  Use --additional to override this and \
@@ -134,7 +134,7 @@ async fn execute(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scri
     Ok(())
 }
 
-async fn verify(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptResult {
+async fn verify(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptOutcome {
     let active = admin.list_reassignments().await?;
     let cluster = admin.list_topics().await?;
     call.line("Status of partition reassignment:");
@@ -168,7 +168,7 @@ async fn verify(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
     Ok(())
 }
 
-async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptResult {
+async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptOutcome {
     let active = admin.list_reassignments().await?.into_keys();
     let ended: BTreeMap<_, _> =
         active.filter(|one| plan.contains_key(one)).map(|one| (one, None)).collect();
@@ -203,7 +203,7 @@ async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
 }
 
 /// Prints the errors, and fails if there is one.
-fn report(call: &ScriptCall, title: &str, fates: &Fates) -> ScriptResult {
+fn report(call: &ScriptCall, title: &str, fates: &Fates) -> ScriptOutcome {
     let errors = fates.iter().filter_map(|(partition, fate)| {
         Some(format!("\n{partition}: {}", java::message(fate.as_ref().err()?)))
     });

@@ -20,7 +20,7 @@ use ottla_protocol::{ErrorCode, Request, Str};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::call::{OsAdmin, note};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 
 /// Kafka's codes of the resources that have settings.
 pub(crate) const TOPIC: i8 = 2;
@@ -35,7 +35,7 @@ pub(crate) async fn ask<R: Request>(
     target: Target,
     request: &R,
     errors: impl Fn(&R::Response) -> Vec<(i16, Option<&str>)>,
-) -> ScriptResult<R::Response> {
+) -> ScriptOutcome<R::Response> {
     let doing = || format!("complete {}", R::KEY.name());
     let check = |answer: &R::Response| {
         errors(answer).into_iter().try_for_each(|(code, text)| Error::check(code, doing, text))
@@ -53,7 +53,7 @@ pub(crate) async fn ask<R: Request>(
 pub(crate) async fn api_versions(
     admin: &OsAdmin,
     target: Target,
-) -> ScriptResult<ApiVersionsResponse> {
+) -> ScriptOutcome<ApiVersionsResponse> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -67,7 +67,7 @@ pub(crate) async fn settings(
     admin: &OsAdmin,
     resource_type: i8,
     name: &str,
-) -> ScriptResult<Vec<DescribeConfigsResourceResult>> {
+) -> ScriptOutcome<Vec<DescribeConfigsResourceResult>> {
     let resource_name = Str::copy_from(name);
     let resource = DescribeConfigsResource {
         resource_type,
@@ -90,7 +90,7 @@ pub(crate) async fn settings(
 pub(crate) async fn partitions(
     admin: &OsAdmin,
     names: &[Str],
-) -> ScriptResult<Vec<TopicPartition>> {
+) -> ScriptOutcome<Vec<TopicPartition>> {
     let cluster = admin.client().topics(names, false).await?;
     let topics = names.iter().filter_map(|name| cluster.topic(name));
     Ok(topics
@@ -104,7 +104,7 @@ pub(crate) async fn partitions(
 pub(crate) async fn existing(
     admin: &OsAdmin,
     TopicPartition { topic, partition }: &TopicPartition,
-) -> ScriptResult<Partition> {
+) -> ScriptOutcome<Partition> {
     let cluster = admin.client().topics(std::slice::from_ref(topic), false).await?;
     let found = cluster.topic(topic).and_then(|topic| topic.partition(*partition)).cloned();
     Ok(found.ok_or_else(|| format!("topic {topic} has no partition {partition}"))?)
@@ -114,7 +114,7 @@ pub(crate) async fn existing(
 pub(crate) struct TopicPattern(Regex);
 
 impl TopicPattern {
-    pub(crate) fn new(text: &str) -> ScriptResult<Self> {
+    pub(crate) fn new(text: &str) -> ScriptOutcome<Self> {
         let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
         // The text must be valid alone: `a)|(b` would break out of the anchors.
         let whole = build(text).and_then(|_| build(&format!("^(?:{text})$")));
@@ -122,7 +122,7 @@ impl TopicPattern {
     }
 
     /// As `--topic` takes it: a comma means "or", and spaces and surrounding quotes are dropped.
-    pub(crate) fn of_list(text: &str) -> ScriptResult<Self> {
+    pub(crate) fn of_list(text: &str) -> ScriptOutcome<Self> {
         Self::new(text.trim().replace(',', "|").replace(' ', "").trim_matches(['"', '\'']))
     }
 
@@ -137,7 +137,7 @@ pub(crate) async fn change_settings(
     resource_type: i8,
     name: &str,
     changes: &[(&str, Option<&str>)],
-) -> ScriptResult {
+) -> ScriptOutcome {
     let configs = changes.iter().map(|(key, value)| AlterableConfig {
         name: Str::copy_from(key),
         config_operation: value.is_none().into(),
@@ -159,7 +159,7 @@ pub(crate) async fn offsets(
     admin: &OsAdmin,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
-) -> ScriptResult<BTreeMap<TopicPartition, i64>> {
+) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let names: BTreeSet<Str> = partitions.iter().map(|one| one.topic.clone()).collect();
     let cluster = admin.client().metadata(Some(&Vec::from_iter(names))).await?;
     let mut wanted = Vec::new();
@@ -177,7 +177,7 @@ pub(crate) async fn offsets(
 pub(crate) async fn log_dirs(
     admin: &OsAdmin,
     broker: i32,
-) -> ScriptResult<Vec<DescribeLogDirsResult>> {
+) -> ScriptOutcome<Vec<DescribeLogDirsResult>> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     Ok(ask(admin, Target::Broker(broker), &request, |answer| vec![(answer.error_code, None)])
         .await?

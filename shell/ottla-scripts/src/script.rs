@@ -8,7 +8,7 @@ use std::pin::Pin;
 use ottla_env::os::{self, OsEnv};
 
 use crate::call::{ReadSecurity, ScriptCall, note, say};
-use crate::error::{ScriptError, ScriptResult, fail, usage};
+use crate::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::flags::{FlagSyntax, ScriptFlags};
 use crate::properties::ScriptProperties;
 
@@ -22,7 +22,7 @@ pub struct ClientScript {
     pub(crate) main: fn(&mut ScriptCall) -> RunningScript<'_>,
 }
 
-type RunningScript<'a> = Pin<Box<dyn Future<Output = ScriptResult> + 'a>>;
+type RunningScript<'a> = Pin<Box<dyn Future<Output = ScriptOutcome> + 'a>>;
 
 impl ClientScript {
     /// The name without `.sh`.
@@ -50,7 +50,7 @@ impl ClientScript {
         env: OsEnv,
         arguments: &[OsString],
         security: ReadSecurity,
-    ) -> ScriptResult {
+    ) -> ScriptOutcome {
         let Some(line) = arguments.iter().map(|word| word.to_str().map(str::to_owned)).collect()
         else {
             return usage("An argument is not valid UTF-8");

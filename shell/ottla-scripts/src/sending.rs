@@ -11,7 +11,7 @@ use ottla_env::{Env, MonoTime};
 use tokio::sync::mpsc;
 
 use crate::call::{OsAdmin, ScriptCall};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::text_input;
 
 /// Calls `feed` until it returns false. With a `transactional.id` each call is one transaction. `settled` gets the fate of
@@ -21,9 +21,9 @@ use crate::text_input;
 pub(crate) async fn send_all(
     call: &ScriptCall,
     admin: &OsAdmin,
-    mut feed: impl AsyncFnMut(&RecordOutlet<'_>) -> ScriptResult<bool>,
+    mut feed: impl AsyncFnMut(&RecordOutlet<'_>) -> ScriptOutcome<bool>,
     mut settled: impl FnMut(Result<(usize, Duration), Error>),
-) -> ScriptResult {
+) -> ScriptOutcome {
     let (queue, mut queued) = mpsc::channel::<QueuedRecord>(UNSETTLED_MAX);
     let (client, options) = (admin.client().clone(), call.properties.producer()?);
     let sending = async move {
@@ -31,8 +31,9 @@ pub(crate) async fn send_all(
         let mut round = async |route: OutletRoute<'_>| {
             let outlet = RecordOutlet { env: &call.env, route, queue: &queue };
             tokio::select! {
-                more = feed(&outlet) => more,
+                biased;
                 signal = signals.next() => Err(signal.into()),
+                more = feed(&outlet) => more,
             }
         };
         let mut more = Ok(true);
@@ -71,6 +72,7 @@ pub(crate) async fn send_all(
     // A second signal ends the wait for a cluster that is gone.
     let mut signals = shutdown_signal()?;
     tokio::select! {
+        biased;
         (sent, ()) = async { tokio::join!(sending, settling) } => sent,
         second = async { signals.next().await; signals.next().await } => Err(second.into()),
     }
@@ -94,7 +96,7 @@ struct QueuedRecord {
 }
 
 impl RecordOutlet<'_> {
-    pub(crate) async fn send(&self, record: ProducerRecord) -> ScriptResult {
+    pub(crate) async fn send(&self, record: ProducerRecord) -> ScriptOutcome {
         let (bytes, at) = (record.value.as_ref().map_or(0, |value| value.len()), self.env.now());
         let delivery = match self.start(record).await {
             // Every later record would wait as long in vain, and a transaction must not commit without this one.
@@ -118,7 +120,7 @@ impl RecordOutlet<'_> {
 }
 
 /// The next piece of standard input; empty at its end.
-pub(crate) async fn input(env: &OsEnv) -> ScriptResult<Vec<u8>> {
+pub(crate) async fn input(env: &OsEnv) -> ScriptOutcome<Vec<u8>> {
     Ok(env.run_blocking(text_input::read_some).await.or(Err(Error::Closed))??)
 }
 

@@ -11,7 +11,7 @@ use ottla_protocol::messages::create_partitions_request::{
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::call::{OsAdmin, ScriptCall, note, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::{FlagSyntax, ScriptFlags, parsed};
 use crate::layout::joined;
 use crate::requests::{self, TIMEOUT_MS, TopicPattern};
@@ -50,7 +50,7 @@ const HELP: &str = "
   --unavailable-partitions        Describe only partitions without a leader.
   --partition-size-limit-per-response N  Most partitions in one answer of a broker.";
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let action = flags.one_of(&["list", "describe", "create", "alter", "delete"])?;
     flags.only_with(&["create", "alter", "delete"], "topic")?;
@@ -76,7 +76,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     })
 }
 
-async fn act(call: &ScriptCall, action: &str) -> ScriptResult {
+async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     if action == "create" {
         return create(call).await;
     }
@@ -96,7 +96,7 @@ async fn act(call: &ScriptCall, action: &str) -> ScriptResult {
     Ok(())
 }
 
-async fn chosen(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<Vec<Topic>> {
+async fn chosen(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<Vec<Topic>> {
     let (name, id) =
         (flags.text("topic")?, flags.get::<Uuid>("topic-id")?.filter(|id| !id.is_zero()));
     let pattern = TopicPattern::of_list(name.unwrap_or(".*"))?;
@@ -116,7 +116,7 @@ async fn chosen(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<Vec<Topic>
     }
 }
 
-async fn create(call: &ScriptCall) -> ScriptResult {
+async fn create(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     let mut topic = NewTopic::new(flags.needed::<String>("topic")?);
     topic.partitions = flags.get("partitions")?;
@@ -153,10 +153,10 @@ async fn create(call: &ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-fn assignments(flags: &ScriptFlags) -> ScriptResult<Vec<Vec<i32>>> {
+fn assignments(flags: &ScriptFlags) -> ScriptOutcome<Vec<Vec<i32>>> {
     let replicas = |text: &String| {
         let ids = text.split(':').map(|id| parsed("replica-assignment", id.trim()));
-        let ids: Vec<i32> = ids.collect::<ScriptResult<_>>()?;
+        let ids: Vec<i32> = ids.collect::<ScriptOutcome<_>>()?;
         let mut seen = BTreeSet::new();
         match ids.iter().find(|id| !seen.insert(**id)) {
             Some(id) => {
@@ -168,7 +168,7 @@ fn assignments(flags: &ScriptFlags) -> ScriptResult<Vec<Vec<i32>>> {
     flags.list::<String>("replica-assignment")?.iter().map(replicas).collect()
 }
 
-async fn extend(flags: &ScriptFlags, admin: &OsAdmin, topics: &[Topic]) -> ScriptResult {
+async fn extend(flags: &ScriptFlags, admin: &OsAdmin, topics: &[Topic]) -> ScriptOutcome {
     let (count, assignments) = (flags.needed("partitions")?, assignments(flags)?);
     let topics = topics.iter().map(|topic| {
         // The flag also lists the partitions that exist.

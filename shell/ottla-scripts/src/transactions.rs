@@ -10,7 +10,7 @@ use ottla_protocol::messages::DescribeProducersRequest;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 
 use crate::call::{OsAdmin, ScriptCall};
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::{FlagSyntax, ScriptFlags};
 use crate::layout::{joined, or, row, tabbed};
 use crate::requests;
@@ -50,12 +50,12 @@ abort: Abort a hanging transaction in one partition.
 forceTerminateTransaction: Fence the producer of a transactional id, and abort its transaction.
   --transactionalId, --transactional-id ID";
 
-async fn main(call: &ScriptCall) -> ScriptResult {
+async fn main(call: &ScriptCall) -> ScriptOutcome {
     let (flags, admin) = (&call.flags, call.connect().await?);
     let text = match flags.verb {
         "list" => list(flags, &admin).await?,
         "describe" => describe(call, &admin).await?,
-        "describe-producers" => producers(flags, &admin).await?,
+        "describe-producers" => producers(call, &admin).await?,
         "find-hanging" => hanging(call, &admin).await?,
         "abort" => return abort(flags, &admin).await,
         _ => {
@@ -68,7 +68,7 @@ async fn main(call: &ScriptCall) -> ScriptResult {
     Ok(())
 }
 
-async fn list(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<String> {
+async fn list(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<String> {
     let mut filter = TransactionFilter::default();
     filter.longer_than = flags
         .get::<i64>("duration-filter")?
@@ -82,7 +82,7 @@ async fn list(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<String> {
     Ok(tabbed("TransactionalId Coordinator ProducerId TransactionState", &Vec::from_iter(rows)))
 }
 
-async fn describe(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<String> {
+async fn describe(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<String> {
     let one = admin
         .describe_transaction(&call.flags.needed::<String>("transactional-id")?.into())
         .await?;
@@ -103,7 +103,8 @@ async fn describe(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<String> {
     Ok(tabbed(titles, &[cells]))
 }
 
-async fn producers(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<String> {
+async fn producers(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<String> {
+    let flags = &call.flags;
     let partition = flags.partition()?;
     let broker =
         flags.get("broker-id")?.unwrap_or(requests::existing(admin, &partition).await?.leader);
@@ -113,7 +114,8 @@ async fn producers(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<String>
         ..Default::default()
     };
     let request = DescribeProducersRequest { topics: vec![topic], ..Default::default() };
-    let answered = requests::ask(admin, Target::Broker(broker), &request, |answer| {
+    let replica = call.node(admin, broker).await?;
+    let answered = requests::ask(&replica, Target::Any, &request, |answer| {
         answer
             .topics
             .iter()
@@ -137,7 +139,7 @@ async fn producers(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<String>
     Ok(tabbed(titles, &Vec::from_iter(rows)))
 }
 
-async fn hanging(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<String> {
+async fn hanging(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<String> {
     let flags = &call.flags;
     flags.only_with(&["partition"], "topic")?;
     let (broker, index) = (flags.get::<i32>("broker-id")?, flags.get::<i32>("partition")?);
@@ -170,7 +172,7 @@ async fn hanging(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<String> {
     Ok(tabbed(titles, &Vec::from_iter(rows)))
 }
 
-async fn abort(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult {
+async fn abort(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome {
     let partition = flags.partition()?;
     requests::existing(admin, &partition).await?;
     let mut start = flags.get("start-offset")?;

@@ -8,6 +8,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// The file cannot be opened.
+#[expect(clippy::disallowed_types, reason = "this crate is the one that opens files")]
 pub fn open_input(path: &Path) -> io::Result<impl Read + Send + use<>> {
     std::fs::File::open(path)
 }

@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 
 use super::printer::CatPrinter;
 use crate::call::{OsAdmin, ScriptCall, note};
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::{ScriptFlags, parsed};
 use crate::layout::{joined, or};
 use crate::position::{self, Position};
@@ -29,7 +29,7 @@ struct CatReading<'a> {
     stopped: BTreeSet<TopicPartition>,
 }
 
-pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let (flags, printer) = (&call.flags, CatPrinter::of(&call.flags)?);
     let (mut start, mut stop_ms) = ((!flags.has("G")).then_some(Position::Beginning), None);
     for text in flags.all("o") {
@@ -43,7 +43,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
             _ => start = None,
         }
     }
-    let reader = ScriptReader::open(call, admin, scope(flags, admin).await?).await?;
+    let reader = ScriptReader::open(call, admin, scope(flags, admin).await?)?;
     let mut reading = CatReading {
         call,
         admin,
@@ -56,7 +56,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
     reading.copy(&printer).await.and(reading.reader.close().await)
 }
 
-async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<ReadScope> {
+async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<ReadScope> {
     if !flags.has("G") {
         let topic = Str::from(flags.needed::<String>("t")?);
         let Some(index) = flags.get("p")?.filter(|index| *index >= 0) else {
@@ -81,7 +81,7 @@ async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptResult<ReadScope> 
 }
 
 impl CatReading<'_> {
-    async fn copy(&mut self, printer: &CatPrinter) -> ScriptResult {
+    async fn copy(&mut self, printer: &CatPrinter) -> ScriptOutcome {
         const POLL: Duration = Duration::from_millis(100);
         let (limit, mut count) = (super::count(&self.call.flags)?, 0);
         self.take_new_partitions().await?;
@@ -122,7 +122,7 @@ impl CatReading<'_> {
     }
 
     /// Finds the ends of newly assigned partitions, and moves to the place of `-o`.
-    async fn take_new_partitions(&mut self) -> ScriptResult {
+    async fn take_new_partitions(&mut self) -> ScriptOutcome {
         let consumer = &mut self.reader.following.consumer;
         let new: Vec<_> =
             consumer.assignment().filter(|one| !self.ends.contains_key(one)).cloned().collect();

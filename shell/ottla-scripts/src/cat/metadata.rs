@@ -7,12 +7,12 @@ use ottla_client::{OffsetSpec, TopicPartition};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::parsed;
 use crate::layout::{joined, or, quoted};
 use crate::requests;
 
-pub(super) async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(super) async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let topic = call.flags.text("t")?;
     let cluster =
         admin.client().metadata(topic.map(|name| vec![Str::copy_from(name)]).as_deref()).await?;
@@ -103,7 +103,7 @@ fn error(before: &str, code: i16, after: &str) -> String {
     }
 }
 
-pub(super) async fn query(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(super) async fn query(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let mut wanted = Vec::new();
     for text in call.flags.all("t") {
         let [topic, index, time] = text.split(':').collect::<Vec<_>>()[..] else {

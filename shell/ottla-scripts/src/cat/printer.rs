@@ -5,7 +5,7 @@ use ottla_client::ConsumedRecord;
 use ottla_client::cluster::Cluster;
 use ottla_protocol::records::TimestampType;
 
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::flags::ScriptFlags;
 use crate::layout::{joined, or, quoted};
 use crate::template::Template;
@@ -21,7 +21,7 @@ pub(super) struct CatPrinter {
 }
 
 impl CatPrinter {
-    pub(super) fn of(flags: &ScriptFlags) -> ScriptResult<Self> {
+    pub(super) fn of(flags: &ScriptFlags) -> ScriptOutcome<Self> {
         let (key_end, record_end) = super::delimiters(flags)?;
         let literal = |bytes: &[u8]| joined(bytes.iter().map(|byte| format!("\\x{byte:02x}")), "");
         let usual = format!(
@@ -61,7 +61,7 @@ impl CatPrinter {
         number: u64,
         cluster: &Cluster,
         out: &mut Vec<u8>,
-    ) -> ScriptResult {
+    ) -> ScriptOutcome {
         let ConsumedRecord { topic, partition, offset, timestamp, .. } = record;
         let unpacked = |bytes: &Option<Bytes>, letters: &str| match bytes {
             Some(bytes) if letters != "s" => {

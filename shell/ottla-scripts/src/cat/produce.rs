@@ -8,12 +8,12 @@ use ottla_client::partitioner;
 use ottla_protocol::Str;
 
 use crate::call::{OsAdmin, ScriptCall, note};
-use crate::error::{ScriptError, ScriptResult, fail, usage};
+use crate::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::files;
 use crate::sending::split_once;
 use crate::sending::{self, RecordOutlet};
 
-pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
     let (record, mut left) = (records(call, admin).await?, super::count(flags)?);
     let (key_end, record_end) = super::delimiters(flags)?;
@@ -65,7 +65,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
 async fn records(
     call: &ScriptCall,
     admin: &OsAdmin,
-) -> ScriptResult<impl Fn(Option<&[u8]>, &[u8]) -> ProducerRecord> {
+) -> ScriptOutcome<impl Fn(Option<&[u8]>, &[u8]) -> ProducerRecord> {
     let flags = &call.flags;
     let topic = Str::from(flags.needed::<String>("t")?);
     let cluster = admin.client().topics(std::slice::from_ref(&topic), true).await?;
@@ -120,7 +120,7 @@ fn by_crc(key: &[u8], count: usize) -> i32 {
 }
 
 /// Adds a piece of input, and returns the records that it completes, except empty ones. An empty piece ends the input.
-fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptResult<Vec<Vec<u8>>> {
+fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptOutcome<Vec<Vec<u8>>> {
     let mut found = Vec::new();
     for part in piece.split_inclusive(|byte| Some(byte) == end.last()) {
         unfinished.extend_from_slice(part);

@@ -4,14 +4,14 @@ use std::env::var;
 use std::path::Path;
 
 use crate::call::note;
-use crate::error::{ScriptResult, fail, usage};
+use crate::error::{ScriptOutcome, fail, usage};
 use crate::files;
 use crate::flags::ScriptFlags;
 use crate::layout::quoted;
 use crate::properties::ScriptProperties;
 
 /// librdkafka's name and Java's.
-const RENAMED: [(&str, &str); 12] = [
+const RENAMED: [(&str, &str); 13] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
     ("request.required.acks", "acks"),
@@ -21,12 +21,13 @@ const RENAMED: [(&str, &str); 12] = [
     ("message.max.bytes", "max.request.size"),
     ("fetch.wait.max.ms", "fetch.max.wait.ms"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
+    ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
     ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
     ("ssl.key.pem", "ssl.keystore.key"),
 ];
 
-pub(super) fn read(flags: &ScriptFlags) -> ScriptResult<ScriptProperties> {
+pub(super) fn read(flags: &ScriptFlags) -> ScriptOutcome<ScriptProperties> {
     let mut properties = ScriptProperties::default();
     if let Some(path) = file(flags)? {
         // Unlike in Java's properties, a backslash is an ordinary character here.
@@ -64,11 +65,7 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptResult<ScriptProperties> {
         );
         properties.set("sasl.jaas.config", &login);
     }
-    if !properties.is_on("enable.ssl.certificate.verification", true) {
-        note(
-            "warning: Ottla always checks the broker's certificate; name its authority with -X ssl.ca.location=FILE",
-        );
-    }
+    translate_tls(&mut properties)?;
     let wait_ms = (flags.get::<f64>("m")?.unwrap_or(5.0) * 1000.0) as u32;
     properties.set("default.api.timeout.ms", &wait_ms.to_string());
     properties.set_default("client.id", "rdkafka");
@@ -78,7 +75,7 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptResult<ScriptProperties> {
     Ok(properties)
 }
 
-fn file(flags: &ScriptFlags) -> ScriptResult<Option<String>> {
+fn file(flags: &ScriptFlags) -> ScriptOutcome<Option<String>> {
     let named =
         flags.get("F")?.or_else(|| var("KCAT_CONFIG").or_else(|_| var("KAFKACAT_CONFIG")).ok());
     if named.is_some() {
@@ -97,19 +94,34 @@ fn file(flags: &ScriptFlags) -> ScriptResult<Option<String>> {
     Ok(None)
 }
 
-fn set(properties: &mut ScriptProperties, pair: &str) -> ScriptResult {
+fn set(properties: &mut ScriptProperties, pair: &str) -> ScriptOutcome {
     let Some((key, value)) = pair.split_once('=') else { return fail("expected KEY=VALUE") };
     let key = key.trim().trim_start_matches("topic.");
-    let (key, value) = match key {
-        "ssl.ca.location" | "ssl.certificate.location" | "ssl.key.location" => {
-            (key.replace("location", "pem"), files::text(value.trim())?)
+    properties.set(RENAMED.iter().find(|(old, _)| *old == key).map_or(key, |(_, new)| new), value);
+    Ok(())
+}
+
+fn translate_tls(properties: &mut ScriptProperties) -> ScriptOutcome {
+    const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
+    match ["ssl.key.location", "ssl.certificate.location"].map(|key| properties.0.remove(key)) {
+        [Some(key), Some(chain)] if key == chain => properties.set("ssl.keystore.location", &key),
+        paths => {
+            for (key, path) in
+                ["ssl.keystore.key", "ssl.keystore.certificate.chain"].into_iter().zip(paths)
+            {
+                if let Some(path) = path {
+                    properties.set(key, &files::text(path.trim())?);
+                }
+            }
         }
-        "ssl.endpoint.identification.algorithm" if value.trim() == "none" => {
-            (key.to_owned(), String::new())
-        }
-        _ => (key.to_owned(), value.to_owned()),
-    };
-    properties
-        .set(RENAMED.iter().find(|(old, _)| *old == key).map_or(&key, |(_, new)| new), &value);
+    }
+    if properties.text(HOST_CHECK) == Some("none") {
+        properties.set(HOST_CHECK, "");
+    }
+    if !properties.is_on("enable.ssl.certificate.verification", true) {
+        note(
+            "warning: Ottla always checks the broker's certificate; name its authority with -X ssl.ca.location=FILE",
+        );
+    }
     Ok(())
 }

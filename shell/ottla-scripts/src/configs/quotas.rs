@@ -12,7 +12,7 @@ use ottla_protocol::messages::{
 
 use super::{ChosenEntity, EntityChoice, KeyChanges};
 use crate::call::{OsAdmin, ScriptCall};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::java;
 use crate::layout::{joined, shown};
 use crate::requests;
@@ -21,7 +21,7 @@ pub(super) async fn describe(
     call: &ScriptCall,
     admin: &OsAdmin,
     entities: &[ChosenEntity<'_>],
-) -> ScriptResult {
+) -> ScriptOutcome {
     let mut lines = BTreeSet::new();
     for mut entry in current(admin, entities).await? {
         entry.entity.sort_by_key(|part| part.entity_type != "user");
@@ -32,6 +32,8 @@ pub(super) async fn describe(
                 .as_ref()
                 .map_or(format!("the default {kind}"), |name| format!("{kind} '{}'", shown(name)))
         });
+        // In Kafka the values pass through a map in the broker, and a smaller one in the client.
+        java::hash_order(&mut entry.values, 16, |one| &one.key);
         java::hash_order(&mut entry.values, 1, |one| &one.key);
         let values =
             entry.values.iter().map(|one| format!("{}={}", one.key, java::double(one.value)));
@@ -49,7 +51,7 @@ pub(super) async fn alter(
     admin: &OsAdmin,
     entities: &[ChosenEntity<'_>],
     changes: &KeyChanges<'_>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let mut ops = Vec::new();
     for (key, text) in changes {
         if text.is_none()
@@ -87,7 +89,7 @@ pub(super) async fn alter(
 async fn current(
     admin: &OsAdmin,
     entities: &[ChosenEntity<'_>],
-) -> ScriptResult<Vec<describe_client_quotas_response::EntryData>> {
+) -> ScriptOutcome<Vec<describe_client_quotas_response::EntryData>> {
     let components = entities.iter().map(component).collect();
     let request = DescribeClientQuotasRequest { components, strict: true, ..Default::default() };
     let answered = requests::ask(admin, Target::Any, &request, |answer| {

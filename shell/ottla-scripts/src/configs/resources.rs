@@ -8,7 +8,7 @@ use ottla_protocol::messages::ListConfigResourcesRequest;
 
 use super::{EntityChoice, KeyChanges};
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::layout::{joined, shown};
 use crate::requests;
 
@@ -40,7 +40,7 @@ impl ConfiguredKind {
         admin: &OsAdmin,
         name: &str,
         changes: &KeyChanges<'_>,
-    ) -> ScriptResult {
+    ) -> ScriptOutcome {
         requests::change_settings(&self.owner(call, admin, name).await?, self.code, name, changes)
             .await
     }
@@ -50,7 +50,7 @@ impl ConfiguredKind {
         call: &ScriptCall,
         admin: &OsAdmin,
         choice: EntityChoice<'_>,
-    ) -> ScriptResult {
+    ) -> ScriptOutcome {
         const BROKER_DEFAULT: i8 = 3;
         let (kind, shows_all) = (self.name, call.flags.has("all"));
         let names = match choice {
@@ -109,7 +109,12 @@ impl ConfiguredKind {
     }
 
     /// Only a node itself knows its settings and loggers.
-    async fn owner(&self, call: &ScriptCall, admin: &OsAdmin, name: &str) -> ScriptResult<OsAdmin> {
+    async fn owner(
+        &self,
+        call: &ScriptCall,
+        admin: &OsAdmin,
+        name: &str,
+    ) -> ScriptOutcome<OsAdmin> {
         // The active controller keeps the settings of all nodes.
         let is_central = self.name == "broker"
             && call.flags.has("bootstrap-controller")
@@ -120,7 +125,7 @@ impl ConfiguredKind {
         }
     }
 
-    async fn names(&self, call: &ScriptCall, admin: &OsAdmin) -> ScriptResult<Vec<String>> {
+    async fn names(&self, call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<Vec<String>> {
         if self.name.starts_with("broker") {
             let ids =
                 call.nodes(admin).await?.brokers.into_iter().map(|node| node.broker_id.to_string());

@@ -13,7 +13,7 @@ use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism};
 
 use super::KeyChanges;
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::layout::{joined, shown};
 use crate::requests;
 
@@ -21,7 +21,7 @@ pub(super) async fn describe(
     call: &ScriptCall,
     admin: &OsAdmin,
     user: Option<&str>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let request = DescribeUserScramCredentialsRequest { users: None, ..Default::default() };
     let answered = requests::ask(admin, Target::Any, &request, |answer| {
         vec![(answer.error_code, answer.error_message.as_deref())]
@@ -52,10 +52,10 @@ pub(super) async fn alter(
     admin: &OsAdmin,
     user: &str,
     changes: &KeyChanges<'_>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     // Apache Kafka takes one change of a user in a request. All are checked before the first is sent.
     let all = changes.iter().map(|(key, value)| request(call, Str::copy_from(user), key, *value));
-    for request in all.collect::<ScriptResult<Vec<_>>>()? {
+    for request in all.collect::<ScriptOutcome<Vec<_>>>()? {
         let answered = requests::ask(admin, Target::Controller, &request, |answer| {
             answer
                 .results
@@ -73,7 +73,7 @@ fn request(
     name: Str,
     key: &str,
     value: Option<&str>,
-) -> ScriptResult<AlterUserScramCredentialsRequest> {
+) -> ScriptOutcome<AlterUserScramCredentialsRequest> {
     let Some(scram) = ScramMechanism::by_name(key) else {
         return fail(format!(
             "{key} is not SCRAM-SHA-256 or SCRAM-SHA-512; change quotas in a call of their own"

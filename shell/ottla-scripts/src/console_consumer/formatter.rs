@@ -5,7 +5,7 @@ use ottla_protocol::messages::{OffsetCommitKey, OffsetCommitValue};
 use ottla_protocol::records::{TimestampType, coordinator_record};
 use ottla_protocol::{DecodeError, decode_exact};
 
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::flags::ScriptFlags;
 use crate::java;
 use crate::layout::quoted;
@@ -30,7 +30,7 @@ pub(super) struct FieldFormat {
 type Deserialize = fn(&[u8]) -> Option<Vec<u8>>;
 
 impl RecordFormatter {
-    pub(super) fn of(flags: &ScriptFlags) -> ScriptResult<Self> {
+    pub(super) fn of(flags: &ScriptFlags) -> ScriptOutcome<Self> {
         // The package of these classes differs between Kafka's versions.
         let class = flags.text("formatter")?.unwrap_or("DefaultMessageFormatter");
         match class.rsplit(['.', '$']).next() {
@@ -122,7 +122,7 @@ impl FieldFormat {
     }
 }
 
-fn deserializer(class: Option<&str>) -> ScriptResult<Deserialize> {
+fn deserializer(class: Option<&str>) -> ScriptOutcome<Deserialize> {
     let class = class.unwrap_or("ByteArrayDeserializer");
     Ok(
         match class
@@ -150,7 +150,7 @@ fn deserializer(class: Option<&str>) -> ScriptResult<Deserialize> {
     )
 }
 
-fn unknown<T>(class: &str) -> ScriptResult<T> {
+fn unknown<T>(class: &str) -> ScriptOutcome<T> {
     fail(format!("Ottla cannot load the Java class {class}: use Kafka's own script for it"))
 }
 

@@ -2,7 +2,7 @@
 
 use ottla_client::TopicPartition;
 
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::layout::{joined, shown};
 
 /// An offset for a partition, of one group or of any.
@@ -19,7 +19,7 @@ pub(super) fn line(cells: &[String]) -> String {
     joined(cells, ",") + "\n"
 }
 
-pub(super) fn parse(path: &str, text: &str) -> ScriptResult<Vec<PlannedOffset>> {
+pub(super) fn parse(path: &str, text: &str) -> ScriptOutcome<Vec<PlannedOffset>> {
     let text = text.replace("\r\n", "\n");
     let lines = (1..).zip(text.split(['\n', '\r'])).filter(|(_, line)| !line.trim().is_empty());
     let fault =

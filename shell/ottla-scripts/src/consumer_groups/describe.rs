@@ -9,12 +9,12 @@ use ottla_protocol::messages::ConsumerGroupDescribeRequest;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 
 use crate::call::{OsAdmin, ScriptCall, note, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::layout::{joined, or, row, shown, table};
 use crate::requests;
 
-pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, name: &Str) -> ScriptResult {
+pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, name: &Str) -> ScriptOutcome {
     let (kind, group) = admin.describe_typed_group(name).await?;
     match &*group.state {
         "Stable" => {}
@@ -51,7 +51,7 @@ async fn offsets(
     admin: &OsAdmin,
     group: &GroupDescription,
     is_verbose: bool,
-) -> ScriptResult<Option<String>> {
+) -> ScriptOutcome<Option<String>> {
     let committed = admin.group_offsets(&group.group).await?;
     let mut owners: BTreeMap<_, Option<&GroupMember>> =
         committed.keys().map(|one| (one.clone(), None)).collect();

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::csv::{self, PlannedOffset};
 use crate::call::{OsAdmin, ScriptCall, note, say};
-use crate::error::{ScriptResult, usage};
+use crate::error::{ScriptOutcome, usage};
 use crate::files;
 use crate::java;
 use crate::layout::ColumnWidth::{AtLeast, Fixed};
@@ -29,7 +29,7 @@ pub(super) async fn run(
     call: &ScriptCall,
     admin: &OsAdmin,
     groups: &BTreeSet<Str>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let (flags, goal) = (&call.flags, goal(call)?);
     if !flags.any(&["topic", "all-topics", "from-file"]) {
         return usage("One of the reset scopes should be defined: --all-topics, --topic.");
@@ -78,7 +78,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-fn goal(call: &ScriptCall) -> ScriptResult<ResetGoal> {
+fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
     let goals = [
         "to-earliest",
         "to-latest",
@@ -109,7 +109,7 @@ async fn plan(
     admin: &OsAdmin,
     group: &Str,
     goal: &ResetGoal,
-) -> ScriptResult<BTreeMap<TopicPartition, i64>> {
+) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let committed = admin.group_offsets(group).await?;
     let mut wanted = BTreeMap::new();
     let partitions = match goal {

@@ -12,7 +12,7 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{
 
 use super::plan::{ANY, PlannedReplicas, ReplicaPlan};
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::layout::or;
 use crate::requests;
 
@@ -24,7 +24,7 @@ impl ReplicaDirectories {
     pub(super) async fn read(
         admin: &OsAdmin,
         brokers: impl Iterator<Item = i32>,
-    ) -> ScriptResult<Self> {
+    ) -> ScriptOutcome<Self> {
         let (cluster, mut found) = (admin.client().cluster(), BTreeMap::new());
         for broker in BTreeSet::from_iter(brokers.filter(|id| cluster.brokers.contains_key(id))) {
             for directory in requests::log_dirs(admin, broker).await? {
@@ -73,7 +73,7 @@ impl ReplicaDirectories {
 pub(super) async fn current(
     admin: &OsAdmin,
     partitions: impl Iterator<Item = &TopicPartition>,
-) -> ScriptResult<ReplicaPlan> {
+) -> ScriptOutcome<ReplicaPlan> {
     let mut plan = ReplicaPlan::new();
     for partition in partitions {
         plan.insert(
@@ -96,7 +96,7 @@ pub(super) async fn start_move(
     partition: &TopicPartition,
     broker: i32,
     path: &str,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let topic = AlterReplicaLogDirTopic {
         name: partition.topic.clone(),
         partitions: vec![partition.partition],
@@ -119,6 +119,7 @@ pub(super) async fn start_move(
     });
     let limit = call.flags.duration("timeout", 10_000)?;
     tokio::select! {
+        biased;
         answer = answered => answer?,
         () = call.env.sleep(limit) => return fail(format!("broker {broker} did not start to move {partition} within --timeout")),
     };

@@ -7,11 +7,11 @@ use ottla_protocol::Str;
 use super::directories;
 use super::plan::{self, PlannedReplicas, ReplicaPlan};
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::files;
 use crate::requests;
 
-pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptResult {
+pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
     flags.one_of(&["broker-list"])?;
     let (path, ids) =

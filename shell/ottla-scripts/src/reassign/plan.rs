@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::TopicPartition;
 
 use crate::call::OsAdmin;
-use crate::error::{ScriptResult, fail};
+use crate::error::{ScriptOutcome, fail};
 use crate::files;
 use crate::layout::{joined, quoted};
 
@@ -26,7 +26,7 @@ impl PlannedReplicas {
     }
 }
 
-pub(super) fn read(path: &str) -> ScriptResult<ReplicaPlan> {
+pub(super) fn read(path: &str) -> ScriptOutcome<ReplicaPlan> {
     let plan = files::partitions(path, r#","replicas":[1,2],"log_dirs":["any","any"]"#, |entry| {
         let mut one = PlannedReplicas::on(
             entry["replicas"].as_array()?.iter().map(files::integer).collect::<Option<_>>()?,
@@ -68,7 +68,7 @@ pub(super) fn directory_moves(plan: &ReplicaPlan) -> Vec<(&TopicPartition, i32, 
 pub(super) fn check_brokers<'a>(
     admin: &OsAdmin,
     mut ids: impl Iterator<Item = &'a i32>,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let cluster = admin.client().cluster();
     ids.find(|id| !cluster.brokers.contains_key(id))
         .map_or(Ok(()), |id| fail(format!("Unknown broker id {id}")))

@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 use super::plan::{self, ReplicaPlan};
 use super::plural;
 use crate::call::{OsAdmin, ScriptCall, note, say};
-use crate::error::ScriptResult;
+use crate::error::ScriptOutcome;
 use crate::layout::joined;
 use crate::requests;
 
@@ -25,7 +25,7 @@ pub(super) async fn set(
     active: &BTreeMap<TopicPartition, Reassignment>,
     current: &ReplicaPlan,
     plan: &ReplicaPlan,
-) -> ScriptResult {
+) -> ScriptOutcome {
     let rate = |flag| {
         call.flags
             .get::<i64>(flag)
@@ -34,7 +34,10 @@ pub(super) async fn set(
     let (between_brokers, between_directories) =
         (rate("throttle")?, rate("replica-alter-log-dirs-throttle")?);
     if between_brokers.is_some() || between_directories.is_some() {
-        call.line("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
+        call.line(
+            "Warning: You must run --verify periodically, until the reassignment completes, \
+             to ensure the throttle is removed.",
+        );
     }
     if let Some(rate) = between_brokers.as_deref() {
         let (mut topics, mut brokers) =
@@ -77,7 +80,7 @@ pub(super) async fn set(
     Ok(())
 }
 
-pub(super) async fn clear(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptResult {
+pub(super) async fn clear(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptOutcome {
     if call.flags.has("preserve-throttles") {
         return Ok(());
     }
@@ -115,7 +118,7 @@ async fn change_brokers(
     admin: &OsAdmin,
     ids: BTreeSet<i32>,
     changes: &[(&str, Option<&str>)],
-) -> ScriptResult {
+) -> ScriptOutcome {
     for id in ids {
         let owner = match admin.client().cluster().brokers.get(&id) {
             Some(broker) => &call.admin_of(&broker.address())?,

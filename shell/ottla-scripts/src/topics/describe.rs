@@ -10,7 +10,7 @@ use ottla_protocol::messages::DescribeTopicPartitionsRequest;
 use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 
 use crate::call::{OsAdmin, ScriptCall, say};
-use crate::error::{ScriptError, ScriptResult};
+use crate::error::{ScriptError, ScriptOutcome};
 use crate::layout::{joined, or, shown};
 use crate::{java, requests};
 
@@ -22,7 +22,7 @@ pub(super) const FILTERS: [&str; 4] = [
     "unavailable-partitions",
 ];
 
-pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) -> ScriptResult {
+pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) -> ScriptOutcome {
     const DEFAULT_SOURCE: i8 = 5;
     let (is_filtered, only_overrides) =
         (call.flags.any(&FILTERS), call.flags.has("topics-with-overrides"));
@@ -104,7 +104,7 @@ async fn eligible_replicas(
     call: &ScriptCall,
     admin: &OsAdmin,
     topics: &[Topic],
-) -> ScriptResult<BTreeMap<TopicPartition, String>> {
+) -> ScriptOutcome<BTreeMap<TopicPartition, String>> {
     let limit = call.flags.get("partition-size-limit-per-response")?.unwrap_or(2000);
     let mut request = DescribeTopicPartitionsRequest {
         topics: topics

@@ -102,7 +102,7 @@ fn a_password_is_set_and_used_over_tls() {
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let here = Linked::new(&[
         "--config=server.properties",
-        "--set=listeners=SASL_SSL://127.0.0.1:0",
+        "--set=listeners=SASL_SSL://127.0.0.1:0,SSL://127.0.0.1:0",
         "--set=sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
         &format!(
             "--set=listener.name.sasl_ssl.plain.sasl.jaas.config={plain} user_admin=\"first\";"
@@ -129,4 +129,19 @@ fn a_password_is_set_and_used_over_tls() {
         "Reached end",
     );
     here.check(&format!("{cat}=other -L"), 1, "", "SaslAuthenticationException");
+}
+
+#[test]
+fn a_member_reads_a_partition_that_is_added_while_it_runs() {
+    let quick = [
+        "--set=group.consumer.min.heartbeat.interval.ms=100",
+        "--set=group.consumer.heartbeat.interval.ms=100",
+    ];
+    let here = Linked::new(&[PLAINTEXT, &quick].concat());
+    let line = "echo a | $O cat -b $B -t t
+        kafka-console-consumer $S --topic t --group g --command-property group.protocol=consumer --from-beginning --max-messages 2 | {
+            read first; kafka-topics $S --alter --topic t --partitions 2; echo b | $O cat -b $B -t t -p 1
+            read second; echo $first $second
+        }";
+    here.check(line, 0, "a b\n", "a total of 2");
 }
