@@ -31,7 +31,6 @@ pub(crate) mod perf;
 pub(crate) mod produce;
 pub(crate) mod token;
 pub(crate) mod scripts;
-pub(crate) mod token;
 pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod user;

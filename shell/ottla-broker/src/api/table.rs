@@ -150,23 +150,6 @@ macro_rules! token {
     };
 }
 
-/// A row for a change of a delegation token. The controller decides it for the client's principal.
-macro_rules! token {
-    ($request:ident, $versions:expr, $handler:ident) => {
-        ApiRow {
-            key: messages::$request::KEY,
-            versions: $versions,
-            served_on: On::Both,
-            route: Route::Controller(|node, context, body, unreachable| {
-                Box::pin(
-                    super::delegation_tokens::TokenCall { node, context, unreachable }
-                        .$handler(body),
-                )
-            }),
-        }
-    };
-}
-
 struct Table<E>(PhantomData<E>);
 
 impl<E: Env> Table<E> {
