@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_env::MonoTime;
+use ottla_env::{Distribution, MonoTime};
 use parking_lot::Mutex;
 
 use super::{Counter, Gauge, NodeMeters, RequestKind, TimedRequest, shortened};
@@ -31,6 +31,8 @@ pub(crate) struct ConnectionMeters {
 pub(crate) struct ListenerMeter {
     pub(crate) opened: Counter,
     pub(crate) closed: Counter,
+    /// The waits for room below `max.connections`.
+    pub(crate) blocked: Distribution,
 }
 
 /// A client library on a listener (KIP-511).
@@ -107,6 +109,13 @@ pub(crate) struct ConnectionMeter {
 }
 
 impl NodeMeters {
+    /// Times the wait of a listener for `room`.
+    pub(crate) async fn blocked(&self, listener: &str, room: impl Future<Output = ()>) {
+        let began = self.now();
+        room.await;
+        self.lap(began, &self.connections.listener(listener).blocked);
+    }
+
     pub(crate) fn new_connection(self: &Arc<Self>, listener: &str) -> ConnectionMeter {
         let (meters, listener) = (Arc::clone(self), self.connections.listener(listener));
         listener.opened.add(1);
@@ -123,14 +132,14 @@ impl NodeMeters {
 }
 
 impl ConnectionMeter {
-    /// Whether to time the next request.
+    /// Whether to time the next request. Those on the hot paths are sampled.
     #[inline]
-    pub(crate) fn is_due(&mut self, arrived: MonoTime) -> bool {
+    pub(crate) fn is_due(&mut self, arrived: MonoTime, is_hot: bool) -> bool {
         self.untimed = (self.untimed + 1) % SAMPLE_EVERY;
-        let is_due = (self.untimed == 0 || arrived >= self.due_at)
+        let is_due = (!is_hot || self.untimed == 0 || arrived >= self.due_at)
             && self.timed.is_none()
             && self.meters.is_monitored();
-        if is_due {
+        if is_due && is_hot {
             self.due_at = arrived + SAMPLE_PAUSE;
         }
         is_due

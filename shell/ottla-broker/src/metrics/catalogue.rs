@@ -165,6 +165,8 @@ catalogue! {
         /// Recently closed connections a second.
         CLOSE_RATE: Gauge[listener] = "kafka_server_socket_server_metrics_connection_close_rate"
             | "kafka_server_socketservermetrics_connection_close_rate";
+        /// Nanoseconds that the listener has waited because of max.connections.
+        BLOCKED: Counter[listener] = "kafka_network_acceptor_acceptorblockedpercent";
         /// Open connections by client library, for at most 256 libraries.
         SOFTWARE: Gauge[listener, client_software_name, client_software_version] =
             "kafka_server_socket_server_metrics_connections" | "kafka_server_socketservermetrics_connections";
@@ -287,7 +289,7 @@ catalogue! {
         DISK_REFUSES: Gauge[dir] = "ottla_disk_rejects_records";
         /// Age of the oldest disk call in progress.
         DISK_CALL: Gauge[] = "ottla_disk_longest_call_seconds";
-        /// Memory for requests, write_buffers and client_metrics. The rest of the heap is other.
+        /// Memory taken for requests, write_buffers and client_metrics. The resident heap beyond that is other.
         MEMORY: Gauge[purpose] = "ottla_memory_bytes";
         /// Limit for the memory of requests that are being received.
         REQUEST_MEMORY_MAX: Gauge[] = "ottla_request_memory_limit_bytes";
@@ -317,6 +319,8 @@ catalogue! {
         STARTED: Gauge[] = "process_start_time_seconds";
         /// Stand-in: resident memory. Mapped files are nonheap, and the rest is heap.
         JVM_MEMORY: Gauge[area] = "jvm_memory_used_bytes";
+        /// Stand-in: the same as the used memory.
+        JVM_COMMITTED: Gauge[area] = "jvm_memory_committed_bytes";
         /// Stand-in: the memory of the machine or container.
         JVM_MEMORY_MAX: Gauge[area] = "jvm_memory_max_bytes" | "jvm_memory_bytes_max";
         /// Stand-in: threads of the process.

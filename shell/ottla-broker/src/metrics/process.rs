@@ -67,13 +67,17 @@ fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage:
     page.single(m::REQUEST_MEMORY_MAX, limit);
     page.single(m::REQUEST_QUEUE, waiting);
     if let Some((heap, resident)) = usage.heap_bytes.zip(usage.resident_bytes) {
-        page.family(m::JVM_MEMORY, |page| {
-            page.row(&[&"heap"], heap);
-            page.row(&[&"nonheap"], resident.saturating_sub(heap));
-        });
+        for metric in [m::JVM_MEMORY, m::JVM_COMMITTED] {
+            page.family(metric, |page| {
+                page.row(&[&"heap"], heap);
+                page.row(&[&"nonheap"], resident.saturating_sub(heap));
+            });
+        }
     }
     if let Some(bytes) = node.env.memory_bytes() {
-        page.family(m::JVM_MEMORY_MAX, |page| page.row(&[&"heap"], bytes));
+        page.family(m::JVM_MEMORY_MAX, |page| {
+            ["heap", "nonheap"].iter().for_each(|area| page.row(&[area], bytes))
+        });
     }
     page.family(m::JVM_COLLECTIONS, |page| {
         page.part("_sum", &[&"none"], None, &0);

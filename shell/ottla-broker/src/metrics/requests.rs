@@ -60,10 +60,12 @@ fn write_connections<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
             opened as f64,
             recent.rate(now, m::OPEN_RATE, name, opened),
             recent.rate(now, m::CLOSE_RATE, name, closed),
+            meter.blocked.read().sum as f64 * 1e3,
         ];
         listeners.push((name, values));
     }
-    for (at, metric) in [m::CONNECTIONS, m::OPENED, m::OPEN_RATE, m::CLOSE_RATE].iter().enumerate()
+    for (at, metric) in
+        [m::CONNECTIONS, m::OPENED, m::OPEN_RATE, m::CLOSE_RATE, m::BLOCKED].iter().enumerate()
     {
         page.family(metric, |page| {
             listeners.iter().for_each(|(name, values)| page.row(&[name], values[at]))

@@ -88,7 +88,7 @@ async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, ki
         let accepted = tokio::select! {
             biased;
             () = reached(&mut phase, NodePhase::Draining) => return,
-            accepted = accept(&doorway.gate, &listener) => accepted,
+            accepted = accept(doorway.node.meters.blocked(name, doorway.gate.has_room()), &listener) => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
@@ -113,10 +113,10 @@ async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, ki
 }
 
 async fn accept<L: ottla_env::Listener>(
-    gate: &Gate,
+    room: impl Future<Output = ()>,
     listener: &L,
 ) -> std::io::Result<(L::Stream, SocketAddr)> {
-    gate.has_room().await;
+    room.await;
     listener.accept().await
 }
 

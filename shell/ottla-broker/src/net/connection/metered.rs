@@ -15,7 +15,8 @@ impl<E: Env> ClientConnection<E> {
     pub(super) async fn serve_metered(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
         let [a, b, c, d] = frame.bytes.first_chunk().copied().unwrap_or([0xff; 4]);
         let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
-        let is_due = self.socket.meter.is_due(self.active_at);
+        let is_hot = key == ApiKey::Produce.code() || key == ApiKey::Fetch.code();
+        let is_due = self.socket.meter.is_due(self.active_at, is_hot);
         let mut timed =
             is_due.then(|| TimedRequest::begin(Arc::clone(&self.node.meters), self.active_at));
         {
