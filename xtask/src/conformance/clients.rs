@@ -31,7 +31,7 @@ const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.
 pub(crate) const CHURN: &str = "churn";
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 17] = [
+pub(crate) const CLIENTS: [ConformanceClient; 18] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -116,6 +116,13 @@ pub(crate) const CLIENTS: [ConformanceClient; 17] = [
         folder: "java",
         install: JAVA,
         run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Connect.java 2>/dev/null",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: "metrics",
+        folder: ".",
+        install: OTHER_CLIENTS,
+        run: "python/.venv/bin/python monitoring/values.py",
         nodes: 1,
     },
     ConformanceClient {

@@ -1,0 +1,96 @@
+#!/usr/bin/env python3
+"""Compares the metrics of a secured cluster of three with what librdkafka did to it. Runs the binary $OTTLA."""
+import time
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from nodes import LIMIT, Nodes, series, until
+
+PARTITIONS = 6
+HOUR = 3600
+# Groups for each coordinator, and one whose name would break a page.
+GROUPS = {f"g{at}": f"g{at}" for at in range(6)} | {'a"} 1\nb\\ü': 'a\\"} 1\\nb\\\\ü'}
+
+
+def total(nodes: list[str], name: str) -> float:
+    return sum(series(address, "/metrics").get(name, 0) for address in nodes)
+
+
+def fill(cluster: Nodes, now: int) -> None:
+    """Each partition gets records that are 5, 4, 3, 2 and 1 hours old, and a transaction marker."""
+    cluster.ottla(f"topic create t -p {PARTITIONS} -r 3")
+    producer = Producer({**cluster.client, "transactional.id": "p", "compression.type": "zstd"})
+    producer.init_transactions(LIMIT)
+    producer.begin_transaction()
+    for partition in range(PARTITIONS):
+        for age in range(5, 0, -1):
+            producer.produce("t", b"v" * 100, partition=partition, timestamp=1000 * (now - age * HOUR))
+    producer.commit_transaction(LIMIT)
+    ends = [f'kafka_topic_partition_current_offset{{topic="t",partition="{at}"}}' for at in range(PARTITIONS)]
+    until("the markers are committed", lambda: set(map(series(cluster.http[0], "/metrics/cluster").get, ends)) == {6})
+    assert total(cluster.http, 'kafka_server_brokertopicmetrics_messagesin_total{topic="t"}') == 5 * PARTITIONS
+    assert total(cluster.http, "kafka_controller_kafkacontroller_activecontrollercount") == 1
+
+
+def offset_of(group: int, partition: int) -> int:
+    """From the first record over the marker to beyond the end."""
+    return (group + partition) % 8
+
+
+def commit(cluster: Nodes) -> None:
+    """Nothing is committed in partition 0."""
+    for at, group in enumerate(GROUPS):
+        consumer = Consumer({**cluster.client, "group.id": group})
+        consumer.commit(offsets=[TopicPartition("t", index, offset_of(at, index)) for index in range(1, PARTITIONS)], asynchronous=False)
+        consumer.close()
+
+
+def check_lags(address: str) -> None:
+    found = series(address, "/metrics/cluster")
+    for at, group in enumerate(GROUPS.values()):
+        assert found[f'kafka_consumergroup_members{{consumergroup="{group}"}}'] == 0
+        labels = [f'{{consumergroup="{group}",topic="t",partition="{index}"}}' for index in range(PARTITIONS)]
+        assert "kafka_consumergroup_lag" + labels[0] not in found
+        for index in range(1, PARTITIONS):
+            lag = found["kafka_consumergroup_lag" + labels[index]], found["kafka_consumergroup_lag_seconds" + labels[index]] // HOUR
+            assert lag == (max(0, 6 - offset_of(at, index)), max(0, 5 - offset_of(at, index))), (labels[index], lag)
+
+
+def check_members(cluster: Nodes, protocol: str) -> None:
+    consumer = Consumer({**cluster.client, "group.id": protocol, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+    consumer.subscribe(["t"])
+    assert len(consumer.consume(5 * PARTITIONS, LIMIT)) == 5 * PARTITIONS
+    for address in cluster.http:
+        assert series(address, "/metrics/cluster")[f'kafka_consumergroup_members{{consumergroup="{protocol}"}}'] == 1
+    consumer.close()
+
+
+def check_loss(cluster: Nodes) -> None:
+    """The survivors report the lost replicas, and still all lags."""
+    led = total(cluster.http, "kafka_server_replicamanager_leadercount")
+    cluster.nodes[0].kill()
+    left = cluster.http[1:]
+    until("all partitions lack a replica", lambda: total(left, "kafka_server_replicamanager_underreplicatedpartitions") == led)
+    assert total(left, "kafka_server_replicamanager_isrshrinks_total") >= led
+    assert total(left, "kafka_controller_controllerstats_uncleanleaderelections_total") == 0
+    answered = [f'ottla_cluster_broker_answered{{id="{at}"}}' for at in (1, 2)]
+    until("the new leaders answer", lambda: all(map(series(left[0], "/metrics/cluster").get, answered)))
+    check_lags(left[0])
+
+
+def main() -> None:
+    with Nodes() as cluster:
+        cluster.start(3, secured=True)
+        fill(cluster, int(time.time()))
+        commit(cluster)
+        for address in cluster.http:
+            check_lags(address)
+        print("ok each broker reports all lags in records and seconds")
+        check_members(cluster, "classic")
+        check_members(cluster, "consumer")
+        print("ok each broker reports the members of both kinds of group")
+        check_loss(cluster)
+        print("ok the survivors report a lost broker")
+
+
+if __name__ == "__main__":
+    main()

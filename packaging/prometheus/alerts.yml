@@ -1,0 +1,101 @@
+# Alerts for the jobs of prometheus.yml.
+groups:
+  - name: ottla
+    rules:
+      - alert: OttlaNodeDown
+        expr: up{job="kafka-broker"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Check its process and its log."
+
+      - alert: OttlaNodeNotReady
+        expr: ottla_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients. `ottla health` gives the reason."
+
+      - alert: OttlaNoActiveController
+        expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_activecontrollercount{kafka_cluster!=""}) != 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.kafka_cluster }} has {{ $value }} active controllers. Most voters must run and reach each other."
+
+      - alert: OttlaOfflinePartitions
+        expr: max by (kafka_cluster) (kafka_controller_kafkacontroller_offlinepartitionscount{kafka_cluster!=""}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions have no leader. Start the brokers that `ottla cluster status` misses."
+
+      - alert: OttlaUnderMinIsr
+        expr: kafka_server_replicamanager_underminisrpartitioncount > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} reject acks=all. Bring their followers back."
+
+      - alert: OttlaUnderReplicated
+        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} lack a replica. Its log names the follower."
+
+      - alert: OttlaUncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.kafka_cluster }} elected a leader that was not in sync. Records may be lost."
+
+      - alert: OttlaDataDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "A data directory of {{ $labels.instance }} has failed. Repair the disk and restart the node."
+
+      - alert: OttlaDiskRejectsRecords
+        expr: ottla_disk_rejects_records == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} takes no records. Free some space."
+
+      - alert: OttlaDiskNearlyFull
+        expr: ottla_disk_free_bytes / ottla_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} is over 90 % full. Add space or shorten the retention."
+
+      - alert: OttlaSlowDisk
+        expr: histogram_quantile(0.99, rate(ottla_wal_commit_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Commits on {{ $labels.instance }} take {{ $value | humanizeDuration }}. Check its disk."
+
+      - alert: OttlaFewFileDescriptors
+        expr: process_open_fds{job="kafka-broker"} / process_max_fds > 0.7
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of open files. Look for a client that leaks connections."
+
+      - alert: OttlaConsumerBehind
+        expr: kafka_consumergroup_max_lag_seconds > 600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
+
+      - alert: OttlaLagUnknown
+        expr: up{job="kafka-exporter"} == 0 or ottla_cluster_broker_answered == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot report the lag of all consumers. Check that it runs and reaches the others."
