@@ -198,16 +198,7 @@ impl<E: Env> Broker<E> {
         let (controllers, clients): (Vec<_>, Vec<_>) =
             listeners.into_iter().partition(|listener| listener.is_controller);
         crew.tasks.extend(controllers.into_iter().flat_map(accept));
-        crew.drivers.extend(node.raft.start());
-        crew.drivers.extend(node.metadata.start());
-        crew.drivers.extend(node.controller.start());
-        crew.drivers.extend(node.lifecycle.start());
-        crew.drivers.extend(audit::start(
-            &node.audit,
-            &node.handles(),
-            &node.metadata,
-            &node.channel,
-        ));
+        crew.drivers.extend(start_cluster_drivers(&node));
         if node.config.get().is_broker() {
             let patience = match claim {
                 Claim::Own => node.lifecycle.patience(),
@@ -464,6 +455,16 @@ async fn create_parts<E: Env>(
         markers,
         membership,
     }))
+}
+
+/// Starts the drivers that a node needs before it joins its cluster.
+fn start_cluster_drivers<E: Env>(node: &Node<E>) -> Vec<Task> {
+    let mut tasks = node.raft.start();
+    tasks.extend(node.metadata.start());
+    tasks.extend(node.controller.start());
+    tasks.extend(node.lifecycle.start());
+    tasks.extend(audit::start(&node.audit, &node.handles(), &node.metadata, &node.channel));
+    tasks
 }
 
 fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {

@@ -139,10 +139,13 @@ async fn accept<E: Env>(
     kind: &ListenerKind,
     pause: Option<Duration>,
 ) -> std::io::Result<(E::Stream, SocketAddr)> {
-    if let Some(pause) = pause {
-        doorway.node.env.sleep(pause).await;
-    }
-    doorway.gate.has_room(&kind.name, kind.is_protected).await;
+    let room = async {
+        if let Some(pause) = pause {
+            doorway.node.env.sleep(pause).await;
+        }
+        doorway.gate.has_room(&kind.name, kind.is_protected).await;
+    };
+    doorway.node.meters.blocked(&kind.name, room).await;
     listener.accept().await
 }
 

@@ -31,10 +31,10 @@ impl<E: Env> ClientConnection<E> {
         length: usize,
     ) -> Result<(), ConnectionEnd> {
         let (key, env) = (request.row.key, self.node.env.clone());
-        let mut throttle = RequestThrottle::default();
         // Brokers send these for the transactions of all clients.
-        throttle.is_exempt = key == ApiKey::WriteTxnMarkers
+        let is_exempt = key == ApiKey::WriteTxnMarkers
             || key == ApiKey::AddPartitionsToTxn && self.context.version >= 4;
+        let mut throttle = RequestThrottle { is_exempt, ..RequestThrottle::default() };
         let quotas = self.take_quotas();
         let time = quotas.time.as_ref().filter(|_| !throttle.is_exempt);
         let mut wait_ms = time.map_or(0, |time| time.wait_ms(env.now()).min(time.window.sample_ms));
