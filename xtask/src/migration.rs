@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cluster::network::TestNetwork;
 use crate::cluster::node::Software;
@@ -125,6 +125,7 @@ impl Migration {
             false,
             "in use by another process",
         )?;
+        await_log_starts(&self.cluster.node(id).data())?;
         self.end(id, ending)?;
         if let Some(save) = &self.save {
             let archive = save.join(format!("{ending:?}.tar.gz").to_lowercase());
@@ -161,6 +162,22 @@ impl Migration {
         let properties = self.cluster.node(id).properties();
         output(Command::new(&self.binary).args(["storage", "export", "-c"]).arg(properties))
     }
+}
+
+/// Waits until Kafka stores log starts. Older versions begin after 30 s, and a kill before that brings deleted records
+/// back.
+fn await_log_starts(directories: &[PathBuf]) -> Result<(), String> {
+    let start = Instant::now();
+    let is_stored = |directory: &PathBuf| {
+        directory.join("log-start-offset-checkpoint").metadata().is_ok_and(|file| file.len() > 0)
+    };
+    while !directories.iter().all(is_stored) {
+        if start.elapsed() > SETTLE_LIMIT {
+            return Err("Kafka does not write log-start-offset-checkpoint".to_string());
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
 }
 
 fn output(command: &mut Command) -> Result<Output, String> {

@@ -37,5 +37,19 @@ pub async fn write_first_snapshot<E: Env>(
         FirstVoters::Listed(listed) => Some(first_snapshot::listed(config, listed)),
     };
     let folder = Path::new(&config.data_dir).join(METADATA_FOLDER);
-    first_snapshot::write_first(env, &folder, voters.as_ref(), records)
+    first_snapshot::write_first(env, &folder, 0, voters.as_ref(), records)
+}
+
+/// Writes a snapshot with all metadata of a cluster of one, whose metadata log begins at `end`.
+///
+/// # Errors
+/// Those of the disk.
+pub fn write_rebuilt_snapshot<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    end: i64,
+    records: &[MetadataRecord],
+) -> std::io::Result<()> {
+    let folder = Path::new(&config.data_dir).join(METADATA_FOLDER);
+    first_snapshot::write_first(env, &folder, end, None, records)
 }

@@ -29,11 +29,13 @@ mod folder;
 mod kafka_log;
 mod leftovers;
 mod segments;
+mod zookeeper;
 
 pub(crate) use adopt::{KafkaStop, adopt};
 pub(crate) use export::export;
 use folder::DiskFolder;
 pub(crate) use folder::lock;
+pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
 const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it

@@ -17,6 +17,7 @@ mod features;
 mod format;
 mod handover;
 mod info;
+mod rebuild;
 mod scram;
 
 /// Format and inspect data directories, and hand them back to Apache Kafka.
@@ -34,6 +35,8 @@ enum StorageCommand {
     Export(StorageSources),
     /// Keep directories that came from Apache Kafka: the node does not export them at each stop.
     Stay(StorageSources),
+    /// Make a cluster of one from the directories of a single broker that ran with ZooKeeper. There is no way back.
+    Rebuild(StorageSources),
 }
 
 /// Sources of the node's configuration. Environment variables count as they do for `ottla server`.
@@ -73,6 +76,7 @@ async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> 
         StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),
         StorageCommand::Export(sources) => handover::export(&env, &sources.load()?).await?,
         StorageCommand::Stay(sources) => handover::stay(&sources.load()?)?,
+        StorageCommand::Rebuild(sources) => rebuild::run(&env, &sources.load()?)?,
         StorageCommand::RandomUuid => output::print(&format!("{}\n", random_id(&env))),
     }
     Ok(Exit::Done)

@@ -67,11 +67,12 @@ pub fn read_identity<D: Disk>(disk: &D, root: &Path) -> Result<Option<MetaProper
     let path = root.join(META_PROPERTIES);
     let bytes = disk.read_file_if_any(&path, 1 << 16).map_err(DiskError::at("read", &path))?;
     let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-    if text.lines().any(|line| line.trim() == "version=0") {
+    if meta_properties::is_zookeepers(&text) {
         let what = "Apache Kafka wrote it in ZooKeeper mode, so the settings of its topics, their replicas and the ACLs \
-                    are in ZooKeeper and not here. Its data is untouched. To keep it, migrate the cluster to KRaft with \
-                    Kafka 3.9, then start Ottla on this directory. To begin without it, choose an empty directory or \
-                    volume";
+                    are in ZooKeeper and not here. Its data is untouched. If this was the only broker, run \
+                    `ottla storage rebuild` with the settings of this node: it keeps the records and the offsets of \
+                    groups. To keep everything, migrate the cluster to KRaft with Kafka 3.9 first. To begin without the \
+                    data, choose an empty directory or volume";
         return Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() });
     }
     let found = (!text.is_empty()).then(|| meta_properties::parse(&text)).transpose();

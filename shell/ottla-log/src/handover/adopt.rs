@@ -80,7 +80,7 @@ pub(crate) fn adopt<D: Disk>(
 }
 
 /// The folders of replicas and of their copies. A folder may be a link to another disk.
-fn folders<'a, D: Disk>(
+pub(super) fn folders<'a, D: Disk>(
     root: &DiskFolder<'_, D>,
     names: &'a [String],
 ) -> Result<Vec<(&'a str, DirName)>, DiskError> {
@@ -109,10 +109,10 @@ fn check<D: Disk>(
         return Err(OpenError::Corrupt { path: root.path().to_path_buf(), what });
     }
     let has_metadata = root.has(METADATA_FOLDER)? && !metadata.files()?.is_empty();
-    let what = if root.has(TIERED_FOLDER)? {
-        "Kafka has used tiered storage here, and Ottla cannot read remote segments. If no topic has \
-         remote.storage.enable=true, remove the folder remote-log-index-cache and start again"
-    } else if is_first && !has_metadata && folders.iter().any(|(name, _)| *name != METADATA_FOLDER)
+    check_local(root)?;
+    let what = if is_first
+        && !has_metadata
+        && folders.iter().any(|(name, _)| *name != METADATA_FOLDER)
     {
         "it has partitions of Apache Kafka, but no metadata log that names their topics. Set log.dirs and \
          metadata.log.dir as Kafka had them. If Kafka ran with ZooKeeper, migrate it to KRaft with Kafka 3.9 first"
@@ -123,6 +123,13 @@ fn check<D: Disk>(
         return Ok(());
     };
     Err(refusal(root.path(), what))
+}
+
+/// Refuses a directory whose logs may have remote segments.
+pub(super) fn check_local<D: Disk>(root: &DiskFolder<'_, D>) -> Result<(), OpenError> {
+    let what = "Kafka has used tiered storage here, and Ottla cannot read remote segments. If no topic has \
+                remote.storage.enable=true, remove the folder remote-log-index-cache and start again";
+    if root.has(TIERED_FOLDER)? { Err(refusal(root.path(), what)) } else { Ok(()) }
 }
 
 /// Gives up a move between directories. The copy would go stale, and a later start of Kafka could take it for the
@@ -148,11 +155,10 @@ fn partition<D: Disk>(
     let bases = folder.offsets(SegmentFileKind::Log, FileStage::Live)?;
     let (Some(&first), Some(&last)) = (bases.first(), bases.last()) else { return Ok(None) };
     let of = |file: &BTreeMap<String, i64>| file.get(name).copied().unwrap_or(0);
-    let recovery_point = if offsets.is_clean { i64::MAX } else { of(&offsets.recovery_points) };
     // The files of the directory say nothing about the metadata log.
     let flushed = match is_metadata {
         true => FlushedPart { indexes: 0, records: last },
-        false => FlushedPart { indexes: recovery_point, records: recovery_point },
+        false => offsets.flushed(name),
     };
     let mut log = KafkaLog::read(&folder, &bases, flushed)?;
     let topic_id = match partition_metadata::parse(&folder.text(PARTITION_METADATA)?) {
@@ -218,16 +224,22 @@ fn metadata_start<D: Disk>(
 }
 
 /// Kafka's offsets of all partitions, by the name of the folder.
-struct KafkaOffsets {
+pub(super) struct KafkaOffsets {
     is_clean: bool,
     recovery_points: BTreeMap<String, i64>,
     high_watermarks: BTreeMap<String, i64>,
     log_starts: BTreeMap<String, i64>,
-    cleaned: BTreeMap<String, i64>,
+    pub(super) cleaned: BTreeMap<String, i64>,
 }
 
 impl KafkaOffsets {
-    fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, DiskError> {
+    pub(super) fn flushed(&self, folder: &str) -> FlushedPart {
+        let recovery_point = self.recovery_points.get(folder).copied().unwrap_or(0);
+        let end = if self.is_clean { i64::MAX } else { recovery_point };
+        FlushedPart { indexes: end, records: end }
+    }
+
+    pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, DiskError> {
         let read = |name: &str| -> Result<BTreeMap<String, i64>, DiskError> {
             let text = root.text(name)?;
             let offsets = offset_checkpoint::parse(&text).unwrap_or_else(|error| {

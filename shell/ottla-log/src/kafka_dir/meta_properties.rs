@@ -51,6 +51,11 @@ pub fn parse(text: &str) -> Result<MetaProperties, Malformed> {
     Ok(MetaProperties { cluster_id: required("cluster.id", cluster_id)?.1, node_id, directory_id })
 }
 
+/// Whether a broker with ZooKeeper wrote the file.
+pub fn is_zookeepers(text: &str) -> bool {
+    text.lines().any(|line| line.trim() == "version=0")
+}
+
 /// The text of the file, in the format of Java's Properties. `date` is the comment on the second line.
 pub fn format(meta: &MetaProperties, date: &str) -> String {
     let mut text = format!("#\n#{date}\nnode.id={}\n", meta.node_id);

@@ -193,3 +193,33 @@ fn a_topic_that_was_created_again_after_the_last_metadata_snapshot_keeps_its_rec
     assert!(end(node, "TERM").contains("loaded a snapshot"));
     assert_eq!(ask(&folder, &start(&folder), "consume t --exit"), "new\n");
 }
+
+/// Kafka 3.9.1 with ZooKeeper wrote the directory, in one round of `Migration.java`.
+#[test]
+fn a_broker_with_zookeeper_is_refused_until_it_is_rebuilt() {
+    let settings = "listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data,data-2\noffsets.retention.minutes=2000000000\n";
+    let folder = unpacked("zookeeper", settings);
+    let ended = finish(ottla(&folder).args(["-c", "node"]));
+    assert!(ended.code == Some(1) && ended.err.contains("ottla storage rebuild"), "{ended:?}");
+    assert!(storage(&folder, "rebuild -d data", 1).contains("is missing. Name all of log.dirs"));
+    // As before Kafka 2.8.
+    let ids =
+        ["data", "data-2"].map(|root| folder.path().join(root).join("paid-0/partition.metadata"));
+    assert!(ids.iter().any(|path| std::fs::remove_file(path).is_ok()));
+    let report = storage(&folder, "rebuild -c node", 0);
+    assert!(
+        report.contains("  latest: partitions=1, was compacted\n  load: partitions=3\n"),
+        "{report}"
+    );
+    let mut trimmed: String = (30..60).map(|number| format!("{number:0200}\n")).collect();
+    for signal in ["TERM", "KILL", "TERM"] {
+        let node = start(&folder);
+        assert_eq!(ask(&folder, &node, "consume trimmed --exit"), trimmed);
+        assert_eq!(ask(&folder, &node, "consume paid --exit"), "committed 0\n");
+        assert!(ask(&folder, &node, "group describe group-1").contains(" 41 "));
+        ask(&folder, &node, "produce trimmed");
+        trimmed.push_str("new\n");
+        end(node, signal);
+    }
+    assert!(storage(&folder, "rebuild -c node", 1).contains("needs no rebuild"));
+}

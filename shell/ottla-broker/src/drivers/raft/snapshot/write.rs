@@ -105,16 +105,18 @@ pub(in super::super) fn format<E: Env>(
     disk.replace_file(&path, &encode(BOOTSTRAP, env.wall_ms(), Some(voters), &known.records)?)
 }
 
-/// Makes the folder of the metadata log, and writes the bootstrap snapshot.
+/// Makes the folder of the metadata log, and writes a snapshot from before the first election.
 pub(crate) fn write_first<E: Env>(
     env: &E,
     folder: &Path,
+    end: i64,
     voters: Option<&VoterSet>,
     records: &[MetadataRecord],
 ) -> std::io::Result<()> {
-    let whole = encode(BOOTSTRAP, env.wall_ms(), voters, records)?;
+    let at = OffsetAndEpoch { offset: end, ..BOOTSTRAP };
+    let whole = encode(at, env.wall_ms(), voters, records)?;
     env.disk().create_dir_all(folder)?;
-    env.disk().replace_file(&folder.join(name(BOOTSTRAP)), &whole)
+    env.disk().replace_file(&folder.join(name(at)), &whole)
 }
 
 /// Encodes a snapshot.
