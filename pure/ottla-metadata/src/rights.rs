@@ -16,7 +16,7 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
     use RightCase::*;
     macro_rules! row { ($($right:expr),*) => { Some(const { &[$($right),*] }) }; }
     match key {
-        K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate => row![],
+        K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate | K::GetTelemetrySubscriptions | K::PushTelemetry => row![],
 
         K::Produce => row![whole(Write, TransactionalId).only(Transactional), each(Write, Topic)],
         K::Fetch => row![
@@ -70,7 +70,6 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
         K::ListConfigResources | K::DescribeClientQuotas => row![whole(DescribeConfigs, Cluster)],
         K::AlterClientQuotas => row![whole(AlterConfigs, Cluster)],
-        K::GetTelemetrySubscriptions | K::PushTelemetry => row![],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials
         | K::DescribeQuorum => row![whole(Describe, Cluster)],
         K::CreateAcls | K::DeleteAcls | K::AlterReplicaLogDirs | K::ElectLeaders | K::AlterPartitionReassignments
