@@ -197,8 +197,11 @@ impl<E: Env> DataDir<E> {
         self.inner.adopted == Some(KafkaStop::Crash)
     }
 
-    /// See [`handover::is_on_trial`].
-    pub(crate) fn is_on_trial(&self) -> Result<bool, DiskError> {
+    /// Whether the directory came from Apache Kafka, and the node was not told to stay.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn is_on_trial(&self) -> Result<bool, DiskError> {
         Ok(self.inner.volume.options.expects_kafka
             && handover::is_on_trial(self.env().disk(), self.path())?)
     }

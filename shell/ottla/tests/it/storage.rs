@@ -178,6 +178,17 @@ fn kafkas_partitions_without_their_metadata_log_are_refused() {
 }
 
 #[test]
+fn a_voter_of_a_larger_cluster_does_not_start_alone() {
+    let folder = unpacked("stopped", ALONE);
+    let state =
+        r#"{"leaderEpoch":3,"currentVoters":[{"voterId":1},{"voterId":2}],"data_version":0}"#;
+    folder.file("metadata/__cluster_metadata-0/quorum-state", state);
+    let ended = finish(ottla(&folder).args(["-c", "node"]));
+    assert!(ended.code == Some(1) && ended.err.contains("other controllers"), "{ended:?}");
+    assert!(storage(&folder, "export -c node", 0).starts_with("Exported 14 logs."));
+}
+
+#[test]
 fn a_topic_that_was_created_again_after_the_last_metadata_snapshot_keeps_its_records() {
     let folder = configured(&format!("{ALONE}metadata.log.max.record.bytes.between.snapshots=1\n"));
     let node = start(&folder);
@@ -194,7 +205,7 @@ fn a_topic_that_was_created_again_after_the_last_metadata_snapshot_keeps_its_rec
     assert_eq!(ask(&folder, &start(&folder), "consume t --exit"), "new\n");
 }
 
-/// Kafka 3.9.1 with ZooKeeper wrote the directory, in one round of `Migration.java`.
+/// Kafka 3.9.1 with ZooKeeper wrote the directory, with the records of one round of `Migration.java`.
 #[test]
 fn a_broker_with_zookeeper_is_refused_until_it_is_rebuilt() {
     let settings = "listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data,data-2\noffsets.retention.minutes=2000000000\n";

@@ -119,6 +119,11 @@ pub(super) async fn open<E: Env>(
     let (log_view, committed) = (log.view(&snapshots), log.committed);
     let own_endpoints = endpoints::named(&env, config, bound).await;
     let me = ReplicaKey::new(NodeId(node.node_id), node.directory_id);
+    if !config.has_peers()
+        && file.as_ref().is_some_and(|text| quorum_state::names_other_voter(text, me.id))
+    {
+        refuse_lone_trial(&data_dir).map_err(RaftStartError::Disk)?;
+    }
     let is_empty = log_view.end == 0 && file.is_none();
     let is_alone = config.founds_quorum()
         && (founds || file.as_ref().is_some_and(|text| quorum_state::names_voter(text, me.id)));
@@ -157,6 +162,16 @@ pub(super) async fn open<E: Env>(
     // A quorum of one elects its leader here, as it waits for no other voter.
     while driver.do_next().await {}
     Ok(driver)
+}
+
+/// A node from a cluster of Kafka that starts without Kafka's settings would elect itself, and split the cluster.
+fn refuse_lone_trial<E: Env>(data_dir: &DataDir<E>) -> Result<(), OpenError> {
+    if !data_dir.is_on_trial()? {
+        return Ok(());
+    }
+    let what = "it belongs to a cluster with other controllers, but the configuration names none; set \
+                controller.quorum.voters as Kafka had it";
+    Err(OpenError::Foreign { path: data_dir.path().to_path_buf(), what: what.to_owned() })
 }
 
 /// Creates the machine and its driver, and carries out the machine's first actions.

@@ -80,10 +80,18 @@ pub(super) fn format(state: &ElectionState, voters: Option<&[NodeId]>) -> String
 
 /// Whether the file lists `id` as a voter. Only version 0 lists the voters.
 pub(super) fn names_voter(text: &[u8], id: NodeId) -> bool {
+    any_voter(text, |voter| voter == i64::from(id.0))
+}
+
+/// Whether the file lists a voter besides `id`.
+pub(super) fn names_other_voter(text: &[u8], id: NodeId) -> bool {
+    any_voter(text, |voter| voter != i64::from(id.0))
+}
+
+fn any_voter(text: &[u8], fits: impl Fn(i64) -> bool) -> bool {
     let value: Value = serde_json::from_slice(text).unwrap_or_default();
     let voters = value.get("currentVoters").and_then(Value::as_array);
-    let is_named =
-        |voter: &Value| voter.get("voterId").and_then(Value::as_i64) == Some(id.0.into());
+    let is_named = |voter: &Value| voter.get("voterId").and_then(Value::as_i64).is_some_and(&fits);
     voters.is_some_and(|voters| voters.iter().any(is_named))
 }
 
