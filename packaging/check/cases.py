@@ -55,7 +55,7 @@ def brokers_that_name_only_zookeeper_are_one_cluster(host: Host) -> None:
     project.containers = dict(sorted(project.containers.items(), key=lambda one: "this broker joins" in one[1].log()))
     project.down()
     # The new containers have other host names and addresses.
-    expect(project.up().containers["blue"].shell("ottla consume orders --num 1 --group readers"), "one\n")
+    expect(project.up().containers["blue"].shell("ottla consume orders --num 1"), "one\n")
 
 
 def brokers_never_become_separate_clusters(host: Host) -> None:
@@ -127,6 +127,8 @@ def a_volume_keeps_its_cluster_and_names_its_owner(host: Host) -> None:
     refused(start(host, volumes=volumes), "belongs to user 1001", "chown -R 1000")
     again = start(host, tag="bitnami", volumes=volumes, variables={"CLUSTER_ID": "B" * 21 + "w"})
     again.wait_for(READY).wait_for("the volume belongs to cluster AAAA")
+    old = "printf 'version=0\\nbroker.id=1\\n' > /bitnami/kafka/data/meta.properties; exec /entrypoint.sh /run.sh"
+    refused(start(host, variables=MEETS, command=["sh", "-c", old]), "in ZooKeeper mode")
 
 
 def init_scripts_run_once_and_a_mounted_file_counts(host: Host) -> None:
