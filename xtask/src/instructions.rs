@@ -72,7 +72,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 
 fn build() -> Result<PathBuf, String> {
     let status = Command::new("cargo")
-        .args(["build", "--release", "--locked", "-p", "hot-paths"])
+        // With the binary, so that both use one build of the libraries.
+        .args(["build", "--release", "--locked", "-p", "hot-paths", "-p", "ottla"])
         .current_dir(source::root())
         .status()
         .map_err(|error| format!("cargo: {error}"))?;

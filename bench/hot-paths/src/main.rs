@@ -11,11 +11,13 @@ use std::process::ExitCode;
 /// Name of a path, and the function that runs it `count` times.
 type Path = (&'static str, fn(u32));
 
-const PATHS: [Path; 8] = [
+const PATHS: [Path; 10] = [
     ("decode_produce", codec::decode_produce),
     ("decode_fetch", codec::decode_fetch),
     ("encode_fetch", codec::encode_fetch),
     ("produce_1k", served::produce_1k),
+    ("produce_1k_timed", served::produce_1k_timed),
+    ("produce_1k_checked", served::produce_1k_checked),
     ("produce_100x1k", served::produce_100x1k),
     ("produce_64k", served::produce_64k),
     ("fetch_64k", served::fetch_64k),

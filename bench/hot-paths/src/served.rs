@@ -8,7 +8,7 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{FetchRequest, MetadataRequest, ProduceRequest, RequestHeader};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Encoder, Message, Request, Str};
-use ottla_sim::node::{BROKER, CLIENT, Flush, NodeStart, address, layers, start};
+use ottla_sim::node::{BROKER, CLIENT, Flush, NodeStart, address, layers_with, start};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The newest version that identifies topics by name.
@@ -23,6 +23,21 @@ const WARM_UP: u32 = 20;
 /// Each request appends one batch of 1 KiB durably.
 pub(crate) fn produce_1k(count: u32) {
     again(1, count, &frame(&produce_request(1, 1_000), PRODUCE_VERSION), None);
+}
+
+/// The same on a node that serves metrics, and therefore times a sample of its requests.
+pub(crate) fn produce_1k_timed(count: u32) {
+    let request = frame(&produce_request(1, 1_000), PRODUCE_VERSION);
+    again_with(&[("ottla.http.listen", "127.0.0.1:9404")], 1, count, &request, None);
+}
+
+/// The same on a node that checks ACLs.
+pub(crate) fn produce_1k_checked(count: u32) {
+    let settings = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    again_with(&settings, 1, count, &frame(&produce_request(1, 1_000), PRODUCE_VERSION), None);
 }
 
 /// Each request durably appends 1 KiB to each of a hundred partitions.
@@ -110,11 +125,21 @@ fn metadata() -> Vec<u8> {
 
 /// Starts a broker, creates the topic, sends `before` once and then `frame` `count` times.
 fn again(partitions: i32, count: u32, frame: &[u8], before: Option<&[u8]>) {
+    again_with(&[], partitions, count, frame, before);
+}
+
+fn again_with(
+    settings: &[(&str, &str)],
+    partitions: i32,
+    count: u32,
+    frame: &[u8],
+    before: Option<&[u8]>,
+) {
     let sim = Sim::new(SEED);
     let (broker, client) = (sim.node(BROKER), sim.node(CLIENT));
     sim.block_on(async {
         let address = address(&broker);
-        let started = start(&sim, broker, layers(Flush::Wal, partitions)).await;
+        let started = start(&sim, broker, layers_with(Flush::Wal, partitions, settings)).await;
         assert!(matches!(started, NodeStart::Up), "{started:?}");
         let mut stream = client.connect(address).await.expect("the broker listens");
         let mut answer = Vec::new();

@@ -47,6 +47,11 @@ pub enum NodeStart {
 
 /// Settings of the broker. Segments are small, so that short runs roll them.
 pub fn layers(flush: Flush, partitions: i32) -> Layers {
+    layers_with(flush, partitions, &[])
+}
+
+/// The same with further settings. With `ottla.http.listen` the broker measures times, but opens no port for them.
+pub fn layers_with(flush: Flush, partitions: i32, more: &[(&str, &str)]) -> Layers {
     let settings = [
         ("node.id", "1"),
         ("log.dirs", "/data"),
@@ -57,7 +62,7 @@ pub fn layers(flush: Flush, partitions: i32) -> Layers {
         ("log.segment.bytes", "1048576"),
         ("ottla.flush", flush.name()),
     ];
-    Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+    Layers::new(settings.iter().chain(more).map(|(key, value)| Setting::flag(*key, *value)))
 }
 
 /// Address of the broker for clients.
@@ -92,8 +97,10 @@ fn serve<E: Env>(
     started: oneshot::Sender<Result<(), String>>,
 ) -> impl Future<Output = ()> + Send {
     async move {
+        let is_monitored = layers.is_set("ottla.http.listen");
         match Broker::start(env, layers).await {
             Ok(broker) => {
+                let _monitor = is_monitored.then(|| broker.monitor());
                 let _ = started.send(Ok(()));
                 std::future::pending::<()>().await;
                 drop(broker);
