@@ -13,7 +13,20 @@ from typing import Any
 
 from . import report
 from .issuer import CLIENT_SECRET
-from .node import CLIENTS, HERE, JAVA, LIMIT_SECONDS, LISTENERS, OTTLA, PASSWORD, SESSION_MS, Node, execute, jaas, login
+from .node import (
+    CLIENTS,
+    HERE,
+    JAVA,
+    LIMIT_SECONDS,
+    LISTENERS,
+    OTTLA,
+    PASSWORD,
+    SESSION_MS,
+    Node,
+    execute,
+    jaas,
+    login,
+)
 
 Case = dict[str, Any]
 # Longer than many TLS records.
