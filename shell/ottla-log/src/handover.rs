@@ -23,6 +23,7 @@ use crate::kafka_dir::{
 };
 use crate::segment::names::SegmentFileKind;
 
+pub(crate) mod added_id;
 mod adopt;
 mod export;
 mod folder;

@@ -7,6 +7,7 @@ use ottla_protocol::Uuid;
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::handover::added_id;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::kafka_dir::meta_properties::{self, MetaProperties};
 use crate::options::DataDirOptions;
@@ -34,8 +35,12 @@ pub(super) fn identify<E: Env>(
         if known.directory_id.is_some() {
             return Ok(known.clone());
         }
+        let directory_id = Some(added_id::keep(env.disk(), &options.path, random_id(env))?);
+        let identity = MetaProperties { directory_id, ..known.clone() };
+        write_identity(env, &options.path, &identity)?;
+        return Ok(identity);
     }
-    let cluster_id = known.map(|known| known.cluster_id).or_else(|| options.cluster_id.clone());
+    let cluster_id = options.cluster_id.clone();
     let identity = MetaProperties {
         cluster_id: cluster_id.unwrap_or_else(|| random_id(env).to_string()),
         node_id: options.node_id,

@@ -7,7 +7,7 @@ use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
 use super::folder::{DiskFolder, lock};
-use super::{FENCE, METADATA_FOLDER, UNDER_WAY, refusal, segments};
+use super::{FENCE, METADATA_FOLDER, UNDER_WAY, added_id, is_on_trial, refusal, segments};
 use crate::checkpoint::{FILE_NAME, PartitionRecord, SegmentRecord};
 use crate::epochs::EpochCache;
 use crate::error::DiskError;
@@ -28,7 +28,13 @@ const CLEAN_SHUTDOWN_TEXT: &str = r#"{"version":0,"brokerEpoch":-1}"#;
 /// the number of logs.
 pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, OpenError> {
     let _locks = roots.iter().map(|root| lock(disk, root)).collect::<Result<Vec<_>, _>>()?;
-    roots.iter().rev().map(|root| directory(disk, root)).sum()
+    let logs = roots.iter().rev().map(|root| directory(disk, root)).sum::<Result<usize, _>>()?;
+    // Last, because a write-ahead log is valid only with its id. A node that stays may have raised its features, and
+    // then the metadata refers to these ids.
+    if roots.len() > 1 && is_on_trial(disk, &roots[0])? {
+        roots.iter().try_for_each(|root| added_id::hide(&DiskFolder::new(disk, root)))?;
+    }
+    Ok(logs)
 }
 
 fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {

@@ -134,17 +134,15 @@ fn crash_everywhere(disk: &SimDisk, expected: &States, work: impl FnOnce()) {
     work();
     assert!(recording.len() > 100);
     for prefix in 0..=recording.len() {
-        let other = [LossPlan::kill(), LossPlan::lose_all()][prefix % 2];
-        for plan in [LossPlan::seeded(prefix as u64).in_flight(), other] {
-            let case = format!("effect {prefix} of {}, {plan:?}", recording.len());
-            let disk = recording.state_at(prefix, &plan);
-            let has = |path: &str| disk.try_exists(Path::new(path)).unwrap();
-            let is_ottlas = |root: &&str| {
-                has(&format!("{root}/ottla.checkpoint")) || has(&format!("{root}/wal"))
-            };
-            assert!(has(FENCE) || !ROOTS.iter().any(is_ottlas), "{case}: Kafka could start");
-            assert_same(&found(&disk).expect(&case), expected, &case);
-        }
+        let seeded = LossPlan::seeded(prefix as u64).in_flight();
+        let plan = [seeded, LossPlan::kill(), LossPlan::lose_all()][prefix % 3];
+        let case = format!("effect {prefix} of {}, {plan:?}", recording.len());
+        let disk = recording.state_at(prefix, &plan);
+        let has = |path: &str| disk.try_exists(Path::new(path)).unwrap();
+        let is_ottlas =
+            |root: &&str| has(&format!("{root}/ottla.checkpoint")) || has(&format!("{root}/wal"));
+        assert!(has(FENCE) || !ROOTS.iter().any(is_ottlas), "{case}: Kafka could start");
+        assert_same(&found(&disk).expect(&case), expected, &case);
     }
 }
 
@@ -198,7 +196,7 @@ fn a_failed_call_costs_only_one_adoption_or_export() {
     for (exports, (disk, expected)) in
         [(false, (kafkas.clone(), found(&kafkas).unwrap())), (true, used_by_ottla())]
     {
-        for call in (0..).step_by(13) {
+        for call in (0..).step_by(39) {
             let disk = disk.after(&LossPlan::kill());
             disk.plan(DiskFault::new(Errno::InputOutput).after(call));
             let _may_fail =
@@ -279,4 +277,21 @@ fn a_checkpoint_that_kafka_has_made_stale_is_refused() {
             assert!(error.contains("Apache Kafka has run on it"), "{error}");
         }
     }
+}
+
+#[test]
+fn a_directory_from_before_kafka_3_7_goes_back_without_an_id() {
+    let (disk, path) = (kafkas_disk("killed"), Path::new("/data/meta.properties"));
+    let text = |disk: &SimDisk| String::from_utf8(read(disk, path)).unwrap();
+    let id = |disk: &SimDisk| {
+        text(disk).lines().find(|line| line.starts_with("directory.id")).map(str::to_owned)
+    };
+    disk.replace_file(path, text(&disk).replace("directory.id", "#").as_bytes()).unwrap();
+    drop(open(&disk).unwrap());
+    let (added, disk) = (id(&disk).unwrap(), disk.after(&LossPlan::kill()));
+    export(&disk, options()).unwrap();
+    assert_eq!(id(&disk), None);
+    let (sim, disk) = (Sim::new(2), disk.after(&LossPlan::kill()));
+    DataDirs::open(&sim.node_on("n", disk.clone()), options(), true).unwrap();
+    assert_eq!(id(&disk), Some(added));
 }

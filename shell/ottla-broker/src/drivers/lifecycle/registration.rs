@@ -16,6 +16,8 @@ use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Pause after an error that may pass.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// `metadata.version` 3.5-IV0: Kafka reads version 4 of committed offsets since 3.5 (KIP-915).
+const READS_OUR_OFFSETS: i16 = 9;
 
 /// How the broker handles the controller's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,11 +62,7 @@ impl<E: Env> LifecycleDriver<E> {
                 RegistrationOutcome::Registered => {
                     self.broker_epoch.send_replace(epoch);
                     tracing::info!(node_id, epoch, "registered this broker with the controller");
-                    for Feature { name, .. } in idle_features(&self.metadata.image()) {
-                        tracing::warn!(
-                            "the cluster has {name} on, but this node does not serve such groups; no client may use them"
-                        );
-                    }
+                    warn_of_features(&self.metadata.image());
                     return Ok(());
                 }
                 RegistrationOutcome::Duplicate if self.env.now() - began >= patience => {
@@ -158,6 +156,20 @@ impl<E: Env> LifecycleDriver<E> {
             previous_broker_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch),
             ..Default::default()
         }
+    }
+}
+
+fn warn_of_features(image: &MetadataImage) {
+    for Feature { name, .. } in idle_features(image) {
+        tracing::warn!(
+            "the cluster has {name} on, but this node does not serve such groups; no client may use them"
+        );
+    }
+    if (1..READS_OUR_OFFSETS).contains(&image.features.metadata_version()) {
+        tracing::warn!(
+            "the cluster's metadata.version is below 3.5, and Apache Kafka before 3.5 cannot read the group offsets \
+             that this node commits; use Kafka 3.5 or later beside this node, and to go back"
+        );
     }
 }
 
