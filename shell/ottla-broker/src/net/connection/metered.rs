@@ -19,13 +19,13 @@ impl<E: Env> ClientConnection<E> {
         let is_due = self.socket.meter.is_due(self.active_at, is_hot);
         let mut timed =
             is_due.then(|| TimedRequest::begin(Arc::clone(&self.node.meters), self.active_at));
-        {
-            let mut serving = pin!(self.serve(frame));
-            let polled = poll_fn(|context| match &mut timed {
-                None => serving.as_mut().poll(context),
-                Some(timed) => timed.work(|| serving.as_mut().poll(context)),
-            });
-            polled.await?;
+        match &mut timed {
+            // Pinning the future by hand would copy it for every request.
+            None => self.serve(frame).await?,
+            Some(timed) => {
+                let mut serving = pin!(self.serve(frame));
+                poll_fn(|context| timed.work(|| serving.as_mut().poll(context))).await?;
+            }
         }
         // The messages of an old SASL login have no header.
         let Some(key) = ApiKey::from_i16(key) else { return Ok(()) };

@@ -45,6 +45,7 @@ fn logins_denials_and_changes_are_written_without_secrets() {
         });
         let expected = [
             "login|User:ann",
+            "login|User:bob",
             "login_failed|User:ANONYMOUS",
             "denied|User:ANONYMOUS|CreateTopics|CREATE|TOPIC:two\n\"lines",
             "change|User:ann|CreateTopics|TOPIC:orders",
