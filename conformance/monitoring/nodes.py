@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 LIMIT = 120
-LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n";'
+LOGIN = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="n";'
 
 
 class Nodes(contextlib.ExitStack):
@@ -46,17 +46,17 @@ class Nodes(contextlib.ExitStack):
     def secure(self) -> list[str]:
         subprocess.run([binary(), "cert", "dev", self.folder], check=True, capture_output=True, timeout=LIMIT)
         trust = ["ssl.truststore.type=PEM", f"ssl.truststore.location={self.folder}/ca.pem", f"sasl.jaas.config={LOGIN}"]
-        (self.folder / "login").write_text("\n".join([*trust, "security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"]))
+        (self.folder / "login").write_text("\n".join([*trust, "security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512"]))
         self.flags += ["--command-config", f"{self.folder}/login"]
         self.client |= {"security.protocol": "SASL_SSL", "ssl.ca.location": f"{self.folder}/ca.pem"}
-        self.client |= {"sasl.mechanism": "PLAIN", "sasl.username": "node", "sasl.password": "n"}
+        self.client |= {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "node", "sasl.password": "n"}
         return [
             *trust,
             "ssl.keystore.type=PEM",
             f"ssl.keystore.location={self.folder}/server.pem",
-            "sasl.enabled.mechanisms=PLAIN",
-            "sasl.mechanism.inter.broker.protocol=PLAIN",
-            "sasl.mechanism.controller.protocol=PLAIN",
+            "sasl.enabled.mechanisms=SCRAM-SHA-512",
+            "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
+            "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:node",
         ]

@@ -145,7 +145,7 @@ pub(crate) const CLIENTS: [ConformanceClient; 18] = [
         name: "tls",
         folder: ".",
         install: OTHER_CLIENTS,
-        run: "python/.venv/bin/python -m security certificates",
+        run: "python/.venv/bin/python -m security certificates && python/.venv/bin/python monitoring/renewal.py",
         nodes: 1,
     },
     ConformanceClient {
