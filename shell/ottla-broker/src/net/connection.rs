@@ -199,7 +199,11 @@ impl<E: Env> ClientConnection<E> {
                 let _ = self.socket.send();
                 return end;
             }
-            if let Err(end) = self.acknowledge_and_wait().await {
+            let waited = match self.quotas.as_ref().and_then(|quotas| quotas.socket_time()) {
+                Some(time) => Box::pin(self.wait_limited(time)).await,
+                None => self.acknowledge_and_wait().await,
+            };
+            if let Err(end) = waited {
                 return end;
             }
         }

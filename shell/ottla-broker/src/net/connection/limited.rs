@@ -21,6 +21,15 @@ pub(super) struct ConnectionQuotas {
     produce: Option<Allowance>,
     fetch: Option<Allowance>,
     time: Option<Allowance>,
+    /// The last request came from a broker.
+    is_exempt: bool,
+}
+
+impl ConnectionQuotas {
+    /// The allowance that pays for receiving and sending.
+    pub(super) fn socket_time(&self) -> Option<Allowance> {
+        self.time.clone().filter(|_| !self.is_exempt)
+    }
 }
 
 impl<E: Env> ClientConnection<E> {
@@ -35,7 +44,7 @@ impl<E: Env> ClientConnection<E> {
         let is_exempt = key == ApiKey::WriteTxnMarkers
             || key == ApiKey::AddPartitionsToTxn && self.context.version >= 4;
         let mut throttle = RequestThrottle { is_exempt, ..RequestThrottle::default() };
-        let quotas = self.take_quotas();
+        let mut quotas = self.take_quotas();
         let time = quotas.time.as_ref().filter(|_| !throttle.is_exempt);
         let mut wait_ms = time.map_or(0, |time| time.wait_ms(env.now()).min(time.window.sample_ms));
         match (key, &quotas.produce) {
@@ -55,8 +64,19 @@ impl<E: Env> ClientConnection<E> {
             self.muted_until = Some(env.now() + wait);
             self.socket.release_memory();
         }
+        quotas.is_exempt = throttle.is_exempt;
         self.quotas = Some(quotas);
         served
+    }
+
+    /// Sends answers and receives requests at the client's expense: with TLS that costs more than most handlers.
+    pub(super) async fn wait_limited(&mut self, time: Allowance) -> Result<(), ConnectionEnd> {
+        // A group commit also writes the records of other clients.
+        self.commit().await;
+        let env = self.node.env.clone();
+        let (waited, busy) = busy_time(&env, self.acknowledge_and_wait()).await;
+        time.spend(env.now(), busy.as_secs_f64() * 100.0);
+        waited
     }
 
     fn take_quotas(&mut self) -> Box<ConnectionQuotas> {
@@ -75,6 +95,7 @@ impl<E: Env> ClientConnection<E> {
                 produce: of(QuotaKind::Produce),
                 fetch: of(QuotaKind::Fetch),
                 time: of(QuotaKind::RequestTime),
+                is_exempt: false,
             })
         })
     }
