@@ -94,7 +94,7 @@ fn web_token(data: &[u8]) {
         .collect::<Vec<_>>()
         .join(".");
     let Ok(token) = WebToken::parse(&text) else { return };
-    // Nobody has the private keys of these numbers.
+    // These public keys are arbitrary numbers, so no input can have a valid signature.
     let (n, x) = (BASE64.encode([0xc5; 256]), BASE64.encode([0x66; 32]));
     let keys = IssuerKeys::parse(&format!(
         r#"{{"keys":[{{"kid":"k","kty":"RSA","n":"{n}","e":"AQAB"}},{{"kid":"k","kty":"OKP","crv":"Ed25519","x":"{x}"}},

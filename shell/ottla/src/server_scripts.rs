@@ -83,7 +83,7 @@ fn zookeeper(arguments: &[String]) -> Result<Exit, String> {
 
 /// Starts the script again in the background, with its output in `LOG_DIR`.
 fn detach(script: &str, arguments: &[String]) -> Result<Exit, String> {
-    // Nobody would see these errors in the background.
+    // Checks the settings first: a background process cannot print its errors to the terminal.
     read(&flags(script, arguments)?.config.unwrap_or_default())?;
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| "logs".into(), PathBuf::from);
     let log = folder.join(if script == KAFKA_START { "kafkaServer.out" } else { "zookeeper.out" });
