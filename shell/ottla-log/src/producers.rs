@@ -260,27 +260,22 @@ impl Producers {
         before - self.states.len()
     }
 
-    /// Copies older batches from `before`, after this state was rebuilt from a log that ends at `end`. Retention and
-    /// DeleteRecords may have removed these batches from the log, but their retries must still be recognized.
+    /// Copies the batches below `end` from `before`, after this state was rebuilt from a log that ends there. Retention
+    /// and DeleteRecords may have removed these batches from the log, but their retries must still be recognized. The
+    /// rebuilt state may have older ones from a checkpoint.
     pub fn keep_older(&mut self, before: &Producers, end: i64) {
         for (id, known) in &before.states {
-            let found = self.states.get(id);
-            let first = found.and_then(|state| state.batches.front());
-            let first = first.map_or(end, BatchMemory::first_offset).min(end);
-            let older = known.batches.iter().filter(|batch| batch.last_offset < first);
-            let mut older: VecDeque<BatchMemory> = older.copied().collect();
-            if older.is_empty() || found.is_some_and(|state| state.epoch != known.epoch) {
-                continue;
-            }
+            let kept = || known.batches.iter().filter(|batch| batch.last_offset < end);
+            let Some(first) = kept().next() else { continue };
             let last_timestamp = known.last_timestamp;
             let state = self
                 .states
                 .entry(*id)
                 .or_insert_with(|| ProducerState { last_timestamp, ..ProducerState::unknown() });
-            state.epoch = known.epoch;
-            older.append(&mut state.batches);
-            older.drain(..older.len().saturating_sub(BATCHES_REMEMBERED));
-            state.batches = older;
+            state.update_epoch(known.epoch);
+            state.batches.retain(|batch| batch.last_offset < first.first_offset());
+            state.batches.extend(kept());
+            state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
         }
     }
 

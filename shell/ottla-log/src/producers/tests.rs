@@ -345,3 +345,24 @@ fn retries_of_deleted_batches_are_recognized_after_a_truncation() {
     assert_eq!(rebuilt.check(&at(4), BatchOrigin::Client), Ok(SequenceCheck::Append));
     assert!(rebuilt.check(&at(6), BatchOrigin::Client).is_err());
 }
+
+/// Goal: a truncation begins with the producers of a checkpoint. Batches between that and the log start count too.
+#[test]
+fn deleted_batches_behind_a_checkpoint_are_recognized_after_a_truncation() {
+    for (epoch, surviving) in [(0, 4..5), (0, 5..5), (1, 5..5)] {
+        let one = |offset: i32| match offset {
+            ..2 => at(offset.into(), batch(1, 0, offset, 1)),
+            _ => at(offset.into(), batch(1, epoch, offset - 2 * i32::from(epoch), 1)),
+        };
+        let after = |offsets: &mut dyn Iterator<Item = i32>| {
+            let mut producers = Producers::new();
+            for offset in offsets {
+                producers.apply(&one(offset), None);
+            }
+            producers
+        };
+        let mut rebuilt = after(&mut (0..2).chain(surviving));
+        rebuilt.keep_older(&after(&mut (0..6)), 5);
+        assert_eq!(rebuilt, after(&mut (0..5)), "epoch {epoch}");
+    }
+}
