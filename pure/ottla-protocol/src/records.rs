@@ -10,6 +10,7 @@ mod header;
 mod batches;
 mod record;
 mod builder;
+mod skim;
 pub mod control;
 pub mod coordinator_record;
 pub mod legacy;
@@ -26,3 +27,4 @@ pub use header::{
     set_base_offset, set_leader_epoch, set_max_timestamp, verify_crc,
 };
 pub use record::{Record, RecordIter, RecordRef, RecordRefs, records};
+pub use skim::{SkimmedRecords, skim};

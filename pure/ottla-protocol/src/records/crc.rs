@@ -3,7 +3,7 @@
 use crc_fast::{CrcAlgorithm, checksum};
 
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
+    crc_fast::crc32_iscsi(bytes)
 }
 
 pub fn crc32(bytes: &[u8]) -> u32 {

@@ -217,7 +217,7 @@ struct RecordFields<'a> {
 /// Reads the record at `at` if it is a usual one: without headers, and with numbers of at most two bytes. Returns the
 /// position after it. `None` leaves the record to [`read`], which also finds the error in an invalid one.
 ///
-/// The broker reads every record that it appends. This takes half the time of [`read`].
+/// Consumers and the log cleaner read every record. This takes half the time of [`read`].
 #[inline]
 fn read_usual(body: &[u8], mut at: usize) -> Option<(RecordFields<'_>, usize)> {
     let length = usize::try_from(short_varint(body, &mut at)?).ok()?;

@@ -3,7 +3,7 @@
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, check_for_consumers,
-    decompress,
+    decompress, skim,
 };
 
 use super::{BatchOrigin, BatchRules, Depth, RecordError, Rejection, UNPACKED_BYTES_MAX};
@@ -52,6 +52,13 @@ fn check_unpacked(
 ) -> Result<i64, Rejection> {
     let needs_keys = rules.config.cleanup_policy.compact;
     let allowed = AllowedTimes::new(rules);
+    if let Some(skimmed) = skim(header, body)
+        && (skimmed.has_keys || !needs_keys)
+        && allowed.earliest <= *skimmed.timestamps.start()
+        && *skimmed.timestamps.end() <= allowed.latest
+    {
+        return Ok((*skimmed.timestamps.end()).max(-1));
+    }
     let mut invalid = InvalidRecords::default();
     let (mut index, mut max_timestamp) = (0, -1);
     for record in RecordRefs::new(header, body) {
