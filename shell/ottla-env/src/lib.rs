@@ -150,6 +150,12 @@ pub trait Env: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Like [`Env::sleep`], but for fractions of a millisecond. It is that exact only in a task of
+    /// [`Env::spawn_dedicated`].
+    fn nap(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        self.sleep(duration)
+    }
+
     /// Duration of the longest disk call in progress; zero if there is none.
     fn longest_disk_call(&self) -> Duration {
         Duration::ZERO

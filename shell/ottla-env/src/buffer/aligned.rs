@@ -9,7 +9,7 @@ use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
-use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous, munmap};
+use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
 /// Addresses and lengths are multiples of this: one page, and the largest block size of common
 /// disks.
@@ -49,6 +49,16 @@ impl AlignedBuffer {
         };
         let Some(start) = NonNull::new(start) else { handle_alloc_error(layout) };
         AlignedBuffer { start, layout }
+    }
+
+    /// Asks the system for huge pages. A direct write from them takes half the time, because the disk gets few pieces.
+    /// The first byte that is written to such a page takes 2 MiB of memory.
+    pub fn prefer_huge_pages(&self) {
+        if self.layout.size() >= MAPPED_FROM {
+            let start = self.start.as_ptr().cast();
+            // SAFETY: the range is the mapping from `zeroed`, and this advice does not change its contents.
+            let _refused = unsafe { madvise(start, self.layout.size(), Advice::LinuxHugepage) };
+        }
     }
 
     /// The address of the first byte, for [`super::SharedBuffer`], which hands out parts.

@@ -210,6 +210,11 @@ impl BufferWriter {
         self.inner.memory.capacity() - self.inner.published()
     }
 
+    /// See [`AlignedBuffer::prefer_huge_pages`].
+    pub fn prefer_huge_pages(&self) {
+        self.inner.memory.prefer_huge_pages();
+    }
+
     /// Returns a new handle for readers.
     pub fn reader(&self) -> SharedBuffer {
         SharedBuffer { inner: self.inner.clone() }

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::calls::longest_disk_call;
 use super::clock::{ClockZero, OsSleep, wall_ms};
-use super::dedicated::{Stop, block_on_until};
+use super::dedicated::{self, Stop, block_on_until};
 use super::disk::OsDisk;
 use super::limits;
 use super::memory;
@@ -196,6 +196,12 @@ impl Env for OsEnv {
 
     fn memory_bytes(&self) -> Option<u64> {
         memory::memory_bytes(Path::new("/"))
+    }
+
+    async fn nap(&self, duration: Duration) {
+        if !dedicated::nap(duration).await {
+            self.sleep(duration).await;
+        }
     }
 
     fn longest_disk_call(&self) -> Duration {

@@ -3,13 +3,25 @@
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
+use std::ffi::{c_int, c_ulong};
 
+use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::disable_transparent_huge_pages;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Shortest time between two collections of a worker's heap, in nanoseconds.
 const COLLECT_EVERY: i64 = 20_000_000;
+
+/// PR_SET_THP_DISABLE, and its flag PR_THP_DISABLE_EXCEPT_ADVISED of Linux 6.18, which no crate we use has.
+const THP_DISABLE: c_int = 41;
+const EXCEPT_ADVISED: c_ulong = 2;
+const ON: c_ulong = 1;
+const UNUSED: c_ulong = 0;
+
+unsafe extern "C" {
+    fn prctl(option: c_int, ...) -> c_int;
+}
 
 thread_local! {
     /// Time of this thread's last collection.
@@ -32,11 +44,23 @@ pub(super) fn open_files_max() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// Turns transparent huge pages off for this process. With them it would keep 2 MiB for the first
-/// byte touched in each page, several times the memory it uses. If the system refuses, nothing
-/// changes.
+/// Keeps transparent huge pages to the buffers that ask for them. Elsewhere the process would keep 2 MiB for the first
+/// byte touched in each page, several times the memory it uses. If the system refuses, nothing changes.
 pub fn use_small_pages() {
-    let _refused = disable_transparent_huge_pages(true);
+    // SAFETY: the call takes only numbers.
+    let is_set = unsafe { prctl(THP_DISABLE, ON, EXCEPT_ADVISED, UNUSED, UNUSED) } == 0;
+    if !is_set && !is_huge_on_request() {
+        let _refused = disable_transparent_huge_pages(true);
+    }
+}
+
+/// Whether the system gives huge pages only to memory that asks for them. Allocates nothing.
+fn is_huge_on_request() -> bool {
+    let mut text = [0; 64];
+    let path = c"/sys/kernel/mm/transparent_hugepage/enabled";
+    let opened = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
+    let length = opened.and_then(|file| rustix::io::read(file, &mut text)).unwrap_or(0);
+    str::from_utf8(&text[..length]).is_ok_and(|text| text.contains("[madvise]"))
 }
 
 /// Call before a worker goes to sleep. Collects memory of this thread's heap that other threads

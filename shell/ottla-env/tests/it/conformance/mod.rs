@@ -73,6 +73,7 @@ promises! {
     disk::an_allocated_file_is_zeroes,
     disk::vectored_writes_are_contiguous,
     disk::direct_files_take_aligned_buffers,
+    disk::a_second_handle_writes_to_the_same_file,
     disk::a_lock_has_one_holder,
     disk::a_file_is_replaced_as_a_whole,
     disk::an_open_file_outlives_its_name,
@@ -92,6 +93,7 @@ promises! {
     tasks::channels_and_select_work,
     timers::sleeps_end_in_the_order_of_their_times,
     timers::a_timeout_ends_only_slow_futures,
+    timers::a_nap_ends_in_every_kind_of_task,
     timers::time_does_not_go_back,
     timers::random_bytes_differ,
 }

@@ -37,6 +37,24 @@ pub(super) async fn a_timeout_ends_only_slow_futures<E: Env>(env: E, _root: Path
     env.sleep_until(MonoTime(0)).await;
 }
 
+pub(super) async fn a_nap_ends_in_every_kind_of_task<E: Env>(env: E, _root: PathBuf) {
+    const NAP: Duration = Duration::from_micros(300);
+    let (sender, mut receiver) = mpsc::unbounded_channel();
+    let napper = |env: E, sender: mpsc::UnboundedSender<Duration>| async move {
+        let start = env.now();
+        tokio::select! {
+            biased;
+            () = env.nap(NAP) => sender.send(env.now().since(start)).unwrap(),
+            () = env.nap(Duration::from_secs(3600)) => {}
+        }
+    };
+    env.spawn_dedicated("test-napper", napper(env.clone(), sender.clone()));
+    env.spawn("test-napper", napper(env.clone(), sender));
+    for _ in 0..2 {
+        assert!(receiver.recv().await.unwrap() >= NAP);
+    }
+}
+
 pub(super) async fn time_does_not_go_back<E: Env>(env: E, _root: PathBuf) {
     let (mut last, wall) = (env.now(), env.wall_ms());
     assert!(wall > 1_600_000_000_000, "the wall clock is past 2020");
