@@ -121,12 +121,16 @@ impl<E: Env> Flusher<E> {
             if !self.space.is_short() {
                 wal.prepare();
             }
+            if self.needs_buffers() {
+                // A flush that can wait has larger writes.
+                self.evict(wal.flushed(), self.volume.options.buffer_budget_bytes / 2);
+            }
             let done = match self.due() {
                 DueWork::Nothing => {
                     tokio::select! {
                         biased;
                         () = wal.flush_wanted.notified() => {}
-                        () = self.volume.env.sleep(TICK) => {}
+                        () = self.volume.env.sleep(TICK) => wal.kick_if_behind(),
                     }
                     self.free_idle_memory();
                     self.retention();
@@ -169,8 +173,6 @@ impl<E: Env> Flusher<E> {
             return DueWork::Checkpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
-        let budget = options.buffer_budget_bytes;
-        let needs_buffers = wal.live_bytes() + options.buffer_bytes >= budget - budget / 4;
         // A failed pass is retried at once: until one succeeds, clients are rejected. While the write-ahead log is stalled
         // and all durable entries are in segments, a pass can do nothing, so both reasons must wait.
         let can_help = unflushed > 0 || !is_stalled;
@@ -186,10 +188,19 @@ impl<E: Env> Flusher<E> {
         if (is_old || is_cleaner_due) && self.volume.awaits_checkpoint.load(Ordering::Acquire) {
             return DueWork::Checkpoint;
         }
-        if unflushed >= options.flush_bytes || (needs_buffers && unflushed > 0) || is_urgent {
+        if unflushed >= options.flush_bytes || (self.needs_buffers() && unflushed > 0) || is_urgent
+        {
             return DueWork::Flush;
         }
-        if is_old && (unflushed > 0 || has_deleted) { DueWork::Flush } else { DueWork::Nothing }
+        let has_work = unflushed > 0 || has_deleted || self.volume.direct.is_in_use();
+        if is_old && has_work { DueWork::Flush } else { DueWork::Nothing }
+    }
+
+    /// Whether the staging buffers approach their budget.
+    fn needs_buffers(&self) -> bool {
+        let options = &self.volume.options;
+        let budget = options.buffer_budget_bytes;
+        self.volume.wal.live_bytes() + options.buffer_bytes >= budget - budget / 4
     }
 
     /// Writes all new batches to segments, then frees staging buffers.
@@ -379,6 +390,7 @@ impl<E: Env> Flusher<E> {
         }
         self.evict(wal.flushed(), 0);
         self.volume.wal.shed();
+        self.volume.direct.shed();
         self.is_memory_freed = true;
     }
 

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use ottla_env::Disk;
 use ottla_env::sim::SimDisk;
 use ottla_protocol::Uuid;
+use ottla_protocol::records::crc32c;
 
 use crate::checkpoint::{self, Builder, Checkpoint, encode_name};
 use crate::recovery::{RecoveryPlan, plan, survey};
 use crate::wal::{
-    Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, crc32c, entries,
-    file_name, groups,
+    Checksum, EntryKind, EpochFile, GroupHeader, PAGE_BYTES, WalSession, entries, file_name, groups,
 };
 
 /// The session of the groups that the targets make.

@@ -19,6 +19,8 @@ pub mod fault;
 mod trouble;
 mod open_file;
 mod handles;
+mod bypass;
+mod direct;
 mod unsynced;
 mod wal;
 mod checkpoint;

@@ -22,7 +22,8 @@ const PLACES_MAX: usize = 8;
 pub(crate) struct OpenFile<F> {
     file: F,
     known: Mutex<CheckedRanges>,
-    /// End of the read-ahead. The bytes before it can leave the page cache once the reader has passed them.
+    /// End of the bytes that a reader of old records brings into the page cache. They can leave it once the reader has
+    /// passed them.
     ahead: AtomicU64,
 }
 
@@ -155,7 +156,7 @@ impl<F> OpenFile<F> {
         self.known.lock().ordered.iter().any(explains)
     }
 
-    /// Notes a read-ahead up to `end`. Returns the end of the previous one.
+    /// Notes that a reader brings bytes up to `end` into the page cache. Returns the previous end.
     pub(crate) fn note_ahead(&self, end: u64) -> u64 {
         self.ahead.fetch_max(end, Ordering::Relaxed)
     }

@@ -123,7 +123,7 @@ impl Segment {
             Ok(decoded) => decoded,
             Err(corruption) => return Ok(Err(corruption)),
         };
-        let from = u64::from(offset_index.lookup(i64::MAX).position);
+        let from = u64::from(offset_index.last().position);
         let last = time_index.last();
         let mut segment = Segment {
             size: from,
@@ -144,7 +144,11 @@ impl Segment {
                 return Ok(Err(Corruption::new(position, what)));
             }
             // The indexes already have the batch of their last entry.
-            if position == from { segment.note(&header) } else { segment.append(&header, config) }
+            if position == from {
+                segment.note(&Incoming::of(&header))
+            } else {
+                segment.append(&header, config)
+            }
         }
         Ok(Ok(segment))
     }
@@ -177,11 +181,16 @@ impl Segment {
     /// Adds a batch. Its offsets must be final, and its bytes belong at position [`Segment::size`].
     pub fn append(&mut self, batch: &BatchHeader, config: &LogConfig) {
         debug_assert!(batch.base_offset >= self.next_offset);
-        let since_entry = self.size - u64::from(self.offset_index.lookup(i64::MAX).position);
+        self.add(&Incoming::of(batch), config);
+    }
+
+    /// [`Segment::append`] for a caller that need not read the batch's header.
+    pub(crate) fn add(&mut self, batch: &Incoming, config: &LogConfig) {
+        let since_entry = self.size - u64::from(self.offset_index.last().position);
         let position = self.size;
         self.note(batch);
         if since_entry > u64::from(config.index_interval_bytes) {
-            self.offset_index.append(batch.last_offset(), position);
+            self.offset_index.append(batch.last_offset, position);
             self.time_index.append(self.max_timestamp, self.offset_of_max_timestamp);
         }
     }
@@ -276,20 +285,25 @@ impl Segment {
     }
 
     /// Adds a batch without an index entry.
-    fn note(&mut self, batch: &BatchHeader) {
+    fn note(&mut self, batch: &Incoming) {
         if self.size == 0 {
             self.first_timestamp = batch.max_timestamp;
         }
         if batch.max_timestamp > self.max_timestamp {
             self.max_timestamp = batch.max_timestamp;
-            self.offset_of_max_timestamp = batch.last_offset();
+            self.offset_of_max_timestamp = batch.last_offset;
         }
-        self.size += batch.size_in_bytes() as u64;
-        self.next_offset = batch.next_offset();
+        self.size += batch.size;
+        self.next_offset = batch.last_offset.saturating_add(1);
     }
 }
 
 impl Incoming {
+    fn of(batch: &BatchHeader) -> Incoming {
+        let size = batch.size_in_bytes() as u64;
+        Incoming { size, max_timestamp: batch.max_timestamp, last_offset: batch.last_offset() }
+    }
+
     /// Age of the segment that this batch would join: by the records' timestamps if they have any, otherwise by the clock.
     pub(crate) fn segment_age_ms(&self, first_timestamp: i64, created_ms: i64, now_ms: i64) -> i64 {
         if first_timestamp >= 0 {

@@ -87,17 +87,13 @@ pub(crate) struct TailBatch<'a> {
     end: u32,
 }
 
-impl<'a> TailBatch<'a> {
+impl TailBatch<'_> {
     pub(crate) fn range(&self) -> Range<usize> {
         self.start as usize..self.end as usize
     }
 
     pub(crate) fn len(&self) -> usize {
         self.range().len()
-    }
-
-    pub(crate) fn bytes(&self) -> &'a [u8] {
-        self.memory.bytes(self.range())
     }
 
     /// The batch's bytes, with a reference that keeps them in memory.

@@ -30,6 +30,14 @@ pub enum BatchOrigin {
     Replica,
 }
 
+impl BatchOrigin {
+    /// Whether the CRCs of its batches are not checked.
+    pub(crate) fn is_trusted(self) -> bool {
+        self == BatchOrigin::Coordinator
+            || self == BatchOrigin::Replica && planted(Plant::CorruptBatchFollowed)
+    }
+}
+
 /// Extent of the checks of a client's batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Depth {
@@ -200,9 +208,7 @@ fn whole_batches(records: &Bytes, rules: &BatchRules<'_>) -> Result<BatchHeaders
         if rules.origin != BatchOrigin::Replica {
             check_size(bytes.len(), rules.config)?;
         }
-        let trusted = rules.origin == BatchOrigin::Coordinator
-            || rules.origin == BatchOrigin::Replica && planted(Plant::CorruptBatchFollowed);
-        if !trusted {
+        if !rules.origin.is_trusted() {
             header.verify_crc(bytes).map_err(|error| Rejection::of_batch(&error))?;
         }
         if rules.origin == BatchOrigin::Replica

@@ -13,11 +13,14 @@
 mod admission;
 mod ahead;
 mod assembly;
+mod checksum;
 mod entry;
 mod epoch;
 mod files;
 mod group;
+mod large;
 mod lifecycle;
+mod linger;
 mod pace;
 mod positions;
 mod scan;
@@ -43,27 +46,31 @@ use ahead::WorkAhead;
 use assembly::Assembler;
 use files::WalFiles;
 use group::GROUP_ALIGNMENT;
+use large::LargeSteps;
 use lifecycle::WalLifecycle;
+use linger::Linger;
 use pace::Pace;
 use positions::WalPositions;
 use staging::{Staging, StagingLimits};
 use waiters::Waiters;
 use ways::Ways;
-use write::WriterSignals;
+use write::{FileFacts, WriterSignals};
 
 pub(crate) use assembly::end_offset;
+#[cfg(feature = "fuzzing")]
+pub(crate) use checksum::Checksum;
 pub(crate) use entry::{EntryHead, EntryKind, OPEN_END, WalEntry, entries};
 pub(crate) use epoch::EpochFile;
 pub(crate) use files::SPARE;
 #[cfg(feature = "fuzzing")]
 pub(crate) use files::file_name;
-#[cfg(feature = "fuzzing")]
-pub(crate) use group::Checksum;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use group::GroupHeader;
-pub(crate) use group::{PAGE_BYTES, WalSession, crc32c};
+pub(crate) use group::{PAGE_BYTES, WalSession};
 pub(crate) use scan::{FoundGroup, WalFile, files as scan_files, groups, read};
-pub(crate) use staging::{Author, RunMark, Staged, StagedEntry, StoreAnswer, Urgency};
+pub(crate) use staging::{
+    Author, EntryPayload, RunMark, Staged, StagedEntry, StoreAnswer, Urgency,
+};
 
 /// Why an entry was not staged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,8 +92,12 @@ pub(crate) struct Wal<E: Env> {
     assembler: Mutex<Assembler>,
     /// See [`DataDirOptions::stored_bytes_min`].
     stored_bytes_min: usize,
+    /// Only the task that holds `files` uses it.
+    large_steps: Mutex<LargeSteps>,
     ways: Ways,
+    linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
+    file_facts: FileFacts,
     positions: WalPositions,
     /// Tasks that wait until a position is durable.
     waiters: Waiters,
@@ -133,8 +144,11 @@ impl<E: Env> Wal<E> {
             staging: Mutex::new(Staging::new(limits, start_lsn)),
             assembler: Mutex::new(Assembler::new(session, limits.boundary)),
             stored_bytes_min,
+            large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
             ways: Ways::new(options.stored_bytes_min.is_some() || options.flush == FlushMode::None),
+            linger: Mutex::default(),
             files: Mutex::new(files),
+            file_facts: FileFacts::default(),
             positions: WalPositions::new(start_lsn),
             waiters: Waiters::default(),
             admission: Admission::new(options),
@@ -155,7 +169,7 @@ impl<E: Env> Wal<E> {
 
     /// Total size of all files.
     pub(crate) fn file_bytes(&self) -> u64 {
-        self.with_files(|files| files.total_bytes())
+        self.file_facts.total_bytes.load(Ordering::Relaxed)
     }
 
     /// Removes the files that are kept for reuse.
@@ -164,31 +178,31 @@ impl<E: Env> Wal<E> {
         self.writer.retry.notify_one();
     }
 
-    /// Adds an entry of `len` payload bytes, which `fill` writes. The caller holds the partition's lock, so that the
-    /// partition's entries are in offset order. This does not start a write: [`Wal::commit`] and [`Wal::kick`] do.
+    /// Adds an entry. The caller holds the partition's lock, so that the partition's entries are in offset order. This
+    /// does not start a write: [`Wal::commit`] and [`Wal::kick`] do.
     pub(crate) fn stage(
         &self,
         head: &EntryHead,
-        len: usize,
+        payload: EntryPayload<'_, impl FnOnce(&mut [u8])>,
         urgency: Urgency,
         author: Author<'_>,
-        fill: impl FnOnce(&mut [u8]),
     ) -> Result<StagedEntry, StageError> {
         self.check().map_err(StageError::Failed)?;
         if self.is_sealed() {
             return Err(StageError::Failed(Failed("it is being closed".into())));
         }
-        if len > self.admission.entry_bytes_max {
+        if payload.len > self.admission.entry_bytes_max {
             return Err(StageError::TooLarge);
         }
         if self.admission.is_full() && urgency != Urgency::MustGo {
             return Err(self.busy());
         }
+        let length = (entry::HEAD_BYTES + payload.len) as u64;
         let (staged, buffer_before, has_new_run) = {
             let mut staging = self.staging.lock();
             let buffer_before = staging.current_number();
             let runs_before = staging.queued_runs();
-            let staged = staging.stage(head, len, urgency, self.known_durable(), author, fill);
+            let staged = staging.stage(head, payload, urgency, self.known_durable(), author);
             self.positions.next.store(staging.next_lsn(), Ordering::SeqCst);
             (staged, buffer_before, staging.queued_runs() > runs_before)
         };
@@ -196,9 +210,11 @@ impl<E: Env> Wal<E> {
             self.ahead.note_run();
         }
         let Ok(staged) = staged else { return Err(self.busy()) };
+        // Only the entry that passes the limit wakes the flusher, which looks again after each pass.
         let unflushed = staged.lsn.saturating_sub(self.flushed());
+        let is_due = unflushed.checked_sub(self.flush_bytes).is_some_and(|above| above < length);
         // A new buffer wakes the flusher too: small groups fill the buffers faster than the log.
-        if unflushed >= self.flush_bytes || staged.buffer != buffer_before {
+        if is_due || staged.buffer != buffer_before {
             self.flush_wanted.notify_one();
         }
         Ok(staged)
@@ -225,7 +241,6 @@ impl<E: Env> Wal<E> {
             if recycled.is_ok() {
                 self.positions.checkpointed.store(lsn, Ordering::Release);
             }
-            self.admission.set_used_bytes(files.used_bytes());
             recycled
         });
         self.writer.retry.notify_one();

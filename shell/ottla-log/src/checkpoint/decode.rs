@@ -1,6 +1,7 @@
 //! Decodes a checkpoint. Checks each length, and that offsets are in order.
 
 use bytes::Bytes;
+use ottla_protocol::records::crc32c;
 use ottla_protocol::{Str, Uuid};
 
 use super::{
@@ -11,7 +12,6 @@ use crate::epochs::EpochEntry;
 use crate::index::AbortedTransaction;
 use crate::options::TopicIdPartition;
 use crate::producers::Producers;
-use crate::wal::crc32c;
 
 pub(super) fn checkpoint(bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
     let corrupt = |what: &str| CheckpointError::Corrupt(what.to_owned());

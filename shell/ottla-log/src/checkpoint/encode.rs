@@ -1,8 +1,9 @@
 //! Encodes a checkpoint. Partitions are added one by one, so that their states are not copied all at once.
 
+use ottla_protocol::records::crc32c;
+
 use super::{CheckpointHeader, HEADER_BYTES, MAGIC, PartitionRecord, VERSION};
 use crate::options::TopicIdPartition;
-use crate::wal::crc32c;
 
 /// An unfinished checkpoint.
 pub(crate) struct Builder {

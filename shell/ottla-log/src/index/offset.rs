@@ -64,6 +64,11 @@ impl OffsetIndex {
         self.entry(after.checked_sub(1))
     }
 
+    /// The last entry. Without one, the segment's beginning.
+    pub fn last(&self) -> OffsetEntry {
+        self.entry(self.entries.len().checked_sub(1))
+    }
+
     /// The last entry whose batch begins at or before `position` and ends below `upper`. Without one, the segment's
     /// beginning. No batch before the returned position reaches `upper`.
     pub fn last_within(&self, position: u64, upper: i64) -> OffsetEntry {

@@ -11,12 +11,15 @@ use ottla_protocol::records::BatchHeader;
 use smallvec::SmallVec;
 
 use super::{LogState, MovedOffset, PartitionLog};
+use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
 use crate::options::{AppendOptions, Appended, DirIndex, FlushMode};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
 use crate::tail::{BatchLocation, TailBytes};
 use crate::validate::{BatchOrigin, BatchRules, Depth, Validated, assign, validate};
-use crate::wal::{Author, EntryHead, EntryKind, StageError, Staged, StagedEntry, Urgency};
+use crate::wal::{
+    Author, EntryHead, EntryKind, EntryPayload, StageError, Staged, StagedEntry, Urgency,
+};
 
 /// Answer for records that the topic allows and the write-ahead log cannot hold.
 const TOO_LARGE: &str = "the records take more than a quarter of the write-ahead log; send less at once, or raise \
@@ -43,7 +46,8 @@ impl<E: Env> PartitionLog<E> {
             }
             BatchOrigin::Replica | BatchOrigin::Coordinator => {}
         }
-        let config = self.config();
+        // A copy, because all partitions of a topic share the counter of its `Arc`.
+        let config = LogConfig::clone(&self.state.lock().config);
         let rules = BatchRules {
             config: &config,
             origin: options.origin,
@@ -119,7 +123,9 @@ impl<E: Env> PartitionLog<E> {
         }
         let urgency =
             if options.origin == BatchOrigin::Client { Urgency::Client } else { Urgency::MayWait };
-        let placed = match self.stage(state, &head, records.len(), urgency, fill) {
+        let checked = if options.origin.is_trusted() { &[][..] } else { &validated.batches };
+        let payload = EntryPayload { len: records.len(), fill, checked };
+        let placed = match self.stage(state, &head, payload, urgency) {
             Ok(placed) => placed,
             Err(error) => {
                 if planted(Plant::OffsetsOfFailedAppend) {
@@ -148,16 +154,15 @@ impl<E: Env> PartitionLog<E> {
         self: &Arc<Self>,
         state: &mut LogState,
         head: &EntryHead,
-        len: usize,
+        payload: EntryPayload<'_, impl FnOnce(&mut [u8])>,
         urgency: Urgency,
-        fill: impl FnOnce(&mut [u8]),
     ) -> Result<StagedEntry, StageError> {
         let author = Author {
             partition: &|| Arc::clone(self) as Arc<dyn Staged>,
             buffer: state.tail.buffer(),
             run_mark: &mut state.wal.run_mark,
         };
-        let placed = self.volume.wal.stage(head, len, urgency, author, fill)?;
+        let placed = self.volume.wal.stage(head, payload, urgency, author)?;
         state.wal.applied_lsn = placed.lsn;
         if matches!(head.kind, EntryKind::Truncate | EntryKind::Restart) {
             state.wal.cut_lsn = placed.lsn;

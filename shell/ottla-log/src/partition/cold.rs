@@ -180,7 +180,7 @@ impl<E: Env> PartitionLog<E> {
                 let end = run.position + run.bytes.len() as u64;
                 file.mark_checked(run.position..end);
                 file.mark_place(run.next_offset, end);
-                read_ahead(&file, run.position, end, view.record.size);
+                drop_behind(&file, run.position, end, view.record.size);
                 let next_offset = if run.bytes.is_empty() { from } else { run.next_offset };
                 let bytes = run.bytes.len();
                 let chunks = if bytes == 0 { smallvec![] } else { smallvec![run.bytes] };
@@ -314,22 +314,26 @@ pub(super) fn view_in(state: &LogState, offset: i64) -> Option<SegmentView> {
 /// Largest index file that is read.
 const INDEX_BYTES_MAX: u64 = 64 << 20;
 
-/// Tells the disk which bytes a sequential reader needs next, and which it has passed. Without this, readers of old
-/// records would push new ones out of the page cache. Bytes that were cached anyway are left alone.
-fn read_ahead<F: ottla_env::File>(file: &OpenFile<F>, position: u64, end: u64, size: u64) {
-    let ahead = end.saturating_add(AHEAD_BYTES).min(size);
-    let before = file.note_ahead(0);
-    if position < before {
-        file.advise(position, end - position, Advice::DontNeed);
+/// Drops the bytes from the page cache that a reader of old records has passed. They would push new records out, and the
+/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone.
+///
+/// The read-ahead is left to the system: on request it takes single pages, which costs three times as much.
+fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, position: u64, end: u64, size: u64) {
+    let (from, to) = (position - position % DROPPED_BYTES, end - end % DROPPED_BYTES);
+    if from < to && position < file.note_ahead(0) {
+        file.advise(from, to - from, Advice::DontNeed);
     }
+    let ahead = end.saturating_add(AHEAD_BYTES).min(size);
     if end < size && !file.is_cached(end, ahead - end) {
-        file.advise(end, ahead - end, Advice::WillNeed);
         file.note_ahead(ahead);
     }
 }
 
-/// Distance of the read-ahead.
-const AHEAD_BYTES: u64 = 4 << 20;
+/// A reader is taken for one of old records if the cache lacks some of this many bytes before it.
+const AHEAD_BYTES: u64 = 8 << 20;
+/// Bytes are dropped in units of this size, the largest piece of the page cache. The system keeps a piece that is named
+/// in part.
+const DROPPED_BYTES: u64 = 2 << 20;
 
 /// Batches with valid checksums.
 struct Checked {

@@ -6,13 +6,13 @@
 //!
 //! Each step may fail, and the whole flush is then repeated. The state forgets a pending step only once it is done.
 
+use std::io;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
-use ottla_protocol::records::BatchHeader;
 use smallvec::SmallVec;
 
 use super::{LogState, PartitionLog};
@@ -39,10 +39,10 @@ impl From<DiskError> for FlushError {
     }
 }
 
-/// Largest write to a segment. Larger ones are slower.
+/// Largest write to the page cache. Larger ones are slower.
 const WRITE_BYTES_MAX: usize = 256 << 10;
-/// Largest number of batches in one write.
-const WRITE_SLICES_MAX: usize = 512;
+/// Smaller batches count as this large, so that a write of many tiny ones does not hold the partition's lock for long.
+const SLICE_BYTES_MIN: usize = 512;
 
 /// Small writes start the writeback of a segment once in so many bytes.
 const WRITEBACK_BYTES: u64 = 1 << 20;
@@ -97,7 +97,9 @@ impl<E: Env> PartitionLog<E> {
             self.use_replacements(&mut state);
             let record: Option<PartitionRecord> =
                 checkpoint.is_some().then(|| state.record(self.number, &self.id));
-            (state.offsets.log_end, state.file_work.removed.to_vec(), record, is_dirty)
+            let end =
+                if record.is_some() { state.offsets.log_end } else { self.flush_end(&mut state) };
+            (end, state.file_work.removed.to_vec(), record, is_dirty)
         };
         self.remove_segment_files(&removed, written)?;
         self.finish_swaps(written)?;
@@ -105,7 +107,9 @@ impl<E: Env> PartitionLog<E> {
             self.remove_strays(written)?;
         }
         let bytes = self.write_batches(end, written)?;
-        if is_dirty {
+        let has_zeroes =
+            if checkpoint.is_some() { self.end_direct() } else { self.end_direct_at_rest() };
+        if is_dirty || has_zeroes {
             self.cut_file(written)?;
         }
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
@@ -124,16 +128,30 @@ impl<E: Env> PartitionLog<E> {
         Ok(bytes)
     }
 
+    /// The offset up to which a flush writes. Records that the log's writer is about to store are left to it: it would
+    /// find the files in use, and write the records to the write-ahead log too.
+    fn flush_end(&self, state: &mut LogState) -> i64 {
+        let (wal, offsets) = (&self.volume.wal, state.offsets);
+        let is_stored =
+            state.wal.stored_lsn > wal.flushed() && offsets.flushed_end >= offsets.durable_end;
+        if is_stored && offsets.flushed_end < offsets.log_end {
+            self.mark_dirty(state);
+            return offsets.flushed_end;
+        }
+        offsets.log_end
+    }
+
     /// Writes the batches in memory below `end` to segments. Returns the number of bytes.
     pub(super) fn write_batches(
         &self,
         end: i64,
         written: &mut Lazy<Unsynced>,
     ) -> Result<u64, FlushError> {
-        let mut bytes = 0;
-        while let Some(chunk) = self.next_chunk(end, written)? {
+        let (mut bytes, is_direct) = (0, self.bypasses_cache());
+        let bytes_max = if is_direct { self.volume.direct.bytes_max() } else { WRITE_BYTES_MAX };
+        while let Some(chunk) = self.next_chunk(end, bytes_max, written)? {
             let is_last = chunk.next_offset >= end;
-            bytes += self.write_chunk(chunk, written).inspect_err(|_| {
+            bytes += self.write_chunk(chunk, is_direct, written).inspect_err(|_| {
                 // The indexes in memory already have these batches, and the file may hold a part of them.
                 let mut state = self.state.lock();
                 (state.segments.active, state.file_work.must_cut) = (None, true);
@@ -169,6 +187,7 @@ impl<E: Env> PartitionLog<E> {
     fn next_chunk(
         &self,
         end: i64,
+        bytes_max: usize,
         written: &mut Lazy<Unsynced>,
     ) -> Result<Option<Chunk>, FlushError> {
         let now_ms = self.volume.env.wall_ms();
@@ -187,7 +206,7 @@ impl<E: Env> PartitionLog<E> {
             if state.segments.list.is_empty() {
                 self.begin_segment(state, flushed_end, now_ms);
             }
-            if let Some(chunk) = gather(state, end, now_ms) {
+            if let Some(chunk) = gather(state, end, bytes_max, now_ms) {
                 return Ok(Some(chunk));
             }
             drop(guard);
@@ -195,7 +214,12 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    fn write_chunk(&self, chunk: Chunk, written: &mut Lazy<Unsynced>) -> Result<u64, FlushError> {
+    fn write_chunk(
+        &self,
+        chunk: Chunk,
+        is_direct: bool,
+        written: &mut Lazy<Unsynced>,
+    ) -> Result<u64, FlushError> {
         let known = self.recent_file(&chunk);
         let is_known = known.is_some();
         let file = known.map_or_else(|| self.file_of(&chunk, written), Ok)?;
@@ -209,13 +233,11 @@ impl<E: Env> PartitionLog<E> {
             self.state.lock().offsets.flushed_end = chunk.next_offset;
         }
         let path = || self.log_path(chunk.base_offset);
-        file.write_all_vectored_at(&slices, chunk.position)
-            .map_err(|error| DiskError::at("write", &path())(error))?;
-        let end = chunk.position + length as u64;
-        file.mark_checked(chunk.position..end);
-        // This only smooths the load on the disk. The sync before the checkpoint makes the bytes durable.
-        if let Some(due) = writeback_due(chunk.position, end) {
-            let _ = file.start_writeback(due.start, due.end - due.start);
+        let failed = |error| DiskError::at("write", &path())(error);
+        let is_direct = is_direct && length >= self.volume.direct.bytes_min;
+        if !(is_direct && self.write_direct(&file, &slices, chunk.position).map_err(failed)?) {
+            write_cached(&file, &slices, chunk.position..chunk.position + length as u64)
+                .map_err(failed)?;
         }
         if !is_known {
             written.note_file(&path());
@@ -230,6 +252,7 @@ impl<E: Env> PartitionLog<E> {
             state.segments.active = None;
         }
         state.offsets.flushed_end = chunk.next_offset;
+        state.readers.note_write(length as u64);
         (state.file_work.must_cut, state.segments.index_saved) = (false, false);
         state.offsets.check();
         Ok(length as u64)
@@ -247,6 +270,9 @@ impl<E: Env> PartitionLog<E> {
         let path = self.log_path(chunk.base_offset);
         let handles = &self.volume.handles;
         let file = if chunk.fresh { handles.fresh(&path)? } else { handles.created(&path)? };
+        if chunk.fresh || chunk.cut {
+            self.forget_direct();
+        }
         if chunk.fresh {
             written.note_folder(&self.folder());
         }
@@ -274,6 +300,7 @@ impl<E: Env> PartitionLog<E> {
             (state.segments.active.clone(), record, state.config.clone(), state.offsets.flushed_end)
         };
         let path = self.log_path(record.base_offset);
+        self.end_direct();
         self.cut_file(written)?;
         let active = match active {
             Some(active) => *active,
@@ -341,6 +368,21 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
+/// Writes to a range of the file through the page cache.
+fn write_cached<F: File>(
+    file: &OpenFile<F>,
+    slices: &[&[u8]],
+    range: Range<u64>,
+) -> io::Result<()> {
+    file.write_all_vectored_at(slices, range.start)?;
+    file.mark_checked(range.clone());
+    // This only smooths the load on the disk. The sync before the checkpoint makes the bytes durable.
+    if let Some(due) = writeback_due(range.start, range.end) {
+        let _ = file.start_writeback(due.start, due.end - due.start);
+    }
+    Ok(())
+}
+
 /// The range whose writeback a write to `start..end` should start, if any.
 fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
     if end - start >= WRITE_BYTES_MAX as u64 / 4 {
@@ -352,14 +394,14 @@ fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
 
 /// Takes the next batches for the last segment, at most as many as fit one write. `None` if the first of them needs a
 /// new segment.
-fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
+fn gather(state: &mut LogState, end: i64, bytes_max: usize, now_ms: i64) -> Option<Chunk> {
     let mut facts = *state.segments.list.last().expect("next_chunk made a segment");
     let position = facts.size;
     let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, state.offsets.flushed_end);
     let (mut buffers, mut held) = (SmallVec::new(), None);
     for batch in state.tail.from(state.offsets.flushed_end) {
         let length = batch.len();
-        let full = bytes + length > WRITE_BYTES_MAX || batches.len() >= WRITE_SLICES_MAX;
+        let full = bytes + length > bytes_max || batches.len() >= bytes_max / SLICE_BYTES_MIN;
         if batch.base_offset >= end || (full && bytes > 0) {
             break;
         }
@@ -381,8 +423,7 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
             break;
         }
         if let Some(active) = &mut state.segments.active {
-            let header = BatchHeader::parse(batch.bytes()).expect("batches in memory are whole");
-            active.append(&header, &state.config);
+            active.add(&incoming, &state.config);
         }
         facts.note(batch.last_offset, batch.max_timestamp, length);
         facts.modified_ms = now_ms;

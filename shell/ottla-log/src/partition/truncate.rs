@@ -22,7 +22,7 @@ use crate::options::{DeletedRecords, TopicIdPartition};
 use crate::producers::end_marker;
 use crate::retention::{Bounds, RetentionPlan, SegmentFacts, plan};
 use crate::volume::DeletedFolder;
-use crate::wal::{EntryHead, EntryKind, Urgency};
+use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 /// Value of `expired_lsn` until recovery has written its checkpoint.
 const IN_RECOVERY: u64 = u64::MAX;
@@ -171,7 +171,7 @@ impl<E: Env> PartitionLog<E> {
         }
         let (kind, offset) = (EntryKind::Restart, first.base_offset);
         let head = EntryHead { kind, number: self.number, offset, extra: 0 };
-        let lsn = self.stage(&mut state, &head, 0, Urgency::MustGo, |_| {})?.lsn;
+        let lsn = self.stage(&mut state, &head, EntryPayload::new(0, |_| {}), Urgency::MustGo)?.lsn;
         let log_start = state.offsets.log_start;
         let removed = state.restart(first.base_offset);
         self.remove_segments(&mut state, removed, lsn);
@@ -249,9 +249,12 @@ impl<E: Env> PartitionLog<E> {
         // The entry has the partition's name, because a checkpoint may drop the partition before its folder is removed.
         let name = encode_name(&self.id, state.config.segment_bytes);
         let fill = |room: &mut [u8]| room.copy_from_slice(&name);
-        let lsn = self.stage(&mut state, &head, name.len(), Urgency::MustGo, fill)?.lsn;
+        let lsn = self
+            .stage(&mut state, &head, EntryPayload::new(name.len(), fill), Urgency::MustGo)?
+            .lsn;
         state.deleted = true;
         state.tail.clear();
+        self.forget_direct();
         if state.file_work.has_folder {
             self.volume.deleted_folders.lock().push(DeletedFolder { lsn, id: self.id.clone() });
         }
@@ -269,7 +272,8 @@ impl<E: Env> PartitionLog<E> {
         let (offset, extra) = copying.to_entry();
         let head = EntryHead { kind: EntryKind::Create, number: self.number, offset, extra };
         let fill = |room: &mut [u8]| room.copy_from_slice(name);
-        let placed = self.stage(&mut state, &head, name.len(), Urgency::MustGo, fill)?;
+        let placed =
+            self.stage(&mut state, &head, EntryPayload::new(name.len(), fill), Urgency::MustGo)?;
         state.file_work.barrier_lsn = placed.lsn;
         Ok(placed.lsn)
     }
@@ -405,7 +409,7 @@ impl<E: Env> PartitionLog<E> {
         extra: i64,
     ) -> Result<u64, LogError> {
         let head = EntryHead { kind, number: self.number, offset, extra };
-        Ok(self.stage(state, &head, 0, Urgency::MustGo, |_| {})?.lsn)
+        Ok(self.stage(state, &head, EntryPayload::new(0, |_| {}), Urgency::MustGo)?.lsn)
     }
 }
 

@@ -61,8 +61,8 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<Sendable<E>, ReadError> {
-        let state = self.state.lock();
-        if let Some(slices) = super::read_memory(&state, from, options)? {
+        let mut state = self.state.lock();
+        if let Some(slices) = super::read_memory(&mut state, from, options)? {
             return Ok(Sendable::Hot(slices));
         }
         let options = ReadOptions { upper: options.upper.min(state.offsets.log_end), ..*options };
@@ -78,6 +78,10 @@ impl<E: Env> PartitionLog<E> {
         let index =
             if view.is_last { None } else { handles.at_hand(&path.with_extension("index")) };
         let place = file.place(from);
+        // The look at its header would begin a read of the disk on this thread, in vain.
+        if place.is_some_and(|place| !file.is_checked(&(place..place + 1))) {
+            return Ok(cold());
+        }
         let active = if view.is_last {
             match active_hints(&state, &view, place, from, &options) {
                 Some(hints) => Some(hints),

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Wal;
+use super::large::large;
 
 /// Signals between the writer and the task that works ahead of it.
 #[derive(Default)]
@@ -26,9 +27,12 @@ pub(super) struct WorkAhead {
 pub(super) struct SyncTime<'a>(&'a WorkAhead);
 
 impl WorkAhead {
-    pub(super) fn begin_sync(&self) -> SyncTime<'_> {
+    /// `has_runs` says whether closed runs wait for the next step.
+    pub(super) fn begin_sync(&self, has_runs: impl FnOnce() -> bool) -> SyncTime<'_> {
         self.is_syncing.store(true, Ordering::Release);
-        self.wake.notify_one();
+        if has_runs() {
+            self.wake.notify_one();
+        }
         SyncTime(self)
     }
 
@@ -60,7 +64,8 @@ impl<E: Env> Wal<E> {
 
     fn store_ahead(&self) {
         let _turn = self.ahead.turn.lock();
-        let partitions = self.staging.lock().large_in_queue(self.stored_bytes_min);
+        let is_large = |_, bytes| bytes >= self.stored_bytes_min;
+        let partitions = large(self.staging.lock().queue(), is_large);
         for (_, partition) in partitions {
             match partition.store() {
                 // The writer meets the same problem and deals with it.

@@ -6,8 +6,9 @@
 use ottla_env::buffer::AlignedBuffer;
 use ottla_protocol::records::BatchHeader;
 
+use super::checksum::Checksum;
 use super::entry::{EntryHead, EntryKind, EntryWalk, HEAD_BYTES, OPEN_END};
-use super::group::{Checksum, GroupHeader, HEADER_BYTES, WalSession};
+use super::group::{GroupHeader, HEADER_BYTES, WalSession};
 use super::staging::StagedRun;
 
 /// Size of a stored entry.

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use ottla_env::Disk;
+use ottla_protocol::records::crc32c;
 
-use super::group::crc32c;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 

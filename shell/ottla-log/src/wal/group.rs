@@ -7,6 +7,8 @@
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 
+use super::checksum::Checksum;
+
 /// Size of a group's header.
 pub(crate) const HEADER_BYTES: usize = 64;
 /// All groups begin at multiples of this.
@@ -95,32 +97,6 @@ impl GroupHeader {
         let whole = crc == checksum.value() || planted(Plant::TornGroupAccepted);
         (fits && whole).then_some(header)
     }
-}
-
-/// A group's checksum. It is updated with each entry, while the entry's bytes are in the processor's cache.
-#[derive(Debug, Clone)]
-pub(crate) struct Checksum(crc_fast::Digest);
-
-impl Default for Checksum {
-    fn default() -> Checksum {
-        Checksum(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi))
-    }
-}
-
-impl Checksum {
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
-    }
-
-    pub(crate) fn value(&self) -> u32 {
-        u32::try_from(self.0.finalize()).expect("a checksum of 32 bits")
-    }
-}
-
-/// CRC-32C, as in Kafka's record batches.
-pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
-    u32::try_from(crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes))
-        .expect("a checksum of 32 bits")
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

@@ -43,6 +43,11 @@ impl Pace {
         self.average_nanos.load(Ordering::Relaxed) <= INLINE_NANOS_MAX
     }
 
+    /// The usual time of a write.
+    pub(super) fn average(&self) -> Duration {
+        Duration::from_nanos(self.average_nanos.load(Ordering::Relaxed))
+    }
+
     /// Number of writes since the start, and their total time.
     pub(crate) fn sums(&self) -> (u64, Duration) {
         let nanos = self.nanos.load(Ordering::Relaxed);

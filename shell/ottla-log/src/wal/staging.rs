@@ -14,10 +14,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_env::buffer::{BufferWriter, Hole, SharedBuffer};
+use ottla_protocol::records::BatchHeader;
 use smallvec::SmallVec;
 
+use super::checksum::Checksum;
 use super::entry::{EntryHead, EntryKind, HEAD_BYTES};
-use super::group::{Checksum, GroupHeader, HEADER_BYTES, PAGE_BYTES, WalSession};
+use super::group::{GroupHeader, HEADER_BYTES, PAGE_BYTES, WalSession};
 use crate::error::DiskError;
 
 /// Runs for one step of the writer, oldest first. There is mostly one.
@@ -125,6 +127,22 @@ pub(crate) struct StagedEntry {
     pub(crate) range: std::ops::Range<usize>,
 }
 
+/// The bytes of an entry behind its head.
+pub(crate) struct EntryPayload<'a, F: FnOnce(&mut [u8])> {
+    pub(crate) len: usize,
+    /// Writes the bytes.
+    pub(crate) fill: F,
+    /// The batches that they consist of, if their CRCs were checked. Otherwise empty.
+    pub(crate) checked: &'a [BatchHeader],
+}
+
+impl<F: FnOnce(&mut [u8])> EntryPayload<'_, F> {
+    /// Bytes that are no batches.
+    pub(crate) fn new(len: usize, fill: F) -> Self {
+        EntryPayload { len, fill, checked: &[] }
+    }
+}
+
 /// The partition that stages an entry.
 pub(crate) struct Author<'a> {
     /// Returns the partition. Called for its first entry in each run.
@@ -224,17 +242,16 @@ impl Staging {
         self.live_bytes
     }
 
-    /// Adds an entry of `len` payload bytes, which `fill` writes. `durable_lsn` is the position that is known to be
-    /// durable.
+    /// Adds an entry. `durable_lsn` is the position that is known to be durable.
     pub(crate) fn stage(
         &mut self,
         head: &EntryHead,
-        len: usize,
+        payload: EntryPayload<'_, impl FnOnce(&mut [u8])>,
         urgency: Urgency,
         durable_lsn: u64,
         author: Author<'_>,
-        fill: impl FnOnce(&mut [u8]),
     ) -> Result<StagedEntry, NoRoom> {
+        let EntryPayload { len, fill, checked } = payload;
         let total = HEAD_BYTES + len;
         self.join_run(total, urgency, durable_lsn)?;
         let (Some(open), Some(writer)) = (&mut self.open, &mut self.current) else {
@@ -244,7 +261,7 @@ impl Staging {
             .append_with(total, |room| {
                 head.encode(len, room);
                 fill(&mut room[HEAD_BYTES..]);
-                open.checksum.update(room);
+                open.checksum.update_with(room, checked);
             })
             .expect("join_run left enough room");
         self.next_lsn += total as u64;
@@ -285,9 +302,9 @@ impl Staging {
         self.queue.len()
     }
 
-    /// The partitions that have at least `bytes_min` in the closed runs.
-    pub(crate) fn large_in_queue(&self, bytes_min: usize) -> LargePartitions {
-        large(self.queue.iter(), bytes_min)
+    /// The closed runs that wait for the writer.
+    pub(crate) fn queue(&self) -> impl Iterator<Item = &StagedRun> {
+        self.queue.iter()
     }
 
     /// Returns runs whose write failed. They are the next ones to be taken.
@@ -417,27 +434,17 @@ impl Staging {
         }
         self.retire_current();
         let reused = if size == self.limits.buffer_bytes { self.free.pop() } else { None };
-        let writer = reused.unwrap_or_else(|| SharedBuffer::new(size).0);
+        let writer = reused.unwrap_or_else(|| {
+            let (writer, _) = SharedBuffer::new(size);
+            // A node with little load never fills its first buffer.
+            if self.live_bytes > 0 {
+                writer.prefer_huge_pages();
+            }
+            writer
+        });
         self.live_bytes += writer.published() + writer.remaining();
         self.current = Some(writer);
         self.current_number += 1;
         Ok(())
     }
-}
-
-/// The partitions that have at least `bytes_min` in these runs, by number.
-pub(super) fn large<'a>(
-    runs: impl Iterator<Item = &'a StagedRun>,
-    bytes_min: usize,
-) -> LargePartitions {
-    let mut joined: SmallVec<[&RunPartition; 8]> = runs.flat_map(|run| &run.partitions).collect();
-    joined.sort_unstable_by_key(|joined| joined.number);
-    let mut found = LargePartitions::new();
-    for same in joined.chunk_by(|one, other| one.number == other.number) {
-        let bytes: usize = same.iter().map(|joined| joined.bytes).sum();
-        if bytes >= bytes_min {
-            found.push((same[0].number, same[0].partition.clone()));
-        }
-    }
-    found
 }

@@ -13,7 +13,8 @@ use smallvec::SmallVec;
 use super::Wal;
 use super::assembly::{Reference, StoredPartition};
 use super::files::WalFiles;
-use super::staging::{LargePartitions, StagedRun, StoreAnswer, TakenRuns, large};
+use super::large::large;
+use super::staging::{LargePartitions, StagedRun, StoreAnswer, TakenRuns};
 use super::ways::Way;
 use super::write::WriteOutcome;
 use crate::error::DiskError;
@@ -41,7 +42,12 @@ impl<E: Env> Wal<E> {
         let began = self.env.now();
         let outcome = match way {
             Some(Way::Segment) => match self.store(large) {
-                Ok(stored) => self.write_runs(files, runs, &stored),
+                Ok(stored) => {
+                    if self.flush == FlushMode::Wal && !stored.is_empty() {
+                        self.linger.lock().note_step(self.next_lsn() - self.durable());
+                    }
+                    self.write_runs(files, runs, &stored)
+                }
                 Err(error) => {
                     self.fail(&error);
                     WriteOutcome::Failed
@@ -103,7 +109,7 @@ impl<E: Env> Wal<E> {
         let began = self.env.now();
         let written = files.write(group, start_lsn);
         self.pace.note(self.env.now().since(began).as_nanos(), group.len());
-        self.admission.set_used_bytes(files.used_bytes());
+        self.note_files(files);
         if files.wants_spare() {
             // The flusher makes the next file.
             self.flush_wanted.notify_one();
@@ -144,11 +150,15 @@ impl<E: Env> Wal<E> {
 
     /// The partitions whose records may go straight to segments. `bytes` is the size of all entries.
     fn large(&self, runs: &[StagedRun], bytes: usize) -> LargePartitions {
-        let bytes_min = match self.flush {
-            FlushMode::None if self.stored_bytes_min < usize::MAX => 0,
-            _ => self.stored_bytes_min,
-        };
-        if bytes < bytes_min { LargePartitions::new() } else { large(runs.iter(), bytes_min) }
+        if self.flush == FlushMode::None && self.stored_bytes_min < usize::MAX {
+            return large(runs.iter(), |_, _| true);
+        }
+        let mut steps = self.large_steps.lock();
+        if bytes < steps.least() {
+            return LargePartitions::new();
+        }
+        let lsn = self.durable() + bytes as u64;
+        large(runs.iter(), |number, bytes| steps.judge(number, bytes, lsn))
     }
 
     /// Writes the records of partitions to segments. Returns these partitions, sorted by number. If a disk error passes
@@ -169,7 +179,7 @@ impl<E: Env> Wal<E> {
         }
         drop(turn);
         if self.flush == FlushMode::Wal && !planted(Plant::StoredNotSynced) {
-            let _time = self.ahead.begin_sync();
+            let _time = self.ahead.begin_sync(|| self.staging.lock().queued_runs() > 0);
             for (at, partition) in written.iter().enumerate().rev() {
                 match partition.sync() {
                     Err(error) if error.passes() => drop(stored.remove(at)),

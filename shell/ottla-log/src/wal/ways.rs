@@ -1,7 +1,7 @@
 //! Chooses how large runs of records reach the disk: straight to their segment, or through the write-ahead log.
 //!
 //! The log's way is quicker on an idle disk, because it needs no sync of a growing file. But the flusher then writes the
-//! same bytes once more. So a store may take twice as long for the same bytes.
+//! same bytes once more, and both writes share the disk. So a store may take four times as long for the same bytes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -15,7 +15,7 @@ const OUTLIER_FACTOR: u64 = 2;
 /// Weight of the newest step in the average: one part of this many.
 const AVERAGE_PARTS: u64 = 8;
 /// How many times as long a store may take as a write of the same bytes to the log.
-const STORE_FACTOR: u64 = 2;
+const STORE_FACTOR: u64 = 4;
 
 /// A way to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(run(&ways, 10, 12), (4, 508), "a store may take a little longer");
         ways.note(Way::Segment, 1_000_000, 1000);
         assert_eq!(run(&ways, 10, 12), (4, 508), "one stall changes nothing");
-        let (log, segment) = run(&ways, 10, 40);
+        let (log, segment) = run(&ways, 10, 80);
         assert!(log > 4 * segment, "{log} {segment}");
         run(&ways, 10, 12);
         assert_eq!(run(&ways, 10, 12), (4, 508), "the backlog does not keep the writer on the log");

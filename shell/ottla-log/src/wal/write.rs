@@ -9,8 +9,9 @@
 
 use std::fmt::Display;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -39,6 +40,15 @@ pub(super) struct WriterSignals {
     pub(super) retry: Notify,
     /// The last write failed with an error that passes by itself. Only the writer's thread retries.
     stalled: AtomicBool,
+    /// The writer lingers until the log reaches this position. Commits before it need not wake the writer.
+    awaited_lsn: AtomicU64,
+}
+
+/// The state of the log's files after the last step.
+#[derive(Default)]
+pub(super) struct FileFacts {
+    pub(super) total_bytes: AtomicU64,
+    wants_spare: AtomicBool,
 }
 
 impl<E: Env> Wal<E> {
@@ -55,6 +65,7 @@ impl<E: Env> Wal<E> {
                 self.writer.wake.notified().await;
                 continue;
             }
+            self.linger().await;
             self.env.disk_pause().await;
             let outcome = self.write_step(&mut self.files.lock());
             if let WriteOutcome::Later(wait) = outcome {
@@ -71,6 +82,29 @@ impl<E: Env> Wal<E> {
         }
     }
 
+    /// Waits a moment for more large appends, if that will probably save a step.
+    async fn linger(&self) {
+        let durable = self.durable();
+        let staged = self.next_lsn().saturating_sub(durable);
+        if staged <= INLINE_BYTES_MAX {
+            return;
+        }
+        let Some((bytes, time)) = self.linger.lock().wait(staged, self.pace.average()) else {
+            return;
+        };
+        self.writer.awaited_lsn.store(durable + bytes, Ordering::SeqCst);
+        let mut over = pin!(self.env.nap(time));
+        while self.next_lsn() < durable + bytes {
+            tokio::select! {
+                biased;
+                () = &mut over => break,
+                () = self.writer.wake.notified() => {}
+            }
+        }
+        self.writer.awaited_lsn.store(0, Ordering::SeqCst);
+        self.linger.lock().note_wait(self.next_lsn() >= durable + bytes);
+    }
+
     /// Starts the write of all staged entries. On a quick disk the caller writes them, otherwise the writer's thread.
     pub(crate) async fn commit(&self) {
         let staged = self.next_lsn().saturating_sub(self.durable());
@@ -83,7 +117,9 @@ impl<E: Env> Wal<E> {
             return;
         }
         if staged > INLINE_BYTES_MAX || !self.pace.is_quick() || planted(Plant::AckBeforeDurable) {
-            self.writer.wake.notify_one();
+            if self.next_lsn() >= self.writer.awaited_lsn.load(Ordering::SeqCst) {
+                self.writer.wake.notify_one();
+            }
             return;
         }
         // Wakes the writer's thread even if this task is dropped during the pause.
@@ -100,6 +136,11 @@ impl<E: Env> Wal<E> {
         if self.flush == FlushMode::Wal {
             self.writer.wake.notify_one();
         }
+    }
+
+    /// Wakes the writer's thread if entries wait. A task may have ended between its append and its commit.
+    pub(crate) fn kick_if_behind(&self) {
+        drop(WakeIfBehind(self));
     }
 
     /// Writes all staged entries on the caller's thread. After an error that passes by itself, the writer's thread
@@ -193,12 +234,24 @@ impl<E: Env> Wal<E> {
     pub(super) fn with_files<T>(&self, work: impl FnOnce(&mut WalFiles<E::Disk>) -> T) -> T {
         let _writer = WakeIfBehind(self);
         let mut files: MutexGuard<'_, _> = self.files.lock();
-        work(&mut files)
+        let done = work(&mut files);
+        self.note_files(&files);
+        done
+    }
+
+    /// Publishes the state of the files, so that others need not wait for a step to end.
+    pub(super) fn note_files(&self, files: &WalFiles<E::Disk>) {
+        self.admission.set_used_bytes(files.used_bytes());
+        self.file_facts.total_bytes.store(files.total_bytes(), Ordering::Relaxed);
+        self.file_facts.wants_spare.store(files.wants_spare(), Ordering::Release);
     }
 
     /// Makes the next file ahead of time, so that no append waits while its zeroes are written. Ignores a full disk:
     /// the write that needs the file will report it.
     pub(crate) fn prepare(&self) {
+        if !self.file_facts.wants_spare.load(Ordering::Acquire) {
+            return;
+        }
         let spare = self.with_files(|files| files.wants_spare().then(|| files.spare()));
         let Some((path, bytes)) = spare else { return };
         let disk = self.env.disk();

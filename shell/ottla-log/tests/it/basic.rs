@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_log::{AppendOptions, DataDir, FlushMode, PartitionLog, ReadOptions};
+use ottla_log::{AppendOptions, DataDir, FlushMode, LogConfig, PartitionLog, ReadOptions};
 use ottla_protocol::records::{batches, records};
 
 use crate::world::{batch, config, id, small};
@@ -252,4 +252,34 @@ fn a_failed_node_accepts_no_records_and_loses_none() {
         ottla_env::os::run(Some(1), scenario).unwrap();
         std::fs::remove_dir_all(&path).unwrap();
     }
+}
+
+/// Goal: every large append is acknowledged, although commits do not wake a writer that lingers for more. Method: the
+/// producers end one after the other, so the writer also waits for bytes that never come.
+#[test]
+fn producers_with_large_appends_all_get_their_answers() {
+    let path = folder("linger");
+    let options = ottla_log::DataDirOptions::new(&path);
+    let scenario = |env: OsEnv| async move {
+        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
+        let producer = |rounds: usize| {
+            let (dir, log, records) = (dir.clone(), log.clone(), batch(&[&[7; 150_000]], 1000));
+            env.spawn("producer", async move {
+                let append = AppendOptions { defer_write: true, ..AppendOptions::client(0, 1000) };
+                for _ in 0..rounds {
+                    let lsn = log.append(records.clone(), &append).unwrap().lsn;
+                    dir.commit().await;
+                    dir.wait_durable(lsn).await.unwrap();
+                }
+            })
+        };
+        for task in [40, 60, 80].map(producer) {
+            task.await.unwrap();
+        }
+        assert_eq!(log.offsets().high_watermark, 180);
+        dir.close().await;
+    };
+    ottla_env::os::run(Some(2), scenario).unwrap();
+    std::fs::remove_dir_all(path).unwrap();
 }

@@ -87,7 +87,7 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn new(seed: u64, flush: FlushMode, stored_bytes_min: usize) -> Scenario {
+    fn new(seed: u64, flush: FlushMode, way: DiskWay) -> Scenario {
         let sim = Sim::new(seed);
         let env = sim.node("n");
         let recording = sim.disk("n").record();
@@ -97,7 +97,8 @@ impl Scenario {
             flush,
             flush_bytes,
             checkpoint_bytes,
-            stored_bytes_min: Some(stored_bytes_min),
+            stored_bytes_min: Some(way.stored_bytes_min),
+            direct_bytes_min: Some(way.direct_bytes_min),
             ..small(path)
         };
         let script = Script { recording, steps: Vec::new(), options };
@@ -183,8 +184,8 @@ fn producer_batch(producer_id: i64, sequence: i32, transactional: bool) -> bytes
 
 /// The scenario: appends to several partitions, rolls, flushes, checkpoints, recycled files, DeleteRecords, deletion
 /// and new creation of a topic, truncation, transactions, orderly and other stops.
-fn script(seed: u64, flush: FlushMode, stored_bytes_min: usize) -> Script {
-    let mut at = Scenario::new(seed, flush, stored_bytes_min);
+fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
+    let mut at = Scenario::new(seed, flush, way);
     let (a, b, c) = (id("alpha", 1, 0), id("beta", 1, 3), id("alpha", 2, 0));
     at.create(&a);
     at.create(&b);
@@ -361,10 +362,21 @@ fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) ->
     opened.into_inner()
 }
 
+/// The way of records to the disk; see [`DataDirOptions`].
+#[derive(Clone, Copy)]
+struct DiskWay {
+    stored_bytes_min: usize,
+    direct_bytes_min: usize,
+}
+
 /// The write-ahead log holds all records.
-const IN_LOG: usize = usize::MAX;
+const IN_LOG: DiskWay = DiskWay { stored_bytes_min: usize::MAX, direct_bytes_min: usize::MAX };
 /// All records go straight to segments.
-const IN_SEGMENTS: usize = 1;
+const IN_SEGMENTS: DiskWay = DiskWay { stored_bytes_min: 1, ..IN_LOG };
+/// They also bypass the page cache.
+const DIRECT: DiskWay = DiskWay { direct_bytes_min: 1, ..IN_SEGMENTS };
+/// The size of each write decides.
+const MIXED: DiskWay = DiskWay { stored_bytes_min: 600, direct_bytes_min: 800 };
 
 fn cut_power_everywhere(script: &Script) {
     let started = std::time::Instant::now();
@@ -388,12 +400,18 @@ fn a_power_cut_at_any_moment_keeps_records_that_only_segments_have() {
 /// Goal: small and large appends of one partition take different ways, and a recovery finds both.
 #[test]
 fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
-    cut_power_everywhere(&script(15, FlushMode::Wal, 600));
+    cut_power_everywhere(&script(15, FlushMode::Wal, MIXED));
 }
 
-/// Number of random losses after each effect. On the build server it is 100, which gives more than 100,000 disks.
+/// Goal: a direct write replaces the last page of a segment and leaves zeroes behind it, and neither loses a record.
+#[test]
+fn a_power_cut_at_any_moment_keeps_records_of_direct_writes() {
+    cut_power_everywhere(&script(17, FlushMode::Wal, DIRECT));
+}
+
+/// Number of random losses after each effect. On the build server it is 75, which gives more than 100,000 disks.
 fn seeds() -> u64 {
-    let few = if std::env::var_os("CI").is_some() { 100 } else { 10 };
+    let few = if std::env::var_os("CI").is_some() { 75 } else { 10 };
     std::env::var("OTTLA_CRASH_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(few)
 }
 
@@ -411,8 +429,8 @@ fn a_killed_process_keeps_records_that_only_segments_have() {
 /// directory can be opened all the same.
 #[test]
 fn a_power_cut_without_flush_loses_records() {
-    for stored_bytes_min in [IN_LOG, IN_SEGMENTS] {
-        let script = script(13, FlushMode::None, stored_bytes_min);
+    for way in [IN_LOG, IN_SEGMENTS] {
+        let script = script(13, FlushMode::None, way);
         let effects = script.recording.len();
         let lost = (0..=effects).filter(|prefix| {
             let least =

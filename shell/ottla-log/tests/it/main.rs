@@ -7,6 +7,7 @@ mod basic;
 mod cleaner;
 mod crash;
 mod damage;
+mod direct;
 mod handover;
 mod lookups;
 mod model;

@@ -7,7 +7,7 @@ use ottla_env::sim::LossPlan;
 use ottla_log::{AppendOptions, CleaningLimits, FlushMode};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, control};
 
-use super::{IN_LOG, IN_SEGMENTS, Scenario, Script, check, open, producer, sweep};
+use super::{DIRECT, DiskWay, IN_LOG, IN_SEGMENTS, Scenario, Script, check, open, producer, sweep};
 use crate::cleaner::{Log, clean, compacted, consume, table};
 use crate::world::id;
 
@@ -35,8 +35,8 @@ impl Scenario {
 }
 
 /// Appends, cleans and changes a compacted log. Its name tells `fingerprint` to compare only the last values.
-pub(super) fn script(seed: u64, flush: FlushMode, stored_bytes_min: usize) -> Script {
-    let mut at = Scenario::new(seed, flush, stored_bytes_min);
+pub(super) fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
+    let mut at = Scenario::new(seed, flush, way);
     let id = id("latest", 1, 0);
     at.create(&id);
     let log = at.partition(&id);
@@ -118,8 +118,8 @@ fn cut_everywhere(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds
 
 #[test]
 fn a_power_cut_while_cleaning_loses_nothing() {
-    for (seed, stored_bytes_min) in [(21, IN_LOG), (22, IN_SEGMENTS)] {
-        let script = script(seed, FlushMode::Wal, stored_bytes_min);
+    for (seed, way) in [(21, IN_LOG), (22, DIRECT)] {
+        let script = script(seed, FlushMode::Wal, way);
         sweep(&script, |_| LossPlan::lose_all(), 1);
         cut_everywhere(&script, |seed| LossPlan::seeded(seed).in_flight(), super::seeds() / 5);
     }
@@ -127,7 +127,7 @@ fn a_power_cut_while_cleaning_loses_nothing() {
 
 #[test]
 fn a_killed_process_loses_nothing_while_cleaning() {
-    for (seed, stored_bytes_min) in [(23, IN_LOG), (24, IN_SEGMENTS)] {
-        cut_everywhere(&script(seed, FlushMode::None, stored_bytes_min), |_| LossPlan::kill(), 1);
+    for (seed, way) in [(23, IN_LOG), (24, IN_SEGMENTS)] {
+        cut_everywhere(&script(seed, FlushMode::None, way), |_| LossPlan::kill(), 1);
     }
 }

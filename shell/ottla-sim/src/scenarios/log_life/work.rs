@@ -16,8 +16,8 @@ use ottla_protocol::records::{
 use ottla_protocol::{ErrorCode, Uuid};
 use tokio::sync::{oneshot, watch};
 
-use super::LogLifeJob;
 use super::model::{ReadLog, RecordNumber, TopicLife, violation};
+use super::{LogLifeJob, files};
 
 /// Most batches to append before waiting for the first one to be durable.
 const AHEAD_MAX: usize = 5;
@@ -81,7 +81,12 @@ pub(super) fn read_back<E: Env>(
     sender: oneshot::Sender<Result<usize, String>>,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        let answer = open(&env, &job).and_then(|data_dir| inspect(&job, &data_dir));
+        let answer = open(&env, &job).and_then(|data_dir| {
+            for log in data_dir.partitions().iter().filter(|_| !job.is_damaged()) {
+                job.wrong.lock().extend(files::judge(&env, &job.options.path, log));
+            }
+            inspect(&job, &data_dir)
+        });
         let _ = sender.send(answer);
     }
 }

@@ -1,0 +1,98 @@
+//! Decides whether the writer waits for more records before a step that syncs a segment. Pure.
+//!
+//! Producers keep a fixed number of requests in flight. If the writer begins at once, they split into two halves that
+//! take turns, and each half pays for the syncs. So the writer waits for as many bytes as were in flight during the last
+//! step, but no longer than these syncs would take. If the bytes do not come, it tries ever more rarely.
+
+use std::time::Duration;
+
+/// With this many bytes in a step, its syncs hardly count.
+const STEP_BYTES_ENOUGH: u64 = 1 << 20;
+/// Requests differ in size, so this part of the bytes may be missing.
+const MISSING_PARTS: u64 = 16;
+/// A step with a store waits for the disk about this many times as long as a write of the log, whatever its size.
+const WRITES_OF_A_STEP: u32 = 3;
+const WAIT_MAX: Duration = Duration::from_millis(2);
+/// Most steps without a wait after one that was in vain.
+const SKIPS_MAX: u32 = 64;
+
+/// The writer's knowledge of the producers.
+#[derive(Debug, Default)]
+pub(super) struct Linger {
+    /// Bytes that were not durable at the end of the last step. 0 unless it has synced a segment.
+    in_flight: u64,
+    skips_left: u32,
+    /// Steps without a wait after the next one that is in vain.
+    skips: u32,
+}
+
+impl Linger {
+    pub(super) fn note_step(&mut self, in_flight: u64) {
+        self.in_flight = in_flight;
+    }
+
+    /// The bytes to wait for, and the longest wait. `write_time` is the usual time of a write of the log.
+    pub(super) fn wait(&mut self, staged: u64, write_time: Duration) -> Option<(u64, Duration)> {
+        let in_flight = std::mem::take(&mut self.in_flight).min(STEP_BYTES_ENOUGH);
+        let wanted = in_flight - in_flight / MISSING_PARTS;
+        if staged >= wanted {
+            return None;
+        }
+        if self.skips_left > 0 {
+            self.skips_left -= 1;
+            return None;
+        }
+        Some((wanted, (write_time * WRITES_OF_A_STEP).min(WAIT_MAX)))
+    }
+
+    /// Notes whether the bytes have come in time.
+    pub(super) fn note_wait(&mut self, has_come: bool) {
+        if has_come {
+            self.skips /= 2;
+        } else {
+            self.skips_left = self.skips;
+            self.skips = (2 * self.skips).clamp(1, SKIPS_MAX);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::Linger;
+
+    const WRITE: Duration = Duration::from_micros(100);
+
+    #[test]
+    fn the_writer_waits_for_the_bytes_of_the_last_step() {
+        // in flight, staged, time of a write | wait
+        let table = [
+            ((0, 64_000, WRITE), None),
+            ((64_000, 63_000, WRITE), None),
+            ((640_000, 64_000, WRITE), Some((600_000, 3 * WRITE))),
+            ((640_000, 64_000, 100 * WRITE), Some((600_000, 20 * WRITE))),
+            ((9_000_000, 1_000_000, WRITE), None),
+        ];
+        for ((in_flight, staged, write_time), expected) in table {
+            let mut linger = Linger::default();
+            linger.note_step(in_flight);
+            assert_eq!(linger.wait(staged, write_time), expected, "{staged} of {in_flight}");
+        }
+    }
+
+    #[test]
+    fn waits_in_vain_become_rare() {
+        let mut linger = Linger::default();
+        let mut waits = |has_come: bool| {
+            let step = |_: &u32| {
+                linger.note_step(640_000);
+                linger.wait(64_000, WRITE).map(|_| linger.note_wait(has_come)).is_some()
+            };
+            (0..1000).filter(step).count()
+        };
+        assert_eq!(waits(true), 1000);
+        assert_eq!(waits(false), 22);
+        assert!(waits(true) > 930, "the producers have become quicker");
+    }
+}
