@@ -120,24 +120,47 @@ def librdkafka_100(bench, broker):
 
 
 def librdkafka_consume(bench, broker, partitions):
-    """Reads a topic with records of 1 KiB. All rounds share the topic."""
-    name = f"read-{partitions}"
+    """Reads a topic with records of 1 KiB that had no consumer while they arrived."""
+    name = bench.topic("read")
     with broker.connect() as sock:
-        if raw.create_topic(sock, name, partitions) == 0:
-            bench.lean(broker, "fetch", "--topic", name, "--partitions", str(partitions), "--batch-bytes", "65536",
-                       "--record-bytes", "1024", "--consumers", "0", "--preload-mb", str(int(1_000 * bench.scale)),
-                       seconds=0.1, warm_up=0)
-            machine.wait_for_idle()
+        raw.create_topic(sock, name, partitions)
+        bench.lean(broker, "fetch", "--topic", name, "--partitions", str(partitions), "--batch-bytes", "65536",
+                   "--record-bytes", "1024", "--consumers", "0", "--preload-mb", str(int(1_000 * bench.scale)),
+                   seconds=0.1, warm_up=0)
+        machine.wait_for_idle()
         count = sum(raw.end_offsets(sock, name, partitions).values())
     if partitions == 1:
         words = ["-C", "-t", name, "-p", "0", "-o", "beginning"]
     else:
         words = ["-G", bench.topic("group"), "-t", name, "-X", "auto.offset.reset=earliest"]
-    return librdkafka_run(bench, broker, count, 1024, words)
+    try:
+        return librdkafka_run(bench, broker, count, 1024, words)
+    finally:
+        drop(broker, name)
 
 
 def consume_1(bench, broker):
     return librdkafka_consume(bench, broker, 1)
+
+
+def consume_lagging(bench, broker):
+    """A consumer reads the first records of a topic, pauses while 1 GB arrives, and then catches up."""
+    topic = bench.topic("lagging")
+
+    def load(megabytes):
+        bench.lean(broker, "fetch", "--topic", topic, "--batch-bytes", "65536", "--record-bytes", "1024", "--consumers", "0",
+                   "--preload-mb", str(megabytes), seconds=0.1, warm_up=0)
+        with broker.connect() as sock:
+            return raw.end_offsets(sock, topic, 1)[0]
+
+    try:
+        first = load(1)
+        librdkafka_run(bench, broker, first, 1024, ["-C", "-t", topic, "-p", "0", "-o", "beginning"])
+        end = load(int(1_000 * bench.scale))
+        machine.wait_for_idle()
+        return librdkafka_run(bench, broker, end - first, 1024, ["-C", "-t", topic, "-p", "0", "-o", str(first)])
+    finally:
+        drop(broker, topic)
 
 
 def consume_6(bench, broker):

@@ -69,7 +69,7 @@ class Volumes:
 
 
 def lean(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partitions: int, megabytes: int, *words: str) -> dict[str, float]:
-    """Produces this much, twice, and measures the second time."""
+    """Produces this much, three times, and measures the last time. The write-ahead log has all its files by then."""
     topic = bench.topic("disk")
     first = bench.lean(broker, "produce", "--topic", topic, *words, seconds=0.5, warm_up=0)["measured"]
     batch_bytes_per_record = first["bytes"] / first["records"]
@@ -81,6 +81,7 @@ def lean(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partition
                        seconds=0.1, warm_up=0)
             return int((sum(raw.end_offsets(sock, topic, partitions).values()) - before) * batch_bytes_per_record)
 
+    load()
     load()
     return volumes.measure(load)
 
