@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 CELLS = ["disk_64k", "disk_100x1k", "capped_1", "capped_4"]
 REPLICATED = "capped_replicated"
 CAP_MB_PER_S = 125
-# Room that a disk may take in the file system below. Files of deleted topics stay for a minute.
-SIZE_GB = 16
+# Room that a disk may take in the file system below: for each round, and for the logs of the broker itself.
+ROUND_GB, OWN_GB = 4, 12
 RECORD_BYTES = 1024
 
 
@@ -146,41 +146,38 @@ def under_cap(bench: cells.Bench, volumes: Volumes, bootstrap: str, topic: str, 
 
 
 def run(run: Run) -> None:
-    """Runs the cells of one node, then that of three. Only one program runs at a time."""
-    alone = [cell for cell in CELLS if cell in run.flags.cells]
-    replicated = [REPLICATED] if REPLICATED in run.flags.cells else []
-    for wanted, measure in ((alone, one_node), (replicated, three_nodes)):
-        for variant in run.flags.variants if wanted else []:
+    """Runs the cells of one node, then that of three. Only one program runs at a time, and each cell gets empty disks."""
+    for cell in (cell for cell in [*CELLS, REPLICATED] if cell in run.flags.cells):
+        measure = three_nodes if cell == REPLICATED else one_node
+        for variant in run.flags.variants:
             try:
-                measure(run, variant, wanted)
+                measure(run, variant, cell)
             except Exception as error:  # the other programs can still be measured
-                for cell in wanted:
-                    run.fail(cell, variant, error)
+                run.fail(cell, variant, error)
 
 
-def one_node(run: Run, variant: str, wanted: list[str]) -> None:
-    with disks.Disk(run.folder / f"disk-{variant}", SIZE_GB) as disk:
+def one_node(run: Run, variant: str, cell: str) -> None:
+    with disks.Disk(run.folder / f"disk-{variant}", OWN_GB + ROUND_GB * run.flags.rounds) as disk:
         broker = run.broker(variant, disk.folder / "broker", 0)
         try:
             broker.start()
             volumes = Volumes([disk], [broker])
-            for cell in wanted:
-                for number in range(run.flags.rounds):
-                    run.take(cell, variant, number, lambda: globals()[cell](run.bench, broker, volumes))
+            for number in range(run.flags.rounds):
+                run.take(cell, variant, number, lambda: globals()[cell](run.bench, broker, volumes))
         finally:
             broker.remove()
 
 
-def three_nodes(run: Run, variant: str, wanted: list[str]) -> None:
+def three_nodes(run: Run, variant: str, cell: str) -> None:
     with contextlib.ExitStack() as stack:
         places = [run.folder / f"disk-{variant}{id}" for id in range(1, clusters.NODES + 1)]
-        made = [stack.enter_context(disks.Disk(place, SIZE_GB)) for place in places]
+        made = [stack.enter_context(disks.Disk(place, OWN_GB + ROUND_GB * run.flags.rounds)) for place in places]
         cluster = clusters.make(run, variant, 0, [disk.folder / "node" for disk in made])
         try:
             cluster.start()
             clusters.warm_up(run.bench, cluster, 6 if variant == "K" else 2)
             volumes = Volumes(made, cluster.nodes)
             for number in range(run.flags.rounds):
-                run.take(wanted[0], variant, number, lambda: capped_replicated(run.bench, cluster, volumes))
+                run.take(cell, variant, number, lambda: capped_replicated(run.bench, cluster, volumes))
         finally:
             cluster.remove()
