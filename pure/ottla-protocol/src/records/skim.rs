@@ -1,5 +1,5 @@
-//! Looks through all records of a batch for the facts that a broker checks. It takes a third of the time of reading them
-//! one by one, and leaves unusual and invalid batches to that.
+//! Looks through all records of a batch for the facts that a broker checks. That is quicker than reading them one by
+//! one. It leaves unusual and invalid batches to the reader of records.
 
 use std::ops::RangeInclusive;
 
