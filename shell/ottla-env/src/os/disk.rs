@@ -42,14 +42,11 @@ impl Disk for OsDisk {
     type Lock = OsLock;
 
     fn open(&self, path: &Path, options: &OpenOptions) -> io::Result<OsFile> {
-        let mut flags = OFlags::empty();
-        if options.dsync {
-            flags |= OFlags::DSYNC;
-        }
         let mut os_options = fs::OpenOptions::new();
         os_options.read(options.read).write(options.write).create(options.create);
         os_options.create_new(options.create_new).truncate(options.truncate);
-        os_options.custom_flags(flags.bits().cast_signed());
+        // `OFlags::DSYNC` of rustix is O_SYNC, with which each write also waits for the file system to store the file's times.
+        os_options.custom_flags(if options.dsync { libc::O_DSYNC } else { 0 });
         let file = watched(|| os_options.open(path))?;
         let direct = options.direct && stable::set_direct(&file);
         let syncs_after = options.dsync && stable::ignores_dsync(&file);
