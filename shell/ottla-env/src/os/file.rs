@@ -24,6 +24,8 @@ const SLICES_MAX: usize = 1024;
 /// piece, and ext4 visits all blocks of a piece on every later write into it: a write of 512 bytes
 /// takes 2 us in pieces of 1 MiB, but 0.5 us in pieces of this size.
 const ZEROES_LEN: usize = 64 << 10;
+/// The same past the page cache, where each write waits for the disk.
+const DIRECT_ZEROES_LEN: usize = 1 << 20;
 
 /// Distance of two probes in bytes: the page cache reads ahead in steps of about this size.
 const PROBE_STEP: u64 = 64 << 10;
@@ -140,10 +142,11 @@ impl OsFile {
     }
 
     fn write_zeroes(&self, len: u64) -> io::Result<()> {
-        let zeroes = AlignedBuffer::zeroed(ZEROES_LEN);
+        let piece = if self.is_direct() { DIRECT_ZEROES_LEN } else { ZEROES_LEN };
+        let zeroes = AlignedBuffer::zeroed(piece);
         let mut position = 0;
         while position < len {
-            let count = usize::try_from(len - position).unwrap_or(ZEROES_LEN).min(ZEROES_LEN);
+            let count = usize::try_from(len - position).unwrap_or(piece).min(piece);
             self.write_all_at(&zeroes[..count], position)?;
             position += count as u64;
         }
@@ -341,5 +344,25 @@ mod residence {
         // descriptor is open while `file` is borrowed.
         let answer = unsafe { syscall(CACHESTAT, file.as_raw_fd(), from, into, 0 as c_uint) };
         (answer == 0).then_some(counts.cached)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::fcntl_getfl;
+
+    use crate::disk::{Disk, OpenOptions};
+    use crate::os::OsDisk;
+
+    /// Goal: a durable write waits for its bytes, and for no commit of the file system's journal.
+    #[test]
+    fn a_durable_file_has_the_flag_for_its_data_alone() {
+        let path = std::env::temp_dir().join(format!("ottla-dsync-{}", std::process::id()));
+        for (dsync, expected) in [(true, libc::O_DSYNC), (false, 0)] {
+            let options = OpenOptions { dsync, direct: true, ..OpenOptions::read_write_create() };
+            let flags = fcntl_getfl(&OsDisk.open(&path, &options).unwrap().file).unwrap();
+            std::fs::remove_file(&path).unwrap();
+            assert_eq!(flags.bits().cast_signed() & libc::O_SYNC, expected);
+        }
     }
 }

@@ -252,10 +252,10 @@ impl<D: Disk> WalFiles<D> {
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);
         let whole = self.next_bytes.max(padded.next_multiple_of(ALIGNMENT));
-        let bytes = match allocate(&self.disk, path, whole) {
+        let bytes = match allocate(&self.disk, path, whole, self.flush) {
             // On a full disk, try a short file: a deletion must go through this log before it can free space.
             Err(error) if error.passes() && short < whole => {
-                allocate(&self.disk, path, short).map(|()| short).map_err(|_| error)
+                allocate(&self.disk, path, short, self.flush).map(|()| short).map_err(|_| error)
             }
             made => made.map(|()| whole),
         }?;
@@ -282,9 +282,16 @@ impl<D: Disk> WalFiles<D> {
 
 /// Makes a file of `bytes` zeroes, so that later writes do not change its metadata. After an error it removes the file,
 /// so the call may be repeated even if a sync failed.
-pub(crate) fn allocate<D: Disk>(disk: &D, path: &Path, bytes: u64) -> Result<(), DiskError> {
-    let plain = OpenOptions { truncate: true, ..OpenOptions::read_write_create() };
-    let file = disk.open(path, &plain).map_err(DiskError::at("create", path))?;
+pub(crate) fn allocate<D: Disk>(
+    disk: &D,
+    path: &Path,
+    bytes: u64,
+    flush: FlushMode,
+) -> Result<(), DiskError> {
+    // From the page cache, the sync would give the disk the whole file at once, and acknowledgements would wait behind it.
+    let direct = flush == FlushMode::Wal;
+    let options = OpenOptions { truncate: true, direct, ..OpenOptions::read_write_create() };
+    let file = disk.open(path, &options).map_err(DiskError::at("create", path))?;
     let made = file.allocate(bytes).and_then(|()| file.sync_all());
     made.map_err(|error| {
         drop(file);

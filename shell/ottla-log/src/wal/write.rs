@@ -255,7 +255,7 @@ impl<E: Env> Wal<E> {
         let spare = self.with_files(|files| files.wants_spare().then(|| files.spare()));
         let Some((path, bytes)) = spare else { return };
         let disk = self.env.disk();
-        match allocate(disk, &path, bytes) {
+        match allocate(disk, &path, bytes, self.flush) {
             Ok(()) => self.with_files(|files| files.add_spare(path, bytes)),
             Err(error) => {
                 tracing::debug!(%error, "cannot prepare the next write-ahead file; the write that needs it retries");

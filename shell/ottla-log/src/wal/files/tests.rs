@@ -37,7 +37,7 @@ fn files_grow_with_the_load() {
         files.write(&[1; PAGE], page * 4000).unwrap();
         if files.wants_spare() {
             let (spare, bytes) = files.spare();
-            allocate(&disk, &spare, bytes).unwrap();
+            allocate(&disk, &spare, bytes, FlushMode::Wal).unwrap();
             files.add_spare(spare, bytes);
             made.push(bytes);
         }
@@ -70,7 +70,7 @@ fn files_of_an_earlier_session_are_recycled() {
     let lengths = [SHORT, FILE, 2 * FILE, SHORT - PAGE as u64, SHORT + 64];
     let made = lengths.iter().enumerate().map(|(at, length)| {
         let path = PathBuf::from("/wal").join(super::file_name(at as u64));
-        allocate(&disk, &path, *length).unwrap();
+        allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
         path
     });
     files.adopt(made.collect()).unwrap();
