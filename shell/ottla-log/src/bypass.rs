@@ -31,6 +31,8 @@ pub(crate) struct Bypass {
     /// The time and the position of the write-ahead log when the load was last judged.
     judged: (MonoTime, u64),
     is_heavy: bool,
+    /// A recovery writes as fast as it can, although the log's position stands still.
+    pub(crate) is_replaying: bool,
     /// Bytes and time of the direct writes since the disk was last judged.
     written: (u64, Duration),
     paused_until: MonoTime,
@@ -42,6 +44,7 @@ impl Bypass {
         Bypass {
             judged: (now, lsn),
             is_heavy: false,
+            is_replaying: false,
             written: (0, Duration::ZERO),
             paused_until: now,
             next_pause: PAUSE_MIN,
@@ -54,7 +57,7 @@ impl Bypass {
         if bytes >= WINDOW_BYTES || !reaches(HEAVY_RATE, WINDOW_BYTES, time) {
             (self.judged, self.is_heavy) = ((now, lsn), reaches(HEAVY_RATE, bytes, time));
         }
-        self.is_heavy && now >= self.paused_until
+        (self.is_heavy || self.is_replaying) && now >= self.paused_until
     }
 
     /// Notes a direct write that ends now.

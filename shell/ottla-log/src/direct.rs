@@ -78,6 +78,16 @@ impl DirectWrites {
         self.bypass.as_ref().is_none_or(pays)
     }
 
+    /// A recovery has many records to write, which counts as a heavy load until [`DirectWrites::end_replay`].
+    pub(crate) fn note_large_replay(&self) {
+        self.bypass.iter().for_each(|bypass| bypass.lock().is_replaying = true);
+    }
+
+    pub(crate) fn end_replay(&self) {
+        self.bypass.iter().for_each(|bypass| bypass.lock().is_replaying = false);
+        self.shed();
+    }
+
     /// The most bytes that always fit one write.
     pub(crate) fn bytes_max(&self) -> usize {
         self.buffer_bytes - ALIGNMENT

@@ -67,7 +67,7 @@ pub(crate) use files::file_name;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use group::GroupHeader;
 pub(crate) use group::{PAGE_BYTES, WalSession};
-pub(crate) use scan::{FoundGroup, WalFile, files as scan_files, groups, read};
+pub(crate) use scan::{FoundGroup, WalFile, files as scan_files, groups, read, read_payloads};
 pub(crate) use staging::{
     Author, EntryPayload, RunMark, Staged, StagedEntry, StoreAnswer, Urgency,
 };

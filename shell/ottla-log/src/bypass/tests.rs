@@ -47,6 +47,17 @@ fn only_a_heavy_load_on_a_quick_disk_bypasses_the_cache() {
 }
 
 #[test]
+fn a_replay_is_a_heavy_load() {
+    for (disk, percent) in [(2000, 100), (125, 11)] {
+        let mut dir = LoadedDir::new();
+        dir.bypass.is_replaying = true;
+        assert_eq!(dir.write(20, 50, disk), percent, "{disk} MB/s");
+        dir.bypass.is_replaying = false;
+        assert_eq!(dir.write(20, 50, disk), 0);
+    }
+}
+
+#[test]
 fn the_choice_follows_changes_of_load_and_disk() {
     let mut dir = LoadedDir::new();
     assert_eq!(dir.write(10, 400, 800), 99);

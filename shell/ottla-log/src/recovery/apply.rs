@@ -24,7 +24,7 @@ use crate::recovery::survey::Survey;
 use crate::registry::LogRegistry;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
-use crate::wal::{EntryKind, EpochFile, FoundGroup, WalEntry, WalFile, entries, read};
+use crate::wal::{EntryKind, EpochFile, FoundGroup, WalEntry, WalFile, entries, read_payloads};
 
 /// Number and size of the replayed entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,29 +73,13 @@ pub(crate) fn apply<E: Env>(
         stored: StoredReplay::new(stored),
         in_memory: 0,
     };
-    let mut recovered = ReplayTotals::default();
-    let mut open = None;
     sync_groups(volume.env.disk(), volume.path(), &files, &found[..groups])?;
-    for group in &found[..groups] {
-        let file = &files[group.file];
-        let bytes = match open.take() {
-            Some((index, bytes)) if index == group.file => bytes,
-            _ => read(volume.env.disk(), &file.path)?,
-        };
-        let payload = group.payload(&bytes);
-        open = Some((group.file, bytes));
-        let corrupt = |what| OpenError::Corrupt { path: file.path.clone(), what };
-        for entry in entries(&payload, group.header.start_lsn).map_err(corrupt)? {
-            recovered.bytes += entry.payload.len() as u64;
-            recovered.entries += 1;
-            replay.entry(&entry).map_err(|error| error.at(&file.path))?;
-        }
-        replay.flush_if_large()?;
-    }
+    let recovered = replay.groups(&files, &found[..groups])?;
     if !matches!(case, RecoveryCase::Clean) {
         replay.stored.end(registry).map_err(|error| error.at(volume.path()))?;
         replay.finish(begin, directory)?;
     }
+    volume.direct.end_replay();
     begin_session(volume, begin)?;
     let leftover = files.into_iter().map(|file| file.path).collect();
     volume.wal.adopt(leftover)?;
@@ -138,6 +122,31 @@ struct Replay<'a, E: Env> {
 }
 
 impl<E: Env> Replay<'_, E> {
+    /// Replays the entries of groups.
+    fn groups(
+        &mut self,
+        files: &[WalFile],
+        mut groups: &[FoundGroup],
+    ) -> Result<ReplayTotals, OpenError> {
+        let mut totals = ReplayTotals::default();
+        while !groups.is_empty() {
+            let payloads = read_payloads(self.volume.env.disk(), files, groups)?;
+            let (read, later) = groups.split_at(payloads.len());
+            for (group, payload) in read.iter().zip(&payloads) {
+                let path = &files[group.file].path;
+                let corrupt = |what| OpenError::Corrupt { path: path.clone(), what };
+                for entry in entries(payload, group.header.start_lsn).map_err(corrupt)? {
+                    totals.bytes += entry.payload.len() as u64;
+                    totals.entries += 1;
+                    self.entry(&entry).map_err(|error| error.at(path))?;
+                }
+                self.flush_if_large()?;
+            }
+            groups = later;
+        }
+        Ok(totals)
+    }
+
     fn entry(&mut self, entry: &WalEntry) -> Result<(), EntryReplayError> {
         let number = entry.head.number;
         let known = self.registry.by_number(number);
@@ -179,6 +188,7 @@ impl<E: Env> Replay<'_, E> {
             return Ok(());
         }
         self.in_memory = 0;
+        self.volume.direct.note_large_replay();
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
         for number in dirty {
             let Some(partition) = self.registry.by_number(number) else { continue };

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use bytes::Bytes;
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
@@ -82,13 +83,13 @@ pub(crate) fn survey<D: Disk>(
     let applied = checkpoint.partitions.iter();
     let applied = applied.map(|partition| (partition.number, partition.applied_lsn)).collect();
     let mut changes = BTreeMap::new();
-    let mut chain_end = from_lsn;
+    let (mut chain_end, mut bytes) = (from_lsn, Bytes::new());
     for (index, file) in survey.files.iter().enumerate() {
         let next = survey.files.get(index + 1);
         if next.is_some_and(|next| next.start_lsn <= from_lsn) {
             continue;
         }
-        let bytes = read(disk, &file.path)?;
+        bytes = read(disk, &file.path, bytes)?;
         let least = survey.groups.last().map_or(0, |last: &FoundGroup| last.header.end_lsn());
         for found in groups(&session, &bytes, index, least) {
             if found.header.end_lsn() > from_lsn {
@@ -151,7 +152,7 @@ fn note_changes(
     changes: &mut BTreeMap<u64, SegmentChanges>,
     applied: &BTreeMap<u64, u64>,
     found: &FoundGroup,
-    file: &bytes::Bytes,
+    file: &Bytes,
 ) {
     // `apply` reports malformed groups.
     let Ok(entries) = entries(&found.payload(file), found.header.start_lsn) else { return };
