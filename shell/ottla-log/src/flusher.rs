@@ -7,6 +7,8 @@
 //! After an error that passes by itself (ADR 1), the pass is repeated from its beginning. All its work is still noted,
 //! and each step may be done twice.
 
+mod schedule;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +16,7 @@ use std::time::Duration;
 use ottla_env::{Disk, Env, File, MonoTime, OpenOptions};
 use ottla_plant::{Plant, planted};
 
+use self::schedule::FlushSchedule;
 use crate::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::error::DiskError;
 use crate::fault::Failed;
@@ -68,7 +71,10 @@ pub(crate) struct Flusher<E: Env> {
     written: Unsynced,
     /// Partitions with batches in memory.
     cached: Vec<Arc<PartitionLog<E>>>,
+    /// The end of the last pass.
     last_pass: MonoTime,
+    /// The beginning of the last pass. Later records are new to the next one.
+    last_began: MonoTime,
     /// The memory of the staging buffers was freed since the last pass.
     is_memory_freed: bool,
     /// The last pass stopped early.
@@ -83,6 +89,8 @@ pub(crate) struct Flusher<E: Env> {
 enum DueWork {
     Nothing,
     Flush,
+    /// A checkpoint writes without pauses, so a flush leaves little to it.
+    FlushAndCheckpoint,
     Checkpoint,
     Close,
 }
@@ -103,6 +111,7 @@ impl<E: Env> Flusher<E> {
             written: Unsynced::default(),
             cached: Vec::new(),
             last_pass: now,
+            last_began: now,
             is_memory_freed: false,
             must_retry: false,
             last_retention: now,
@@ -137,6 +146,7 @@ impl<E: Env> Flusher<E> {
                     continue;
                 }
                 DueWork::Flush => self.flush().await,
+                DueWork::FlushAndCheckpoint => self.flush_and_checkpoint().await,
                 DueWork::Checkpoint if self.volume.cleaner.is_waiting.load(Ordering::Acquire) => {
                     self.checkpoint_for_cleaner().await
                 }
@@ -169,8 +179,11 @@ impl<E: Env> Flusher<E> {
         let next = if is_stalled { wal.durable() } else { wal.next_lsn() };
         let since_checkpoint = next.saturating_sub(wal.checkpointed_lsn());
         let needs_files = is_stalled || wal.is_half_full();
-        if since_checkpoint > options.checkpoint_bytes || (needs_files && since_checkpoint > 0) {
+        if needs_files && since_checkpoint > 0 {
             return DueWork::Checkpoint;
+        }
+        if since_checkpoint > options.checkpoint_bytes {
+            return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
         // A failed pass is retried at once: until one succeeds, clients are rejected. While the write-ahead log is stalled
@@ -217,18 +230,49 @@ impl<E: Env> Flusher<E> {
 
     /// Flushes the partitions with new batches or other work for their files.
     async fn flush_dirty(&mut self) -> Result<(), Halt> {
+        let (wal, now) = (&self.volume.wal, self.volume.env.now());
+        let bytes = wal.next_lsn().saturating_sub(wal.flushed());
+        let age = now.since(std::mem::replace(&mut self.last_began, now));
+        let mut schedule = FlushSchedule::new(now, bytes, age, self.volume.options.flush_bytes);
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
         for (at, number) in dirty.iter().enumerate() {
             let Some(partition) = self.registry.by_number(*number) else { continue };
-            let flushed = self.flush_one(&partition, None).await;
+            let flushed = self.flush_in_pieces(&partition, &mut schedule).await;
             self.cached.push(partition);
             if flushed.is_err() {
-                // `flush_one` has put this partition back on the list. The remaining ones are still missing there.
+                // The failed flush has put this partition back on the list. The remaining ones are still missing there.
                 self.volume.dirty.lock().extend_from_slice(&dirty[at + 1..]);
                 return flushed;
             }
         }
         Ok(())
+    }
+
+    /// Flushes a partition, with pauses for as long as nobody waits for the pass.
+    async fn flush_in_pieces(
+        &mut self,
+        partition: &Arc<PartitionLog<E>>,
+        schedule: &mut FlushSchedule,
+    ) -> Result<(), Halt> {
+        while !self.is_in_haste() {
+            let bytes_max = schedule.bytes_max(self.volume.env.now());
+            let piece = self.flush_with(|| partition.flush_piece(bytes_max)).await?;
+            if let Some(pause) = schedule.note_write(self.volume.env.now(), piece.bytes) {
+                self.volume.env.sleep(pause).await;
+            }
+            if piece.is_last {
+                return Ok(());
+            }
+        }
+        self.flush_with(|| partition.flush(None)).await.map(drop)
+    }
+
+    /// Whether appends or a stop may soon wait for the pass.
+    fn is_in_haste(&self) -> bool {
+        let (wal, options) = (&self.volume.wal, &self.volume.options);
+        let is_behind = wal.next_lsn().saturating_sub(wal.flushed()) >= 2 * options.flush_bytes;
+        let is_troubled = self.must_retry || self.space.is_short() || wal.is_stalled();
+        is_behind || is_troubled || wal.was_busy() || wal.is_sealed() || wal.is_half_full()
     }
 
     /// Writes all batches to segments, syncs them, replaces the checkpoint, then frees files of the write-ahead log.
@@ -252,6 +296,11 @@ impl<E: Env> Flusher<E> {
         Ok(())
     }
 
+    async fn flush_and_checkpoint(&mut self) -> Result<(), Halt> {
+        self.flush().await?;
+        self.checkpoint(false).await
+    }
+
     /// Paces these checkpoints, because each covers all partitions of the directory.
     async fn checkpoint_for_cleaner(&mut self) -> Result<(), Halt> {
         self.volume.cleaner.is_waiting.store(false, Ordering::Release);
@@ -267,7 +316,7 @@ impl<E: Env> Flusher<E> {
         let mut builder = Builder::new();
         let flushed = self.registry.all();
         for partition in &flushed {
-            self.flush_one(partition, Some(&mut builder)).await?;
+            self.flush_with(|| partition.flush(Some(&mut builder))).await?;
             self.cached.push(Arc::clone(partition));
         }
         let mut header = CheckpointHeader {
@@ -333,15 +382,15 @@ impl<E: Env> Flusher<E> {
         Ok(from)
     }
 
-    async fn flush_one(
+    /// Calls `flush`, and again after the entries that it needs have become durable.
+    async fn flush_with<T>(
         &mut self,
-        partition: &Arc<PartitionLog<E>>,
-        mut checkpoint: Option<&mut Builder>,
-    ) -> Result<(), Halt> {
+        mut flush: impl FnMut() -> Result<T, FlushError>,
+    ) -> Result<T, Halt> {
         loop {
             self.volume.wal.check()?;
-            match partition.flush(checkpoint.as_deref_mut()) {
-                Ok(_) => return Ok(()),
+            match flush() {
+                Ok(done) => return Ok(done),
                 Err(FlushError::NotDurable(lsn)) => {
                     self.volume.wal.kick();
                     if self.volume.wal.wait_settled(lsn).await? < lsn {
@@ -350,7 +399,7 @@ impl<E: Env> Flusher<E> {
                     let synced = self.volume.wal.sync();
                     self.or_halt(synced)?;
                 }
-                Err(FlushError::Disk(error)) => return self.or_halt(Err(error)),
+                Err(FlushError::Disk(error)) => return Err(self.halt(&error)),
             }
         }
     }
@@ -440,15 +489,16 @@ impl<E: Env> Flusher<E> {
 
     /// Decides whether an error of the disk stops the pass or takes the directory offline.
     fn or_halt(&self, result: Result<(), DiskError>) -> Result<(), Halt> {
-        let wal = &self.volume.wal;
-        match result {
-            Err(error) if error.passes() => {
-                return Err(Halt::Later(wal.note_error(DiskTask::Segments, &error)));
-            }
-            Err(error) => wal.fail(&error),
-            Ok(()) => {}
+        result.map_err(|error| self.halt(&error))?;
+        Ok(self.volume.wal.check()?)
+    }
+
+    fn halt(&self, error: &DiskError) -> Halt {
+        if error.passes() {
+            return Halt::Later(self.volume.wal.note_error(DiskTask::Segments, error));
         }
-        Ok(wal.check()?)
+        self.volume.wal.fail(error);
+        Halt::Offline
     }
 }
 

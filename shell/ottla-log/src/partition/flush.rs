@@ -39,6 +39,13 @@ impl From<DiskError> for FlushError {
     }
 }
 
+/// The work of one flush.
+pub(crate) struct FlushedPiece {
+    pub(crate) bytes: u64,
+    /// The flush has written all batches that were due.
+    pub(crate) is_last: bool,
+}
+
 /// Largest write to the page cache. Larger ones are slower.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Smaller batches count as this large, so that a write of many tiny ones does not hold the partition's lock for long.
@@ -71,8 +78,22 @@ impl<E: Env> PartitionLog<E> {
     /// Writes all batches to segments. With a checkpoint, adds the partition's state as of the last of them. Returns
     /// the number of bytes written.
     pub(crate) fn flush(&self, checkpoint: Option<&mut Builder>) -> Result<u64, FlushError> {
+        self.flush_some(checkpoint, u64::MAX).map(|piece| piece.bytes)
+    }
+
+    /// Writes about `bytes_max` bytes to segments. Unless these were the last, the caller must flush again: the partition
+    /// is not on the list of dirty ones.
+    pub(crate) fn flush_piece(&self, bytes_max: u64) -> Result<FlushedPiece, FlushError> {
+        self.flush_some(None, bytes_max)
+    }
+
+    fn flush_some(
+        &self,
+        checkpoint: Option<&mut Builder>,
+        bytes_max: u64,
+    ) -> Result<FlushedPiece, FlushError> {
         let mut files = self.files.lock();
-        let flushed = self.flush_alone(checkpoint, &mut files);
+        let flushed = self.flush_alone(checkpoint, bytes_max, &mut files);
         if flushed.is_err() {
             self.mark_dirty(&mut self.state.lock());
         }
@@ -82,13 +103,14 @@ impl<E: Env> PartitionLog<E> {
     fn flush_alone(
         &self,
         checkpoint: Option<&mut Builder>,
+        bytes_max: u64,
         written: &mut Lazy<Unsynced>,
-    ) -> Result<u64, FlushError> {
-        let (end, removed, mut record, is_dirty) = {
+    ) -> Result<FlushedPiece, FlushError> {
+        let (end, is_last, removed, mut record, is_dirty) = {
             let mut state = self.state.lock();
             let is_dirty = std::mem::take(&mut state.file_work.is_dirty);
             if state.deleted {
-                return Ok(0);
+                return Ok(FlushedPiece { bytes: 0, is_last: true });
             }
             if state.file_work.barrier_lsn > self.volume.wal.stable() {
                 return Err(FlushError::NotDurable(state.file_work.barrier_lsn));
@@ -99,7 +121,8 @@ impl<E: Env> PartitionLog<E> {
                 checkpoint.is_some().then(|| state.record(self.number, &self.id));
             let end =
                 if record.is_some() { state.offsets.log_end } else { self.flush_end(&mut state) };
-            (end, state.file_work.removed.to_vec(), record, is_dirty)
+            let piece_end = piece_end(&state, bytes_max).min(end);
+            (piece_end, piece_end == end, state.file_work.removed.to_vec(), record, is_dirty)
         };
         self.remove_segment_files(&removed, written)?;
         self.finish_swaps(written)?;
@@ -125,7 +148,7 @@ impl<E: Env> PartitionLog<E> {
             drop(state);
             builder.push(record);
         }
-        Ok(bytes)
+        Ok(FlushedPiece { bytes, is_last })
     }
 
     /// The offset up to which a flush writes. Records that the log's writer is about to store are left to it: it would
@@ -366,6 +389,24 @@ impl<E: Env> PartitionLog<E> {
         written.note_folder(&self.folder());
         Ok(())
     }
+}
+
+/// The offset at which a piece of `bytes_max` ends. It takes a rest of up to half that size along.
+pub(super) fn piece_end(state: &LogState, bytes_max: u64) -> i64 {
+    if bytes_max == u64::MAX {
+        return i64::MAX;
+    }
+    let (mut bytes, mut end) = (0, i64::MAX);
+    for batch in state.tail.from(state.offsets.flushed_end) {
+        if bytes >= bytes_max {
+            end = end.min(batch.base_offset);
+        }
+        bytes += batch.len() as u64;
+        if bytes > bytes_max + bytes_max / 2 && end < i64::MAX {
+            return end;
+        }
+    }
+    i64::MAX
 }
 
 /// Writes to a range of the file through the page cache.

@@ -6,11 +6,16 @@
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 
-use super::{FlushError, PartitionLog};
+use super::flush::piece_end;
+use super::{FlushError, LogState, PartitionLog};
 use crate::error::DiskError;
 use crate::options::FlushMode;
 use crate::unsynced::SyncWork;
 use crate::wal::StoreAnswer;
+
+/// A store writes at most this many times its own bytes of earlier records, or [`BACKLOG_BYTES`].
+const BACKLOG_FACTOR: u64 = 8;
+const BACKLOG_BYTES: u64 = 1 << 20;
 
 impl<E: Env> PartitionLog<E> {
     pub(super) fn store_batches(&self) -> Result<StoreAnswer, DiskError> {
@@ -28,6 +33,9 @@ impl<E: Env> PartitionLog<E> {
             // Only the flusher makes folders, because it also moves away old ones with the same name.
             let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
             if !can_store || state.file_work.barrier_lsn > wal.stable() {
+                return Ok(StoreAnswer::Refused);
+            }
+            if self.volume.options.flush == FlushMode::Wal && has_large_backlog(&state) {
                 return Ok(StoreAnswer::Refused);
             }
             let work = &state.file_work;
@@ -65,4 +73,15 @@ impl<E: Env> PartitionLog<E> {
             unsynced.synced(work);
         }
     }
+}
+
+/// Whether a store would mostly write records that are durable already. All appends would wait for that, so these records
+/// are left to the flusher. A stream of large runs begins its stores after the flusher's next pass.
+fn has_large_backlog(state: &LogState) -> bool {
+    let offsets = state.offsets;
+    if offsets.flushed_end >= offsets.durable_end {
+        return false;
+    }
+    let own: usize = state.tail.from(offsets.durable_end).map(|batch| batch.len()).sum();
+    piece_end(state, (BACKLOG_FACTOR * own as u64).max(BACKLOG_BYTES)) < offsets.durable_end
 }

@@ -141,6 +141,11 @@ impl<E: Env> Wal<E> {
         StageError::Busy
     }
 
+    /// Whether [`Wal::take_was_busy`] would return true.
+    pub(crate) fn was_busy(&self) -> bool {
+        self.admission.was_busy.load(Ordering::Acquire)
+    }
+
     /// Whether an append was refused as busy since the last call.
     pub(crate) fn take_was_busy(&self) -> bool {
         self.admission.was_busy.swap(false, Ordering::AcqRel)

@@ -323,7 +323,11 @@ fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<u
     };
     let (_sim, dir) = open(again.state_at(second, &plan), &script.options)
         .map_err(|error| format!("after recovery's effect {second}: {error}"))?;
-    if fingerprint(&dir) == found {
+    // Until recovery has synced what a killed process has left, a power cut may still undo an unacknowledged operation.
+    let has_synced = (0..second).any(|at| again.effect(at).starts_with("sync"));
+    let allowed = if has_synced { step..=step } else { least..=step };
+    let repeated = fingerprint(&dir);
+    if script.steps[allowed].iter().any(|step| step.fingerprint == repeated) {
         return Ok(step);
     }
     let other = described(&dir);

@@ -70,15 +70,15 @@ fn a_real_file_has_what_both_kinds_of_writes_gave_it() {
 }
 
 /// A directory with one partition on a simulated disk.
-struct Written {
-    sim: Sim,
+pub(crate) struct Written {
+    pub(crate) sim: Sim,
     env: SimEnv,
     dir: DataDir<SimEnv>,
     log: Arc<PartitionLog<SimEnv>>,
 }
 
 impl Written {
-    fn new(options: DataDirOptions, config: LogConfig) -> Written {
+    pub(crate) fn new(options: DataDirOptions, config: LogConfig) -> Written {
         let sim = Sim::new(3);
         let env = SimEnv::clone(&sim.node("n"));
         sim.disk("n").set_latency(Duration::from_micros(100), Duration::from_micros(100));
@@ -91,8 +91,14 @@ impl Written {
         written
     }
 
-    fn append(&self, bytes: usize) {
+    pub(crate) fn append(&self, bytes: usize) {
         self.sim.block_on(append(&self.dir, &self.log, &vec![7; bytes]));
+    }
+
+    /// Length of the first segment's file.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        let path = Path::new("/data/orders-0/00000000000000000000.log");
+        self.env.disk().metadata(path).unwrap().len
     }
 
     fn zeroes(&self) -> u64 {

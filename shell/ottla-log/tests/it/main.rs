@@ -12,6 +12,7 @@ mod handover;
 mod lookups;
 mod model;
 mod moves;
+mod pace;
 mod passing;
 mod replica;
 mod retention;
