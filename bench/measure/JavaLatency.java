@@ -2,12 +2,14 @@
 //
 // First it finds the highest rate that both clients sustain together. Then it sends a share of that rate, evenly, and
 // measures each record from the time at which it should have been sent. So a stall counts for all records behind it.
+// Both measurements wait until the JVM has compiled the clients: its compiler takes a processor for itself.
 //
 // usage: java -cp 'LIBS/*' JavaLatency.java bootstrap=HOST:PORT [topic=T] [partitions=16] [bytes=100] [seconds=10]
 //        [share=0.7] [rate=RECORDS_PER_SECOND] [busy=COUNT] [consumer.NAME=VALUE]... [producer.NAME=VALUE]...
 // `rate` replaces the search for the highest rate. `busy` sends all records to so many of the partitions; the consumer reads
 // the idle ones too. Prints one line of JSON. The topic must not exist.
 
+import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.HashMap;
@@ -35,14 +37,17 @@ public class JavaLatency {
     static final int BUCKET_NS = 50_000;
     static final long SECOND = 1_000_000_000L;
     static final long LOST_AFTER = 30 * SECOND;
+    /** The clients are warm after two seconds with so little work for the compiler, or after so many seconds. */
+    static final int COMPILING_MS = 30, WARM_UP_S = 30;
 
     final Map<String, String> words;
     final String topic;
     final int partitions, bytes, busy;
     final AtomicLong received = new AtomicLong();
-    final AtomicBoolean measures = new AtomicBoolean(), ended = new AtomicBoolean();
+    final AtomicBoolean ended = new AtomicBoolean();
     final AtomicInteger failures = new AtomicInteger();
-    final Latencies acknowledgements = new Latencies(), receipts = new Latencies();
+    /** Latencies are counted all the time, because a branch that is taken for the first time makes the JVM compile again. */
+    volatile Latencies acknowledgements = new Latencies(), receipts = new Latencies();
     long sent = 0;
     volatile double fetches = 0;
 
@@ -84,17 +89,21 @@ public class JavaLatency {
         try (var producer = new KafkaProducer<>(settings("producer."), new ByteArraySerializer(), new ByteArraySerializer())) {
             if (words.containsKey("rate")) {
                 rate = Double.parseDouble(words.get("rate"));
-                send(producer, rate, Math.min(seconds, 5));
             } else {
-                flood(producer, seconds);
+                warmUp(() -> flood(producer, 1));
                 long before = received.get(), begin = System.nanoTime();
                 flood(producer, seconds / 2);
                 highest = (received.get() - before) * (double) SECOND / (System.nanoTime() - begin);
                 rate = highest * Double.parseDouble(words.getOrDefault("share", "0.7"));
             }
+            Latencies acknowledged = new Latencies(), receipt = new Latencies();
+            warmUp(() -> {
+                drain();
+                send(producer, rate, 1);
+            });
             drain();
-            send(producer, rate, 2);
-            measures.set(true);
+            acknowledgements = acknowledged;
+            receipts = receipt;
             double fetchesBefore = fetches;
             long begin = System.nanoTime();
             send(producer, rate, seconds);
@@ -105,6 +114,16 @@ public class JavaLatency {
             print(highest, rate, fetched / took);
         } finally {
             ended.set(true);
+        }
+    }
+
+    /** Repeats a second of work until the JVM hardly compiles. */
+    static void warmUp(Runnable second) {
+        var compiler = ManagementFactory.getCompilationMXBean();
+        for (int round = 0, calm = 0; round < WARM_UP_S && calm < 2; round++) {
+            long before = compiler.getTotalCompilationTime();
+            second.run();
+            calm = compiler.getTotalCompilationTime() - before <= COMPILING_MS ? calm + 1 : 0;
         }
     }
 
@@ -131,10 +150,10 @@ public class JavaLatency {
         byte[] value = ByteBuffer.allocate(bytes).putLong(time).array();
         // Without a partition, the producer spreads the records as it does for most applications.
         Integer partition = busy > 0 ? Integer.valueOf((int) (sent % busy)) : null;
-        boolean counts = measures.get();
+        Latencies latencies = acknowledgements;
         producer.send(new ProducerRecord<>(topic, partition, null, value), (at, error) -> {
             if (error != null && failures.getAndIncrement() == 0) System.err.println("not sent: " + error);
-            if (counts) acknowledgements.count(System.nanoTime() - time);
+            latencies.count(System.nanoTime() - time);
         });
         sent++;
     }
@@ -160,8 +179,8 @@ public class JavaLatency {
             while (!ended.get()) {
                 var records = consumer.poll(Duration.ofMillis(100));
                 long now = System.nanoTime();
-                boolean counts = measures.get();
-                for (var record : records) if (counts) receipts.count(now - ByteBuffer.wrap(record.value()).getLong());
+                Latencies latencies = receipts;
+                for (var record : records) latencies.count(now - ByteBuffer.wrap(record.value()).getLong());
                 received.addAndGet(records.count());
                 if (total.isPresent()) fetches = (double) total.get().metricValue();
             }

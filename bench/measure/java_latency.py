@@ -20,6 +20,8 @@ ROOT = PROGRAM.parents[2]
 # The newest client, and the newest of those that leave out partitions.
 CLIENT, OLD_CLIENT = "4.4.0", "3.9.1"
 LIMIT_S = 300
+# A heap that grows would stop the clients for its new pages.
+HEAP = ("-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch")
 
 
 def client_libs(version: str, target: pathlib.Path) -> pathlib.Path:
@@ -46,7 +48,7 @@ def client_libs(version: str, target: pathlib.Path) -> pathlib.Path:
 def measure(address: str, *words: str, client: str = CLIENT, target: pathlib.Path = ROOT / "target") -> dict[str, float]:
     """Runs the program once against the broker at `address`. `words` are its arguments, each NAME=VALUE."""
     libs = client_libs(client, target)
-    done = subprocess.run(["java", "-Xmx512m", "-cp", f"{libs}/*", str(PROGRAM), f"bootstrap={address}", *words],
+    done = subprocess.run(["java", *HEAP, "-cp", f"{libs}/*", str(PROGRAM), f"bootstrap={address}", *words],
                           capture_output=True, text=True, timeout=LIMIT_S)
     if done.returncode:
         raise RuntimeError(done.stderr.strip() or f"the Java program ended with {done.returncode}")

@@ -52,6 +52,8 @@ class Window:
 
 def wait_for_idle(limit=20.0, busy_max=0.15):
     """Waits until the machine has been nearly idle for a second, but at most `limit` seconds. Returns how busy it still is."""
+    # The kernel would write what one broker has left in the page cache half a minute later, during the sample of another.
+    os.sync()
     begin = time.monotonic()
     while True:
         before = whole()
