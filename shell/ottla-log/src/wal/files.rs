@@ -240,14 +240,17 @@ impl<D: Disk> WalFiles<D> {
 
     /// Makes sure that the file `path` exists and has room for a group of `padded` bytes. Returns its size.
     fn obtain(&mut self, path: &Path, padded: u64) -> Result<u64, DiskError> {
-        // An earlier attempt may have made this file.
-        let made = self.free.iter().position(|free| free.path == path);
-        let fits = |at: &usize| self.free[*at].bytes >= padded;
-        if let Some(at) = made.filter(fits).or_else(|| (0..self.free.len()).rfind(fits)) {
-            let old = &self.free[at];
-            if old.path != path {
-                self.disk.rename(&old.path, path).map_err(DiskError::at("rename", &old.path))?;
+        // An earlier attempt may have made this file, for a smaller group. It leaves the list even if another file must
+        // replace it, because a later use of its name would destroy that one.
+        if let Some(at) = self.free.iter().position(|free| free.path == path) {
+            let made = self.free.remove(at);
+            if made.bytes >= padded {
+                return Ok(made.bytes);
             }
+        }
+        if let Some(at) = self.free.iter().rposition(|free| free.bytes >= padded) {
+            let old = &self.free[at].path;
+            self.disk.rename(old, path).map_err(DiskError::at("rename", old))?;
             return Ok(self.free.remove(at).bytes);
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);

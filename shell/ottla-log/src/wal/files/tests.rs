@@ -78,3 +78,22 @@ fn files_of_an_earlier_session_are_recycled() {
     files.write(&[1; PAGE], 9_000).unwrap();
     assert_eq!(files.used_bytes(), FILE);
 }
+
+/// Goal: a free file has the name of the next one, but is too short for its first group. The file that replaces it is in
+/// use, so it must not be removed or recycled as the free one.
+#[test]
+fn a_file_in_use_never_counts_as_free() {
+    for lengths in [&[SHORT][..], &[SHORT, FILE]] {
+        let disk = SimDisk::new(1);
+        let mut files = new(&disk);
+        let made = lengths.iter().zip([9_000, 5]).map(|(length, lsn)| {
+            let path = PathBuf::from("/wal").join(super::file_name(lsn));
+            allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
+            path
+        });
+        files.adopt(made.collect()).unwrap();
+        files.write(&vec![1; SHORT as usize + PAGE], 9_000).unwrap();
+        files.shed();
+        assert_eq!(sizes(&disk), [files.used_bytes()], "{lengths:?}");
+    }
+}
