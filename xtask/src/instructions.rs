@@ -72,8 +72,18 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 
 fn build() -> Result<PathBuf, String> {
     let status = Command::new("cargo")
-        // With the binary, so that both use one build of the libraries.
-        .args(["build", "--release", "--locked", "-p", "hot-paths", "-p", "ottla"])
+        // With the features of the binary, so that both use one build of the libraries.
+        .args([
+            "build",
+            "--release",
+            "--locked",
+            "-p",
+            "hot-paths",
+            "-p",
+            "ottla",
+            "--bin",
+            "hot-paths",
+        ])
         .current_dir(source::root())
         .status()
         .map_err(|error| format!("cargo: {error}"))?;

@@ -31,6 +31,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
                           compare our messages with those of Apache Kafka's own serializers
   compatible [--release COMMIT]
                           compare the public API of the client crate with that of a release
+  released COMMIT         build the binary of a release, and print its path
   verify [--quick]        run the checks of CI: fmt, clippy, deny, tidy, tests; changes no file
   fix                     format, apply clippy's suggestions, regenerate code
   conformance [CLIENT...] [--against HOST:PORT] [--binary PATH]
@@ -66,6 +67,7 @@ fn main() -> ExitCode {
         Some("codegen") => codegen::run(rest.iter().any(|a| a == "--check")),
         Some("compatible") => compatible::run(rest),
         Some("oracle") => oracle::run(rest),
+        Some("released") => released::run(rest),
         Some("verify") => verify::verify(rest.iter().any(|a| a == "--quick")),
         Some("fix") => verify::fix(),
         Some("conformance") => conformance::run(rest),

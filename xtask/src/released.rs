@@ -6,6 +6,13 @@ use std::process::{Command, Stdio};
 use crate::source;
 use crate::torture::node::target;
 
+/// `cargo xtask released`: builds a release ahead of the tasks that need it.
+pub(crate) fn run(args: &[String]) -> Result<(), String> {
+    let [release] = args else { return Err("usage: cargo xtask released COMMIT".to_string()) };
+    println!("{}", binary(release)?.display());
+    Ok(())
+}
+
 /// The binary at this path, or that of a commit, which is built once and kept beside the other builds.
 pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     let path = Path::new(release);
@@ -22,6 +29,8 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     println!("building the release {release}");
     let status = Command::new("cargo")
         .args(["build", "--quiet", "--locked", "-p", "ottla"])
+        // The build takes far longer than the runs.
+        .args(["--config", "profile.dev.package.\"*\".opt-level=0"])
         .env("CARGO_TARGET_DIR", home.join("target"))
         .current_dir(&source)
         .status()
