@@ -1,14 +1,15 @@
 //! The work of one life: opens the data directory, and appends, reads and deletes in its topics.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_env::sim::Random;
 use ottla_log::{
-    AppendError, AppendOptions, BatchOrigin, DataDir, PartitionLog, ReadError, ReadOptions,
-    TopicIdPartition,
+    AppendError, AppendOptions, BatchOrigin, DataDir, OpenError, PartitionLog, ReadError,
+    ReadOptions, TopicIdPartition,
 };
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchBuilder, BatchOptions, batches, records, set_base_offset, verify_crc,
@@ -81,19 +82,28 @@ pub(super) fn read_back<E: Env>(
     sender: oneshot::Sender<Result<usize, String>>,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        let answer = open(&env, &job).and_then(|data_dir| {
-            for log in data_dir.partitions().iter().filter(|_| !job.is_damaged()) {
-                job.wrong.lock().extend(files::judge(&env, &job.options.path, log));
+        let answer = match DataDir::open(env.clone(), job.options.clone()) {
+            Ok((data_dir, _)) => {
+                for log in data_dir.partitions().iter().filter(|_| !job.is_damaged()) {
+                    job.wrong.lock().extend(files::judge(&env, &job.options.path, log));
+                }
+                inspect(&job, &data_dir)
             }
-            inspect(&job, &data_dir)
-        });
+            // A flipped bit in a header hides the later batches of a segment. A start must not go on without them.
+            Err(OpenError::Corrupt { .. }) if job.is_flipped.load(Ordering::Relaxed) => Ok(0),
+            Err(error) => Err(unopened(&error)),
+        };
         let _ = sender.send(answer);
     }
 }
 
 fn open<E: Env>(env: &E, job: &LogLifeJob) -> Result<DataDir<E>, String> {
     let opened = DataDir::open(env.clone(), job.options.clone());
-    Ok(opened.map_err(|error| format!("the data directory cannot be opened: {error}"))?.0)
+    Ok(opened.map_err(|error| unopened(&error))?.0)
+}
+
+fn unopened(error: &OpenError) -> String {
+    format!("the data directory cannot be opened: {error}")
 }
 
 /// Compares every log with its model.
