@@ -245,7 +245,11 @@ impl<E: Env> PartitionLog<E> {
             let opened = Segment::open(empty.clone(), &saved, source, &config);
             opened.ok().and_then(Result::ok)
         });
-        let segment = match opened.filter(|segment| segment.size() == record.size) {
+        // A roll writes these files once more, so a crash may have left a part of the time index.
+        let fits = |segment: &Segment| {
+            segment.size() == record.size && segment.max_timestamp() == record.max_timestamp
+        };
+        let segment = match opened.filter(fits) {
             Some(segment) => segment,
             None => {
                 let recovered = recover(empty, source, &config, |_, _, _| {});

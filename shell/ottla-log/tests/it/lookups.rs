@@ -1,8 +1,10 @@
 //! Goal: lookups and retries return the offsets and timestamps of existing records.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_env::{Disk, Env};
 use ottla_log::config::TimestampKind;
 use ottla_log::{AppendOptions, DataDir, LogConfig, PartitionLog};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
@@ -117,6 +119,37 @@ fn a_batch_larger_than_a_write_ahead_file_is_kept() {
             }
             assert!(values(&partition) == expected, "round {round}");
             if round == 0 { dir.abandon().await } else { dir.close().await }
+        }
+    });
+}
+
+/// Goal: a roll writes the saved indexes once more. If a crash leaves the time index empty, lookups still find the first
+/// record of a time.
+#[test]
+fn a_time_index_that_a_crash_has_emptied_is_made_again() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let config = LogConfig { index_interval_bytes: 100, ..LogConfig::default() };
+        let open = || {
+            let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
+            let partition = dir.create_partition(&id("t", 1, 0), config.clone()).unwrap();
+            (dir, partition)
+        };
+        for timestamps in [&[10, 90, 20, 30][..], &[40, 50]] {
+            let (dir, partition) = open();
+            // A lookup loads the indexes.
+            partition.offset_for_timestamp(0, i64::MAX).unwrap();
+            for time in timestamps {
+                let records = batch(&[&[7; 200]], *time);
+                partition.append(records, &AppendOptions::client(0, 100)).unwrap();
+            }
+            env.sleep(Duration::from_secs(3)).await;
+            let found = partition.offset_for_timestamp(80, i64::MAX).unwrap();
+            assert_eq!(found.map(|found| (found.offset, found.timestamp)), Some((1, 90)));
+            dir.close().await;
+            let index = Path::new("/data/t-0/00000000000000000000.timeindex");
+            env.disk().replace_file(index, &[]).unwrap();
         }
     });
 }
