@@ -52,6 +52,7 @@ use linger::Linger;
 use pace::Pace;
 use positions::WalPositions;
 use staging::{Staging, StagingLimits};
+use step::FailedGroup;
 use waiters::Waiters;
 use ways::Ways;
 use write::{FileFacts, WriterSignals};
@@ -94,6 +95,8 @@ pub(crate) struct Wal<E: Env> {
     stored_bytes_min: usize,
     /// Only the task that holds `files` uses it.
     large_steps: Mutex<LargeSteps>,
+    /// Likewise.
+    failed_group: Mutex<Option<FailedGroup>>,
     ways: Ways,
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
@@ -145,6 +148,7 @@ impl<E: Env> Wal<E> {
             assembler: Mutex::new(Assembler::new(session, limits.boundary)),
             stored_bytes_min,
             large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
+            failed_group: Mutex::default(),
             ways: Ways::new(options.stored_bytes_min.is_some() || options.flush == FlushMode::None),
             linger: Mutex::default(),
             files: Mutex::new(files),

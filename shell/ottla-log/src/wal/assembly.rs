@@ -27,6 +27,8 @@ pub(super) enum Reference {
     OpenEnd,
     /// An earlier entry has said so.
     Known,
+    /// The same in a group that is retried. A checkpoint may have passed that entry since, so later groups cannot rely on it.
+    KnownOnce,
 }
 
 /// A partition whose records lie in segments.
@@ -179,7 +181,7 @@ fn stored_head(append: &EntryHead, reference: Reference, records: &[u8]) -> Entr
     let extra = match reference {
         Reference::Exact => end_offset(records).expect("staged batches are whole"),
         Reference::OpenEnd => OPEN_END,
-        Reference::Known => return anonymous(),
+        Reference::Known | Reference::KnownOnce => return anonymous(),
     };
     EntryHead { kind: EntryKind::Stored, extra, ..*append }
 }

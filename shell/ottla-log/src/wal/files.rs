@@ -240,8 +240,8 @@ impl<D: Disk> WalFiles<D> {
 
     /// Makes sure that the file `path` exists and has room for a group of `padded` bytes. Returns its size.
     fn obtain(&mut self, path: &Path, padded: u64) -> Result<u64, DiskError> {
-        // An earlier attempt may have made this file, for a smaller group. It leaves the list even if another file must
-        // replace it, because a later use of its name would destroy that one.
+        // An earlier attempt or session may have made this file. It leaves the list even if it is too short, because a
+        // later use of its name would destroy the file that replaces it.
         if let Some(at) = self.free.iter().position(|free| free.path == path) {
             let made = self.free.remove(at);
             if made.bytes >= padded {

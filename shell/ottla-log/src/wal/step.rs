@@ -25,12 +25,25 @@ const STEP_BYTES_MAX: usize = 8 << 20;
 
 type StoredPartitions = SmallVec<[StoredPartition; 4]>;
 
+/// The content of a group whose write failed. The file may have the group all the same, so the retry must not differ: a
+/// larger group could go to the next file, and a recovery would find both.
+pub(super) struct FailedGroup {
+    /// Size of its runs in the staging buffers.
+    staged_bytes: usize,
+    stored: StoredPartitions,
+}
+
 impl<E: Env> Wal<E> {
     /// Writes the oldest staged entries.
     pub(super) fn write_step(&self, files: &mut WalFiles<E::Disk>) -> WriteOutcome {
         // This check comes first: a failed write has taken its run out of the queue, so the next run would leave a gap.
         if self.has_ended() {
             return WriteOutcome::Failed;
+        }
+        let failed = if self.is_stalled() { self.failed_group.lock().take() } else { None };
+        if let Some(FailedGroup { staged_bytes, stored }) = failed {
+            let runs = self.staging.lock().take_runs(self.known_durable(), staged_bytes);
+            return self.write_runs(files, runs, &stored);
         }
         let runs = self.staging.lock().take_runs(self.known_durable(), STEP_BYTES_MAX);
         if runs.is_empty() {
@@ -75,6 +88,7 @@ impl<E: Env> Wal<E> {
         if !assembler.skip(&runs, stored) {
             let (group, start_lsn) = assembler.assemble(&runs, stored, self.known_durable());
             if let Some(stopped) = self.write_group(files, group, start_lsn) {
+                self.note_failed(&runs, stored);
                 self.staging.lock().put_back(runs);
                 return stopped;
             }
@@ -89,6 +103,7 @@ impl<E: Env> Wal<E> {
         let mut runs = runs.into_iter();
         while let Some(run) = runs.next() {
             if let Some(stopped) = self.write_group(files, run.group(), run.start_lsn) {
+                self.note_failed(std::slice::from_ref(&run), &[]);
                 self.staging.lock().put_back(std::iter::once(run).chain(runs).collect());
                 return stopped;
             }
@@ -97,6 +112,15 @@ impl<E: Env> Wal<E> {
             }
         }
         WriteOutcome::Done
+    }
+
+    fn note_failed(&self, runs: &[StagedRun], stored: &[StoredPartition]) {
+        let staged_bytes = runs.iter().map(|run| run.group().len()).sum();
+        let mut stored = StoredPartitions::from(stored);
+        for known in stored.iter_mut().filter(|one| one.reference == Reference::Known) {
+            known.reference = Reference::KnownOnce;
+        }
+        *self.failed_group.lock() = Some(FailedGroup { staged_bytes, stored });
     }
 
     /// Writes a group to the log's files. Returns why that failed, if it did.
@@ -141,7 +165,8 @@ impl<E: Env> Wal<E> {
         for run in runs {
             for joined in &run.partitions {
                 let at = stored.binary_search_by_key(&joined.number, |stored| stored.number);
-                joined.partition.became_durable(run.end_lsn, at.is_ok());
+                let is_stored = at.is_ok_and(|at| stored[at].reference != Reference::KnownOnce);
+                joined.partition.became_durable(run.end_lsn, is_stored);
             }
             self.note_durable(run.end_lsn);
         }

@@ -245,6 +245,71 @@ fn a_failed_sync_is_final_without_a_flush_of_each_write() {
     });
 }
 
+/// Goal: a write of the log reports an error although it was carried out, and more records come before its retry. With
+/// those, the group would not fit its file, and a recovery would find two groups for one position.
+#[test]
+fn a_retried_write_of_the_log_has_the_same_group() {
+    for earlier in 0..12 {
+        let sim = Sim::new(3);
+        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let options = DataDirOptions { stored_bytes_min: Some(1), ..small(Path::new("/data")) };
+        let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+        let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+        sim.block_on(async {
+            for number in 0..=earlier {
+                produce(&env, &dir, &partition, number).await;
+                env.sleep(Duration::from_secs(2)).await;
+            }
+            disk.plan(DiskFault::late(Errno::NoSpace).on(&[Call::Write]).at("/wal/").times(3));
+            partition.append(batch(&[b"retried"], 1), &AppendOptions::client(0, 1)).unwrap();
+            while disk.struck_calls() == 0 {
+                env.sleep(Duration::from_micros(100)).await;
+            }
+            // This partition has no folder yet, so the log must hold its records.
+            let other = dir.create_partition(&id("u", 2, 0), config()).unwrap();
+            for _ in 0..3 {
+                other.append(batch(&[&[7; 3000]], 1), &AppendOptions::client(0, 1)).unwrap();
+            }
+            partition.append(batch(&[b"later"], 1), &AppendOptions::client(0, 1)).unwrap();
+            dir.wait_durable(dir.staged()).await.unwrap();
+        });
+        assert!(reopened(&disk, &options) == values(&partition), "after {earlier} records");
+    }
+}
+
+/// Goal: with `flush=none`, a checkpoint comes between a failed write of the log and its retry. The log refers to the
+/// segments once more after it, so a killed process keeps the later records.
+#[test]
+fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
+    let sim = Sim::new(3);
+    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let options = DataDirOptions {
+        flush: FlushMode::None,
+        stored_bytes_min: Some(1),
+        ..small(Path::new("/data"))
+    };
+    let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+    let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+    sim.block_on(async {
+        for number in 0..3 {
+            produce(&env, &dir, &partition, number).await;
+            env.sleep(Duration::from_secs(2)).await;
+        }
+        disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Write]).at("/wal/").times(4));
+        let deferred = AppendOptions { defer_write: true, ..AppendOptions::client(0, 1) };
+        partition.append(batch(&[b"retried"], 1), &deferred).unwrap();
+        // This entry keeps the group from being skipped.
+        partition.assign_leader_epoch(1).unwrap();
+        dir.wait_durable(dir.staged()).await.unwrap();
+        let later = partition.append(batch(&[b"later"], 1), &AppendOptions::client(1, 1));
+        dir.wait_durable(later.unwrap().lsn).await.unwrap();
+    });
+    let sim = Sim::new(1);
+    let (found, _) =
+        DataDir::open(sim.node_on("n", disk.after(&LossPlan::kill())), options).unwrap();
+    assert!(values(&found.partitions()[0]) == values(&partition));
+}
+
 /// A disk of two MiB with a data directory.
 struct SmallDisk {
     sim: Sim,
