@@ -32,7 +32,13 @@ public class Connect {
     static final int KILLS = "1".equals(System.getenv("LONG")) ? 8 : 1;
     static final String RUN = Long.toHexString(System.nanoTime());
     static final String TOPIC = "file-" + RUN;
+    /** A multiple of the file source's batch of 2,000: the source holds back a few lines that follow a full batch. */
     static final int LINES = 20_000;
+    /**
+     * A killed worker may leave a transaction open in the topic of offsets. The next worker then waits until the broker aborts it
+     * (KAFKA-14091): 60 s for the timeout, and up to 10 s for the broker's next check. Apache Kafka takes as long.
+     */
+    static final long PATIENCE_MS = 180_000;
     static final HttpClient http = HttpClient.newHttpClient();
     static Path folder;
     static String rest;
@@ -89,9 +95,9 @@ public class Connect {
             startWorker();
         }
         List<String> lines = Files.readAllLines(source());
-        require(readTopic(lines.size()).equals(lines), "the topic differs from the file");
+        requireLines("the topic", readTopic(lines.size()), lines);
         until("the sink has all lines", () -> Files.readString(sink()).endsWith(lines.get(lines.size() - 1) + "\n"));
-        require(new ArrayList<>(new LinkedHashSet<>(Files.readAllLines(sink()))).equals(lines), "the copy lacks lines");
+        requireLines("the copy", new ArrayList<>(new LinkedHashSet<>(Files.readAllLines(sink()))), lines);
     }
 
     static void remove() throws Exception {
@@ -161,7 +167,7 @@ public class Connect {
         List<String> values = new ArrayList<>();
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.assign(List.of(new TopicPartition(TOPIC, 0)));
-            long deadline = System.currentTimeMillis() + 60_000;
+            long deadline = System.currentTimeMillis() + PATIENCE_MS;
             while (System.currentTimeMillis() < deadline) {
                 var records = consumer.poll(Duration.ofSeconds(1));
                 for (ConsumerRecord<String, String> record : records) values.add(record.value());
@@ -172,11 +178,19 @@ public class Connect {
     }
 
     static void until(String event, Condition condition) throws Exception {
-        long deadline = System.currentTimeMillis() + 90_000;
+        long deadline = System.currentTimeMillis() + PATIENCE_MS;
         while (!condition.holds()) {
             require(System.currentTimeMillis() < deadline, "not in time: " + event);
             Thread.sleep(50);
         }
+    }
+
+    /** Tells wrong lines from lines that have not arrived. */
+    static void requireLines(String name, List<String> found, List<String> lines) {
+        for (int at = 0; at < Math.min(found.size(), lines.size()); at++) {
+            require(found.get(at).equals(lines.get(at)), name + " has '" + found.get(at) + "' in place of '" + lines.get(at) + "'");
+        }
+        require(found.size() == lines.size(), name + " has " + found.size() + " lines, and the file " + lines.size());
     }
 
     static void require(boolean fact, String otherwise) {
