@@ -14,9 +14,11 @@ class Row:
 def most(durable, none=None):
     """Goal: at most these figures."""
     def met(k, w, n):
-        if w is None or (none is not None and n is None):
+        if w is None:
             return None
-        return w <= durable and (none is None or n <= none)
+        if w > durable or none is None:
+            return w <= durable
+        return None if n is None else n <= none
     return met
 
 
