@@ -134,7 +134,7 @@ fn stable() -> Result<(), String> {
     let status = Command::new("cargo")
         .args(["test", "--release", "--locked", "--no-default-features"])
         // The build takes far longer than the run.
-        .envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")])
+        .envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")])
         .current_dir(fuzz_dir())
         .status()
         .map_err(|error| format!("cargo: {error}"))?;
