@@ -39,6 +39,8 @@ pub struct EpochEnd {
 pub enum LeaderResponse {
     /// Records from the fetch offset on, or none yet.
     Records { high_watermark: i64, log_start: i64, is_empty: bool },
+    /// The leader's log starts at the fetch offset, inside a batch that begins below the end of our records.
+    Overlapping { log_start: i64 },
     /// The logs diverge below the fetch offset. `leaders` is the newest epoch that the leader has up to ours. `own` is
     /// the same epoch in our log, or the newest one before it.
     Diverging { leaders: EpochEnd, own: EpochEnd },
@@ -199,6 +201,10 @@ impl Follower {
         out: &mut Vec<FollowerAction>,
     ) {
         match answer {
+            LeaderResponse::Records { log_start, .. } if self.may_differ_below(log, log_start) => {
+                self.restart(log_start, out);
+            }
+            LeaderResponse::Overlapping { log_start } => self.restart(log_start, out),
             LeaderResponse::Records { high_watermark, log_start, is_empty } => {
                 (self.phase, self.backoffs) = (FollowerPhase::Fetching, 0);
                 if !is_empty {
@@ -222,6 +228,19 @@ impl Follower {
             }
             LeaderResponse::Refused => self.back_off(now_ms),
         }
+    }
+
+    /// Whether our log ends with records that nobody can check. A leader forgets the epochs below its log start, so it
+    /// cannot tell whether the uncommitted records of an earlier leader were its own. They may hold an open transaction.
+    fn may_differ_below(&self, log: &LogBounds, leaders_start: i64) -> bool {
+        leaders_start >= log.log_end
+            && log.high_watermark < log.log_end
+            && log.last_epoch != self.leader_epoch
+    }
+
+    fn restart(&mut self, at: i64, out: &mut Vec<FollowerAction>) {
+        self.phase = FollowerPhase::Busy;
+        out.push(FollowerAction::Restart { at });
     }
 
     fn back_off(&mut self, now_ms: i64) {

@@ -47,6 +47,29 @@ fn records_are_appended_before_the_high_watermark_rises() {
 }
 
 #[test]
+fn records_that_the_leader_cannot_check_are_dropped() {
+    let starts_at =
+        |log_start| LeaderResponse::Records { high_watermark: 30, log_start, is_empty: true };
+    let restart = vec![FollowerAction::Restart { at: 30 }];
+    let committed = LogBounds { high_watermark: 30, ..LOG };
+    let raised =
+        |to| vec![FollowerAction::RaiseHighWatermark(30), FollowerAction::RaiseLogStart(to)];
+    let table = [
+        (LOG, starts_at(30), restart.clone()),
+        (LOG, starts_at(29), raised(29)),
+        (LogBounds { last_epoch: 6, ..LOG }, starts_at(30), raised(30)),
+        (committed, starts_at(30), vec![FollowerAction::RaiseLogStart(30)]),
+        (committed, LeaderResponse::Overlapping { log_start: 30 }, restart),
+    ];
+    for (log, answer, expected) in table {
+        let (mut follower, mut out) = (follower(), Vec::new());
+        let point = follower.fetch_point(0, &log).unwrap();
+        follower.handle(0, &log, FollowerEvent::Answered { point, answer }, &mut out);
+        assert_eq!(out, expected, "{log:?}, {answer:?}");
+    }
+}
+
+#[test]
 fn delayed_responses_are_ignored() {
     let mut follower = follower();
     let answer = LeaderResponse::Diverging { leaders: end(3, 10), own: end(3, 10) };

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::records::BatchHeader;
 use ottla_replica::follower::{EpochEnd, FollowerAction, FollowerEvent, LeaderResponse};
 use ottla_replica::{FetchPoint, Follower, LogBounds};
 
@@ -82,8 +83,9 @@ impl<E: Env> HostedPartition<E> {
         };
         let before = follower.clone();
         let mut actions = Vec::new();
-        let event = FollowerEvent::Answered { point, answer: self.answer(found) };
-        follower.handle(now_ms, &self.bounds(), event, &mut actions);
+        let bounds = self.bounds();
+        let event = FollowerEvent::Answered { point, answer: self.answer(found, &bounds) };
+        follower.handle(now_ms, &bounds, event, &mut actions);
         let mut taken = AppliedFetch::default();
         for action in actions {
             if let Err(error) = self.carry_out_follower(action, found, follower, &mut taken) {
@@ -172,8 +174,13 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    fn answer(&self, found: &PartitionFetchResponse) -> LeaderResponse {
+    fn answer(&self, found: &PartitionFetchResponse, own: &LogBounds) -> LeaderResponse {
         match found {
+            PartitionFetchResponse::Records { records, log_start, .. }
+                if *log_start >= own.log_end && overlaps(records, own) =>
+            {
+                LeaderResponse::Overlapping { log_start: *log_start }
+            }
             PartitionFetchResponse::Records { records, high_watermark, log_start } => {
                 LeaderResponse::Records {
                     high_watermark: *high_watermark,
@@ -231,6 +238,12 @@ impl<E: Env> HostedPartition<E> {
             last_epoch: self.log.last_epoch().map_or(NO_EPOCH, |last| last.epoch),
         }
     }
+}
+
+/// Whether the first batch begins below the end of a log that has records.
+fn overlaps(records: &[u8], log: &LogBounds) -> bool {
+    log.log_start < log.log_end
+        && BatchHeader::parse(records).is_ok_and(|first| first.base_offset < log.log_end)
 }
 
 fn cut_of(action: FollowerAction) -> Option<Cut> {

@@ -7,10 +7,12 @@ use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla_protocol::messages::{DeleteRecordsRequest, ElectLeadersRequest};
+use ottla_protocol::messages::{DeleteRecordsRequest, ElectLeadersRequest, ProduceRequest};
+use ottla_protocol::records::BatchOptions;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::replication::{Cluster, NODES, TOPIC};
+use crate::replication::{Cluster, NODES, TOPIC, name, values};
+use crate::world::{batch, produce_request};
 
 const ROUNDS: i64 = 150;
 /// Before this round the election is delayed, from this round on the deletion.
@@ -88,6 +90,43 @@ fn delete_records_waits_for_eligible_replicas() {
         let answer = &answer.topics[0].partitions[0];
         assert_eq!((answer.error_code, answer.low_watermark), (0, 1));
     });
+}
+
+/// Goal: a former leader with uncommitted records rejoins, although its successor has deleted the offsets at which their
+/// logs differ. Method: the successor's log starts inside a batch, at or below the end of the former leader's.
+#[test]
+fn a_replica_rejoins_after_its_divergence_was_deleted() {
+    for uncommitted in [&["x"; 3][..], &["x"; 4]] {
+        let sim = Sim::new(37);
+        sim.block_on(async {
+            let mut cluster = Cluster::start(&sim).await;
+            cluster.create_topic(3, &[]).await;
+            let former = cluster.leader().await;
+            cluster.produce("first").await;
+            let others: Vec<String> = (0..NODES).filter(|at| *at != former).map(name).collect();
+            others.iter().for_each(|other| sim.cut(&name(former), other));
+            let records = batch(BatchOptions::default(), uncommitted);
+            let request = ProduceRequest { acks: 1, ..produce_request(TOPIC, records) };
+            let answer = cluster.client(former).await.call(9, &request).await;
+            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            cluster.cut_power(former);
+
+            cluster.produce("second").await;
+            let mut client = cluster.client(cluster.leader().await).await;
+            let kept = ["a", "b", "c", "d"];
+            let answer = client.produce(9, TOPIC, batch(BatchOptions::default(), &kept)).await;
+            assert_eq!((answer.error_code, answer.base_offset), (0, 2));
+            let answer = client.call(2, &delete_before(4)).await;
+            assert_eq!(answer.topics[0].partitions[0].low_watermark, 4);
+
+            others.iter().for_each(|other| sim.heal(&name(former), other));
+            cluster.restart(former).await;
+            cluster.partition(|now| now.isr_nodes.len() == NODES).await;
+            let fetched = cluster.fetch(former, 4).await;
+            assert_eq!(fetched.log_start_offset, 4);
+            assert_eq!(values(fetched.records.unwrap()), kept);
+        });
+    }
 }
 
 fn delete_before(offset: i64) -> DeleteRecordsRequest {
