@@ -49,7 +49,7 @@ pub use cold::ColdRead;
 use direct::DirectEndOf;
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
-pub(crate) use folder::set_folder_aside;
+pub(crate) use folder::{if_there, set_folder_aside};
 pub use moving::FormerRole;
 pub(crate) use replay::EntryError;
 pub use warm::{FileRun, Sendable};

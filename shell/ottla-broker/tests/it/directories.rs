@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_log::{DataDirOptions, DataDirs};
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
@@ -237,6 +238,44 @@ fn an_interrupted_move_continues_or_is_cancelled() {
             assert!(found == expected, "{} of {}", found.len(), expected.len());
         });
     }
+}
+
+/// Goal: a move ends with all records, also if the copy has dropped some that the original keeps. Method: delete records
+/// from the copy while its node is down.
+#[test]
+fn a_copy_that_lacks_the_first_records_begins_again() {
+    let sim = Sim::new(53);
+    sim.block_on(async {
+        let mut cluster = Cluster::start_in(&sim, "/a,/b").await;
+        cluster.create_topic(3, &[]).await;
+        cluster.configure(RATE, "40000").await;
+        let expected: Vec<String> =
+            (0..6).map(|at| format!("{at}{}", "x".repeat(40_000))).collect();
+        for value in &expected {
+            cluster.produce(value).await;
+        }
+        let moving = cluster.leader().await;
+        let to = other(&place(&cluster, moving).await.0);
+        assert_eq!(alter(&cluster, moving, to, TOPIC).await, ErrorCode::None);
+        while place(&cluster, moving).await.1.is_none_or(|behind| behind > 4) {
+            sim.sleep(Duration::from_millis(10)).await;
+        }
+        cluster.set_aside(moving).shutdown().await;
+        cluster.cut_power(moving);
+
+        let node_id = i32::try_from(moving + 1).unwrap();
+        let options = ["/a", "/b"]
+            .map(|path| DataDirOptions { node_id, ..DataDirOptions::new(Path::new(path)) });
+        let dirs = DataDirs::open(&sim.restart(&name(moving)), options.into(), false).unwrap();
+        assert_eq!(dirs.copies()[0].delete_records_before(1).unwrap().log_start, 1);
+        dirs.close().await;
+        drop(dirs);
+        cluster.cut_power(moving);
+
+        cluster.restart(moving).await;
+        until_moved(&sim, &cluster, moving, to).await;
+        assert!(cluster.values(moving, expected.len()).await == expected);
+    });
 }
 
 /// Goal: a copy replaces its replica only after the controller knows about it (KIP-858). If its disk failed earlier,

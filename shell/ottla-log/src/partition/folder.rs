@@ -201,7 +201,7 @@ pub(crate) fn set_folder_aside<D: Disk>(
 }
 
 /// Accepts that a file to rename or remove does not exist.
-fn if_there(done: std::io::Result<()>) -> std::io::Result<()> {
+pub(crate) fn if_there(done: std::io::Result<()>) -> std::io::Result<()> {
     match done {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         done => done,

@@ -211,6 +211,10 @@ impl<E: Env> PartitionLog<E> {
         if state.deleted || !state.is_configured || state.segments.list.is_empty() {
             return Ok(0);
         }
+        // A copy takes the log start of its original, whose segments may end at other offsets.
+        if state.role.copying.is_copy {
+            return Ok(0);
+        }
         if state.cleaning.is_busy() {
             self.note_expired();
             return Ok(0);

@@ -17,7 +17,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::flusher::{remove_deleted_folders, sync_all, write_checkpoint};
 use crate::kafka_dir::dir_name::{DirRole, parse};
-use crate::partition::{FlushError, PartitionLog};
+use crate::partition::{FlushError, PartitionLog, if_there};
 use crate::recovery::plan::RecoveryCase;
 use crate::recovery::stored::{EntryReplayError, StoredReplay};
 use crate::recovery::survey::Survey;
@@ -246,7 +246,8 @@ impl<E: Env> Replay<'_, E> {
             let deleted = parse(&entry.name).is_ok_and(|name| name.role == DirRole::Deleted);
             if entry.kind == FileKind::Dir && deleted {
                 let path = root.join(&entry.name);
-                disk.remove_dir_all(&path).map_err(DiskError::at("remove", &path))?;
+                // Clearing the folder of the same partition, below, may have removed this one already.
+                if_there(disk.remove_dir_all(&path)).map_err(DiskError::at("remove", &path))?;
                 self.written.note_folder(root);
             }
             if let Some(partition) = unwritten.get(&entry.name) {

@@ -6,10 +6,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Recording, Sim, SimDisk, SimEnv};
 use ottla_log::{
-    AppendOptions, BatchOrigin, DataDirOptions, DataDirs, PartitionLog, ReadOptions,
+    AppendOptions, BatchOrigin, DataDirOptions, DataDirs, LogConfig, PartitionLog, ReadOptions,
     TopicIdPartition,
 };
 
@@ -100,7 +102,7 @@ fn script(seed: u64) -> Script {
         }
         for _ in 0..2 {
             log = relocate(&mut script, &dirs, &log).await;
-            sim.sleep(std::time::Duration::from_millis(2500)).await;
+            sim.sleep(Duration::from_millis(2500)).await;
         }
         // One copy is given up, and another one is unfinished when the node stops.
         let other = dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
@@ -166,4 +168,54 @@ fn a_power_cut_at_any_moment_of_a_move_loses_nothing() {
         }
     }
     println!("{opened} states, {} effects", script.recording.len());
+}
+
+/// Goal: a copy keeps its records until it replaces the replica. With another log start, it could not do so.
+#[test]
+fn retention_leaves_a_copy_alone() {
+    let sim = Sim::new(22);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let soon = |options| DataDirOptions { retention_check_ms: 1000, ..options };
+        let dirs = DataDirs::open(&env, options().into_iter().map(soon).collect(), false).unwrap();
+        let log = dirs.create_partition(&of(), LogConfig { retention_ms: -1, ..config() }).unwrap();
+        log.lead(0).unwrap();
+        log.append(batch(&[b"old"], 100), &AppendOptions::client(0, 0)).unwrap();
+        let other = dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
+        let target = dirs.begin_copy(&log, other.directory_id()).unwrap();
+        target.follow(0);
+        copy(&dirs, &log, &target, usize::MAX).await;
+        target.advance_high_watermark(1);
+        target.set_config(LogConfig { retention_ms: 1000, ..config() });
+        sim.sleep(Duration::from_secs(10)).await;
+        assert_eq!(target.offsets().log_start, 0);
+        target.become_replica().unwrap();
+        sim.sleep(Duration::from_secs(10)).await;
+        assert_eq!(target.offsets().log_start, 1);
+    });
+}
+
+/// Goal: a start succeeds if a replica has left a directory and come back just before a crash. Then the directory has its
+/// deleted folder, and a new folder that no checkpoint knows.
+#[test]
+fn a_start_removes_both_folders_of_a_replica_that_came_back() {
+    let sim = Sim::new(23);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let dirs = DataDirs::open(&env, vec![small(Path::new("/a"))], false).unwrap();
+        let log = dirs.create_partition(&of(), config()).unwrap();
+        let appended = log.append(batch(&[b"kept"], 100), &AppendOptions::client(0, 0)).unwrap();
+        dirs.iter().next().unwrap().wait_durable(appended.lsn).await.unwrap();
+    });
+    let disk = sim.disk("n").after(&LossPlan::kill());
+    let unique = format!("{:032x}", u128::from_be_bytes(of().topic_id.0));
+    let deleted = format!("/a/t-0.{unique}-delete");
+    for folder in ["/a/t-0", &deleted] {
+        disk.create_dir_all(Path::new(folder)).unwrap();
+    }
+    let sim = Sim::new(1);
+    let env = sim.node_on("n", disk.clone());
+    let dirs = DataDirs::open(&env, vec![small(Path::new("/a"))], false).unwrap();
+    assert_eq!(values(&dirs.partitions()[0]), [&b"kept"[..]]);
+    assert!(!disk.try_exists(Path::new(&deleted)).unwrap());
 }

@@ -47,7 +47,11 @@ impl<E: Env> MoveDriver<E> {
             PartitionFetchResponse::Records { records, .. } => records.len(),
             _ => 0,
         };
-        let Some(taken) = self.take_in(copy, point, &found).await else { return CopyStep::Waits };
+        let taken = match restart_if_ahead(&copy.log, &original.log) {
+            Some(restart) => Some(restart),
+            None => self.take_in(copy, point, &found).await,
+        };
+        let Some(taken) = taken else { return CopyStep::Waits };
         let was_cut = taken.cut.is_some() || taken.asks_for_bounds;
         let mut mark = Mark::default();
         let place = copy.log.dir_index();
@@ -125,6 +129,17 @@ impl<E: Env> MoveDriver<E> {
             }
         }
     }
+}
+
+/// Begins a copy again if it has dropped records that its original keeps; it could never replace the original. A power
+/// cut can undo a deletion in the original's directory alone.
+fn restart_if_ahead<E: Env>(
+    copy: &log::PartitionLog<E>,
+    original: &log::PartitionLog<E>,
+) -> Option<AppliedFetch> {
+    let at = original.offsets().log_start;
+    let restart = AppliedFetch { cut: Some(Cut::Restart { at }), ..AppliedFetch::default() };
+    (copy.offsets().log_start > at).then_some(restart)
 }
 
 /// The response that a leader with this log would give to a fetch from `point`. `None` if the log cannot be read.
