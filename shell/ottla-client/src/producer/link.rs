@@ -110,8 +110,9 @@ impl<E: Env> TransactionLink<E> {
         self.has_begun.load(Ordering::Relaxed)
     }
 
-    /// Chooses the protocol of the next transaction.
-    pub(super) async fn begin(&self) {
+    /// Chooses the protocol of the next transaction. Returns whether that changes from the older to the newer one.
+    pub(super) async fn begin(&self) -> bool {
+        let was_newer = self.is_newer();
         let mut known = self.known.lock().await;
         known.partitions.clear();
         known.groups.clear();
@@ -123,6 +124,7 @@ impl<E: Env> TransactionLink<E> {
             let is_newer = connection.transaction_version() >= NEWER_PROTOCOL;
             self.is_newer.store(is_newer, Ordering::Relaxed);
         }
+        self.is_newer() && !was_newer
     }
 
     /// The version of Produce that belongs to the protocol of the open transaction.

@@ -120,9 +120,14 @@ impl<E: Env> TransactionWriter<E> {
     pub async fn begin(&mut self) -> Result<OpenTransaction<'_, E>> {
         let mut phase = self.state.phase.lock().await;
         self.state.end_last(&mut phase).await?;
+        let is_upgraded = self.state.link().begin().await && self.number > 0;
+        // The marker of the last transaction may be on its way. Records of the newer protocol do not wait for it, so in the
+        // same epoch they would share that transaction's outcome.
+        if let TransactionPhase::Ended { must_renew, .. } = &mut *phase {
+            *must_renew |= is_upgraded;
+        }
         self.state.renew_if_due(&mut phase).await?;
         self.number += 1;
-        self.state.link().begin().await;
         *phase = TransactionPhase::Open(self.number);
         drop(phase);
         Ok(OpenTransaction { writer: self, is_ended: false })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_client::{
-    ClientOptions, CommitError, Consumer, ConsumerOptions, CoordinatorKind, GroupProtocol,
+    Admin, ClientOptions, CommitError, Consumer, ConsumerOptions, CoordinatorKind, GroupProtocol,
     Isolation, OffsetSpec, Producer, ProducerOptions, ProducerRecord, TransactionOptions,
     TransactionWriter,
 };
@@ -74,6 +74,36 @@ fn only_committed_transactions_are_read() {
         write(&mut writer, "c").await.unwrap();
         writer.close().await.unwrap();
         assert_eq!(world.committed("t").await, [["a", "b", "c"], ["a", "b", "c"]]);
+    });
+}
+
+/// Goal: the first transaction of the newer protocol has another epoch than the last of the older one. Otherwise its
+/// records could be appended before that one's marker, and be committed with it.
+#[test]
+fn a_writer_raises_its_epoch_when_the_protocol_is_upgraded() {
+    World::run(6, 1, async |world| {
+        world.use_older_transactions().await;
+        world.create_topic("t", 2).await;
+        let epoch = async || {
+            let admin = Admin::new(world.client());
+            admin.describe_transaction(&Str::from("w")).await.unwrap().producer_epoch
+        };
+        let mut writer = writer(world, options("w")).await;
+        write(&mut writer, "a").await.unwrap();
+        write(&mut writer, "b").await.unwrap();
+        assert_eq!(epoch().await, 0);
+
+        // The client learns of the upgrade when it connects.
+        world.set_transaction_version(2).await;
+        world.reset_connections();
+        world.env.sleep(Duration::from_secs(1)).await;
+        let upgraded = writer.begin().await.unwrap();
+        assert_eq!(epoch().await, 1);
+        upgraded.send(record("t", 0, "aborted")).await.unwrap().await.unwrap();
+        upgraded.abort().await.unwrap();
+        write(&mut writer, "c").await.unwrap();
+        assert_eq!(epoch().await, 3, "each end raises the epoch, and nothing else does");
+        assert_eq!(world.committed("t").await[0], ["a", "b", "c"]);
     });
 }
 

@@ -131,10 +131,14 @@ impl World {
 
     /// Lets transactions use the older protocol.
     pub(crate) async fn use_older_transactions(&self) {
+        self.set_transaction_version(1).await;
+    }
+
+    pub(crate) async fn set_transaction_version(&self, level: i16) {
         let update = FeatureUpdateKey {
             feature: Str::from("transaction.version"),
-            max_version_level: 1,
-            upgrade_type: 2,
+            max_version_level: level,
+            upgrade_type: if level < 2 { 2 } else { 1 },
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };

@@ -108,11 +108,13 @@ impl<E: Env> TransactionalClient<E> {
     /// Prepares the next transaction. Returns false if there was no answer until `deadline`.
     pub(super) async fn begin(&mut self, wants_newer: bool, deadline: MonoTime) -> bool {
         self.added.clear();
-        self.versions = OLDER;
+        let before = std::mem::replace(&mut self.versions, OLDER);
         if wants_newer {
             let Some(level) = self.caller.feature(FEATURE).await else { return false };
             self.versions = if level >= NEWER_LEVEL { NEWER } else { OLDER };
         }
+        // As Java's producer does: in the same epoch, the records could overtake the last transaction's marker.
+        self.needs_epoch |= before == OLDER && self.versions == NEWER;
         !self.needs_epoch || self.init(deadline).await
     }
 
