@@ -26,8 +26,8 @@ struct MemberSession<E: Env> {
     /// Instance id of a static member, which keeps its partitions even with a new member id.
     instance: Option<String>,
     consumer: Consumer<E>,
-    /// Generation and partitions that were last noted.
-    noted: (i32, BTreeSet<TopicPartition>),
+    /// Member id, generation and partitions that were last noted.
+    noted: (String, i32, BTreeSet<TopicPartition>),
     /// Next offset to commit, for partitions with uncommitted records.
     read: BTreeMap<TopicPartition, i64>,
 }
@@ -64,7 +64,7 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random,
             random: Random::new(random.next_u64()),
             who: format!("m{number}.{session}"),
             instance,
-            noted: (-1, BTreeSet::new()),
+            noted: (String::new(), -1, BTreeSet::new()),
             read: BTreeMap::new(),
         };
         session.run().await;
@@ -109,11 +109,11 @@ impl<E: Env> MemberSession<E> {
         let _ = self.consumer.close().await;
     }
 
-    /// Notes the assignment, if it or the generation has changed.
+    /// Notes the assignment, if it or the membership has changed. A static member can join again in the same generation.
     fn note_assignment(&mut self) {
         let (member, generation) = self.consumer.membership();
         let owned: BTreeSet<TopicPartition> = self.consumer.assignment().cloned().collect();
-        if self.noted == (generation, owned.clone()) {
+        if self.noted == (member.to_string(), generation, owned.clone()) {
             return;
         }
         let (now, diary) = (self.env.now(), &self.setup.diary);
@@ -128,7 +128,7 @@ impl<E: Env> MemberSession<E> {
                 diary.note(now, &self.who, what);
             }
         }
-        self.noted = (generation, owned);
+        self.noted = (member.to_string(), generation, owned);
     }
 
     async fn commit(&mut self) {
