@@ -218,7 +218,9 @@ impl<E: Env> PartitionLog<E> {
             let mut guard = self.state.lock();
             let state = &mut *guard;
             let flushed_end = state.offsets.flushed_end;
-            if flushed_end >= end || state.tail.from(flushed_end).next().is_none() {
+            // Compaction and truncation leave gaps between offsets, so the next batch may begin at or after `end`.
+            let next = state.tail.from(flushed_end).next().map(|batch| batch.base_offset);
+            if flushed_end >= end || next.is_none_or(|next| next >= end) {
                 return Ok(None);
             }
             if !state.file_work.has_folder {

@@ -73,8 +73,8 @@ fn a_real_file_has_what_both_kinds_of_writes_gave_it() {
 pub(crate) struct Written {
     pub(crate) sim: Sim,
     env: SimEnv,
-    dir: DataDir<SimEnv>,
-    log: Arc<PartitionLog<SimEnv>>,
+    pub(crate) dir: DataDir<SimEnv>,
+    pub(crate) log: Arc<PartitionLog<SimEnv>>,
 }
 
 impl Written {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_log::{DataDirOptions, LogConfig};
+use ottla_log::{AppendOptions, BatchOrigin, DataDirOptions, LogConfig};
 
 use crate::direct::Written;
+use crate::world::batch;
 
 fn written() -> Written {
     let options =
@@ -24,6 +25,24 @@ fn a_flush_is_spread_over_time() {
     }
     assert!(most < 1_000_000, "{most} bytes at once");
     assert!(at.file_bytes() > 40_000_000, "{} bytes are flushed", at.file_bytes());
+}
+
+/// Goal: a piece of a flush may end in a gap between offsets, as a follower of a compacted topic has them.
+#[test]
+fn a_flush_in_pieces_passes_gaps() {
+    let at = written();
+    at.log.follow(0);
+    let fetched = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    let mut bytes = at.file_bytes();
+    for number in 1..=100_i64 {
+        let mut records = batch(&[&[7; 30_000]], 100).to_vec();
+        records[..8].copy_from_slice(&(10 * number).to_be_bytes());
+        bytes += records.len() as u64;
+        let appended = at.log.append(records.into(), &fetched).unwrap();
+        at.sim.block_on(at.dir.wait_durable(appended.lsn)).unwrap();
+    }
+    at.sim.advance(Duration::from_secs(12));
+    assert_eq!(at.file_bytes(), bytes, "one segment has all batches");
 }
 
 /// Goal: a large append goes straight to its segment only if few earlier records must go there with it.
