@@ -8,7 +8,7 @@ use ottla_client::{Admin, Isolation, NewTopic, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_env::sim::{Random, SimEnv};
 use ottla_judge::What;
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{
     FLEETING, GROWING, GROWN_MAX, RETRY, STEADY, SwarmSetup, TRIMMED, connect, pause, place,
@@ -52,16 +52,21 @@ pub(super) async fn recreate(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Ra
             Ok(()) => true,
             Err(error) => error.code() == Some(ErrorCode::UnknownTopicOrPartition),
         };
-        if deleted {
-            setup.diary.note(env.now(), who, What::TopicDeleted { topic, id: "" });
+        if !deleted {
+            // The old topic may still exist. Either way, the current one counts as new.
+            if !settle(&env, &setup, &admin, who).await {
+                return;
+            }
+            continue;
         }
+        setup.diary.note(env.now(), who, What::TopicDeleted { topic, id: "" });
         if !settle(&env, &setup, &admin, who).await {
             return;
         }
     }
 }
 
-/// Creates `FLEETING` anew, and notes its id. Returns false if the run stopped meanwhile.
+/// Creates `FLEETING` if it does not exist, and notes its id. Returns false if the run stopped meanwhile.
 async fn settle<E: Env>(env: &E, setup: &SwarmSetup, admin: &Admin<E>, who: &str) -> bool {
     let new = NewTopic::new(FLEETING).partitions(1);
     loop {
@@ -70,11 +75,7 @@ async fn settle<E: Env>(env: &E, setup: &SwarmSetup, admin: &Admin<E>, who: &str
             |error: &ottla_client::Error| error.code() == Some(ErrorCode::TopicAlreadyExists);
         let id = match made {
             Ok(id) => Some(id),
-            // Only a creation tells the id for sure: a broker with stale metadata reports that of the deleted topic.
-            Err(error) if exists(&error) => match admin.delete_topic(&Str::from(FLEETING)).await {
-                Ok(()) => continue,
-                Err(_) => None,
-            },
+            Err(error) if exists(&error) => id_of(admin, FLEETING).await,
             Err(_) => None,
         };
         if let Some(id) = id {
@@ -88,6 +89,11 @@ async fn settle<E: Env>(env: &E, setup: &SwarmSetup, admin: &Admin<E>, who: &str
         }
         env.sleep(RETRY).await;
     }
+}
+
+/// A topic's id, as reported by a broker.
+pub(super) async fn id_of<E: Env>(admin: &Admin<E>, name: &'static str) -> Option<Uuid> {
+    admin.describe_topic(&Str::from(name)).await.ok().map(|topic| topic.id)
 }
 
 /// Adds partitions to `GROWING` or changes a setting, until the run stops.
