@@ -234,10 +234,6 @@ plants! {
     AheadKept: "KAFKA-9835 and similar: records beyond the log end",
     /// Recovery removes expired segments before the new checkpoint is durable.
     ExpiredInRecovery: "a recovery that was itself interrupted ended in another state",
-    /// A direct write does not read the bytes that were written to its first page through the page cache.
-    LastPageStale: "open(2): direct writes mixed with the page cache",
-    /// A segment keeps the zeroes behind its last direct write.
-    ZeroesKept: "Kafka's log.preallocate: a segment that was not trimmed",
     /// A new empty log replaces one on a disk that is missing at startup.
     EmptyForMissing: "KIP-858, KIP-112: a replica of a missing directory created again elsewhere",
     /// Markers are written before the decision to commit or abort is durable.

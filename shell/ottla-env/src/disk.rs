@@ -166,12 +166,6 @@ pub trait Disk: Clone + Send + Sync + 'static {
         LARGE_WRITE_BYTES
     }
 
-    /// Makes all writes of segments with at least this many bytes bypass the page cache. Only a simulated disk does
-    /// so: with `None`, the load and the readers decide.
-    fn direct_write_bytes(&self) -> Option<usize> {
-        None
-    }
-
     /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
     /// uses a simulated disk.
     fn is_shared(&self) -> bool {
@@ -316,17 +310,6 @@ pub trait File: Send + Sync + 'static {
     }
     /// Whether reads and writes bypass the page cache.
     fn is_direct(&self) -> bool;
-    /// Opens the same file once more, for writes that bypass the page cache. Reads and syncs through this handle
-    /// cover them. `None` if the file system does not promise that.
-    ///
-    /// # Errors
-    /// Those of open(2).
-    fn reopen_direct(&self) -> io::Result<Option<Self>>
-    where
-        Self: Sized,
-    {
-        Ok(None)
-    }
     /// Starts writing a range to the disk without waiting for it. Used to limit the dirty pages in
     /// the page cache.
     ///

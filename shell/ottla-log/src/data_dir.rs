@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::{CopyState, encode_name};
 use crate::config::LogConfig;
-use crate::direct::DirectWrites;
 use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::flusher::{Flusher, run_retention};
@@ -131,7 +130,6 @@ impl<E: Env> DataDir<E> {
         let wal = Arc::new(Wal::new(env.clone(), &options, session, begin.start_lsn));
         let handles = Handles::new(env.disk().clone(), options.handles_max);
         let volume = Arc::new(Volume {
-            direct: DirectWrites::new(&env, &options, start_lsn),
             env,
             options,
             directory_id,
@@ -451,11 +449,6 @@ impl<E: Env> DataDir<E> {
     /// The same writes by their time in microseconds, and by their size in bytes.
     pub fn write_spread(&self) -> (ottla_env::BucketCounts, ottla_env::BucketCounts) {
         self.inner.volume.wal.write_spread()
-    }
-
-    /// Bytes of batches that were written past the page cache since the start.
-    pub fn direct_bytes(&self) -> u64 {
-        self.inner.volume.direct.written_bytes()
     }
 
     /// Memory of the staging buffers that hold records.

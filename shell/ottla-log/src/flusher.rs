@@ -205,7 +205,7 @@ impl<E: Env> Flusher<E> {
         {
             return DueWork::Flush;
         }
-        let has_work = unflushed > 0 || has_deleted || self.volume.direct.is_in_use();
+        let has_work = unflushed > 0 || has_deleted;
         if is_old && has_work { DueWork::Flush } else { DueWork::Nothing }
     }
 
@@ -439,7 +439,6 @@ impl<E: Env> Flusher<E> {
         }
         self.evict(wal.flushed(), 0);
         self.volume.wal.shed();
-        self.volume.direct.shed();
         self.is_memory_freed = true;
     }
 

@@ -19,8 +19,6 @@ pub mod fault;
 mod trouble;
 mod open_file;
 mod handles;
-mod bypass;
-mod direct;
 mod unsynced;
 mod wal;
 mod checkpoint;

@@ -90,9 +90,6 @@ pub struct DataDirOptions {
     /// If a partition has at least this many bytes in a write, they go straight to its segment. With `flush=none`, all
     /// records do, unless this is `usize::MAX`. `None` asks the disk.
     pub stored_bytes_min: Option<usize>,
-    /// Writes of segments with at least this many bytes bypass the page cache, except with `flush=none`. With `None`,
-    /// the load, the disk and the readers decide.
-    pub direct_bytes_min: Option<usize>,
     /// Size of one staging buffer.
     pub buffer_bytes: usize,
     /// Limit for all staging buffers. Recent records are also read from them.
@@ -127,7 +124,6 @@ impl DataDirOptions {
             reserve_bytes: 32 << 20,
             group_bytes: 1 << 20,
             stored_bytes_min: None,
-            direct_bytes_min: None,
             buffer_bytes: 4 << 20,
             buffer_budget_bytes: 48 << 20,
             flush_bytes: 32 << 20,

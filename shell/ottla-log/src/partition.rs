@@ -8,7 +8,6 @@
 mod append;
 mod cleaning;
 mod cold;
-mod direct;
 mod flush;
 mod folder;
 mod lookup;
@@ -46,7 +45,6 @@ pub(crate) use state::{Replacement, ReplacementStage};
 pub use cleaning::CleaningNeed;
 pub(crate) use cleaning::RoundStart;
 pub use cold::ColdRead;
-use direct::DirectEndOf;
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
 pub(crate) use folder::{if_there, set_folder_aside};
@@ -89,8 +87,6 @@ pub struct PartitionLog<E: Env> {
     files: Mutex<Lazy<Unsynced>>,
     /// Saves a look-up for each small write. Only used with `files` held.
     recent: Mutex<Option<Box<RecentFile<E::Disk>>>>,
-    /// No other lock is taken while this one is held.
-    direct: Mutex<DirectEndOf<E>>,
 }
 
 impl<E: Env> PartitionLog<E> {
@@ -120,8 +116,7 @@ impl<E: Env> PartitionLog<E> {
     ) -> Arc<PartitionLog<E>> {
         state.offsets.check();
         let (state, files) = (Mutex::new(state), Mutex::new(Lazy::new()));
-        let (recent, direct) = (Mutex::new(None), Mutex::new(None));
-        Arc::new(PartitionLog { id, number, volume, state, files, recent, direct })
+        Arc::new(PartitionLog { id, number, volume, state, files, recent: Mutex::new(None) })
     }
 
     /// The topic and index of the partition.
@@ -163,7 +158,7 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<ReadOutcome<E>, ReadError> {
-        if let Some(slices) = read_memory(&mut self.state.lock(), from, options)? {
+        if let Some(slices) = read_memory(&self.state.lock(), from, options)? {
             return Ok(ReadOutcome::Hot(slices));
         }
         Ok(ReadOutcome::Cold(ColdRead::new(self.clone(), from, *options)))
@@ -330,7 +325,7 @@ impl<E: Env> PartitionLog<E> {
 
 /// Answers a read from memory. `None` if the records are in segments.
 fn read_memory(
-    state: &mut LogState,
+    state: &LogState,
     from: i64,
     options: &ReadOptions,
 ) -> Result<Option<Slices>, ReadError> {
@@ -346,12 +341,9 @@ fn read_memory(
         return Ok(Some(Slices::empty(from)));
     }
     if state.tail.start_offset().is_some_and(|start| start <= from) {
-        // Only followers read above the high watermark.
-        state.readers.has_consumed |= upper <= state.offsets.high_watermark;
         let (max_bytes, min_one) = (options.max_bytes, options.min_one_batch);
         return Ok(Some(state.tail.read(from, upper, max_bytes, min_one)));
     }
-    state.readers.has_read_files = true;
     Ok(None)
 }
 

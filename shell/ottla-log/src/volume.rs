@@ -10,7 +10,6 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use parking_lot::{Mutex, RwLock};
 
-use crate::direct::DirectWrites;
 use crate::error::{DiskError, SYNC};
 use crate::handles::Handles;
 use crate::options::{DataDirOptions, TopicIdPartition};
@@ -54,7 +53,6 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) directory_id: Uuid,
     pub(crate) wal: Arc<Wal<E>>,
     pub(crate) handles: Handles<E::Disk>,
-    pub(crate) direct: DirectWrites,
     /// Numbers of partitions that must be flushed, in the order of their first new batch.
     pub(crate) dirty: Mutex<Vec<u64>>,
     pub(crate) deleted_folders: Mutex<Vec<DeletedFolder>>,

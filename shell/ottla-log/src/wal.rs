@@ -27,7 +27,6 @@ mod scan;
 mod staging;
 mod step;
 mod waiters;
-mod ways;
 mod write;
 
 use std::path::PathBuf;
@@ -54,7 +53,6 @@ use positions::WalPositions;
 use staging::{Staging, StagingLimits};
 use step::FailedGroup;
 use waiters::Waiters;
-use ways::Ways;
 use write::{FileFacts, WriterSignals};
 
 pub(crate) use assembly::end_offset;
@@ -97,7 +95,6 @@ pub(crate) struct Wal<E: Env> {
     large_steps: Mutex<LargeSteps>,
     /// Likewise.
     failed_group: Mutex<Option<FailedGroup>>,
-    ways: Ways,
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
     file_facts: FileFacts,
@@ -149,7 +146,6 @@ impl<E: Env> Wal<E> {
             stored_bytes_min,
             large_steps: Mutex::new(LargeSteps::new(stored_bytes_min)),
             failed_group: Mutex::default(),
-            ways: Ways::new(options.stored_bytes_min.is_some() || options.flush == FlushMode::None),
             linger: Mutex::default(),
             files: Mutex::new(files),
             file_facts: FileFacts::default(),

@@ -281,7 +281,7 @@ catalogue! {
         COMMIT_TIME: Histogram[dir] = "ottla_wal_commit_seconds";
         /// Size of one group commit in the write-ahead log.
         COMMIT_BYTES: Histogram[dir] = "ottla_wal_commit_bytes";
-        /// Bytes of batches that were written to segments past the page cache.
+        /// Always 0: all writes of segments go through the page cache.
         DIRECT_BYTES: Counter[dir] = "ottla_segment_direct_bytes_total";
         /// Size of the data directory's file system.
         DISK_SIZE: Gauge[dir] = "ottla_disk_size_bytes";

@@ -101,7 +101,7 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
             .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().1, 9..25, 1.0));
     });
     page.family(m::DIRECT_BYTES, |page| {
-        dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.direct_bytes()));
+        dirs.iter().for_each(|(path, _)| page.row(&[path], 0_u64));
     });
     page.family(m::DISK_REFUSES, |page| {
         dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.takes_no_records()));

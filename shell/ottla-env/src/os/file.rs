@@ -6,7 +6,7 @@
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -244,20 +244,6 @@ impl File for OsFile {
 
     fn is_direct(&self) -> bool {
         self.direct.load(Ordering::Relaxed)
-    }
-
-    fn reopen_direct(&self) -> io::Result<Option<OsFile>> {
-        if !uninterrupted(|| stable::mixes_direct(&self.file))? {
-            return Ok(None);
-        }
-        // The file's own name may belong to another file by now.
-        let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
-        let file = match watched(|| fs::OpenOptions::new().write(true).open(&path)) {
-            // /proc is not mounted.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
-        Ok(stable::set_direct(&file).then(|| OsFile::new(file, true, false)))
     }
 
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()> {

@@ -15,8 +15,6 @@ const DIRECT_ALIGNMENT: StatxFlags = StatxFlags::from_bits_retain(0x2000);
 const FUSE: i64 = 0x6573_5546;
 /// 9p, which does not forward O_DSYNC.
 const NINE_P: i64 = 0x0102_1997;
-const EXT4: i64 = 0xef53;
-const XFS: i64 = 0x5846_5342;
 
 /// Sets O_DIRECT if the disk accepts our alignment. Returns whether it is set. Done after the open:
 /// if O_DIRECT made an open with O_CREAT fail, the new file would stay behind.
@@ -34,12 +32,6 @@ pub(super) fn clear_direct(file: &File) -> bool {
 /// Whether the file system ignores O_DSYNC, so that each write needs a sync.
 pub(super) fn ignores_dsync(file: &File) -> bool {
     fstatfs(file).is_ok_and(|found| matches!(found.f_type, FUSE | NINE_P))
-}
-
-/// Whether direct writes and the page cache may be used for one file at the same time. Network file systems and those
-/// that copy on write have rules of their own.
-pub(super) fn mixes_direct(file: &File) -> std::io::Result<bool> {
-    Ok(matches!(fstatfs(file)?.f_type, EXT4 | XFS))
 }
 
 fn change(file: &File, how: impl Fn(OFlags, OFlags) -> OFlags) -> bool {

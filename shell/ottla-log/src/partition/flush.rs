@@ -130,9 +130,7 @@ impl<E: Env> PartitionLog<E> {
             self.remove_strays(written)?;
         }
         let bytes = self.write_batches(end, written)?;
-        let has_zeroes =
-            if checkpoint.is_some() { self.end_direct() } else { self.end_direct_at_rest() };
-        if is_dirty || has_zeroes {
+        if is_dirty {
             self.cut_file(written)?;
         }
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
@@ -170,11 +168,10 @@ impl<E: Env> PartitionLog<E> {
         end: i64,
         written: &mut Lazy<Unsynced>,
     ) -> Result<u64, FlushError> {
-        let (mut bytes, is_direct) = (0, self.bypasses_cache());
-        let bytes_max = if is_direct { self.volume.direct.bytes_max() } else { WRITE_BYTES_MAX };
-        while let Some(chunk) = self.next_chunk(end, bytes_max, written)? {
+        let mut bytes = 0;
+        while let Some(chunk) = self.next_chunk(end, written)? {
             let is_last = chunk.next_offset >= end;
-            bytes += self.write_chunk(chunk, is_direct, written).inspect_err(|_| {
+            bytes += self.write_chunk(chunk, written).inspect_err(|_| {
                 // The indexes in memory already have these batches, and the file may hold a part of them.
                 let mut state = self.state.lock();
                 (state.segments.active, state.file_work.must_cut) = (None, true);
@@ -210,7 +207,6 @@ impl<E: Env> PartitionLog<E> {
     fn next_chunk(
         &self,
         end: i64,
-        bytes_max: usize,
         written: &mut Lazy<Unsynced>,
     ) -> Result<Option<Chunk>, FlushError> {
         let now_ms = self.volume.env.wall_ms();
@@ -231,7 +227,7 @@ impl<E: Env> PartitionLog<E> {
             if state.segments.list.is_empty() {
                 self.begin_segment(state, flushed_end, now_ms);
             }
-            if let Some(chunk) = gather(state, end, bytes_max, now_ms) {
+            if let Some(chunk) = gather(state, end, now_ms) {
                 return Ok(Some(chunk));
             }
             drop(guard);
@@ -239,12 +235,7 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    fn write_chunk(
-        &self,
-        chunk: Chunk,
-        is_direct: bool,
-        written: &mut Lazy<Unsynced>,
-    ) -> Result<u64, FlushError> {
+    fn write_chunk(&self, chunk: Chunk, written: &mut Lazy<Unsynced>) -> Result<u64, FlushError> {
         let known = self.recent_file(&chunk);
         let is_known = known.is_some();
         let file = known.map_or_else(|| self.file_of(&chunk, written), Ok)?;
@@ -259,11 +250,8 @@ impl<E: Env> PartitionLog<E> {
         }
         let path = || self.log_path(chunk.base_offset);
         let failed = |error| DiskError::at("write", &path())(error);
-        let is_direct = is_direct && length >= self.volume.direct.bytes_min;
-        if !(is_direct && self.write_direct(&file, &slices, chunk.position).map_err(failed)?) {
-            write_cached(&file, &slices, chunk.position..chunk.position + length as u64)
-                .map_err(failed)?;
-        }
+        write_cached(&file, &slices, chunk.position..chunk.position + length as u64)
+            .map_err(failed)?;
         if !is_known {
             written.note_file(&path());
             let recent = RecentFile { base_offset: chunk.base_offset, file: Arc::downgrade(&file) };
@@ -277,7 +265,6 @@ impl<E: Env> PartitionLog<E> {
             state.segments.active = None;
         }
         state.offsets.flushed_end = chunk.next_offset;
-        state.readers.note_write(length as u64);
         (state.file_work.must_cut, state.segments.index_saved) = (false, false);
         state.offsets.check();
         Ok(length as u64)
@@ -295,9 +282,6 @@ impl<E: Env> PartitionLog<E> {
         let path = self.log_path(chunk.base_offset);
         let handles = &self.volume.handles;
         let file = if chunk.fresh { handles.fresh(&path)? } else { handles.created(&path)? };
-        if chunk.fresh || chunk.cut {
-            self.forget_direct();
-        }
         if chunk.fresh {
             written.note_folder(&self.folder());
         }
@@ -325,7 +309,6 @@ impl<E: Env> PartitionLog<E> {
             (state.segments.active.clone(), record, state.config.clone(), state.offsets.flushed_end)
         };
         let path = self.log_path(record.base_offset);
-        self.end_direct();
         self.cut_file(written)?;
         let active = match active {
             Some(active) => *active,
@@ -437,14 +420,15 @@ fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
 
 /// Takes the next batches for the last segment, at most as many as fit one write. `None` if the first of them needs a
 /// new segment.
-fn gather(state: &mut LogState, end: i64, bytes_max: usize, now_ms: i64) -> Option<Chunk> {
+fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
     let mut facts = *state.segments.list.last().expect("next_chunk made a segment");
     let position = facts.size;
     let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, state.offsets.flushed_end);
     let (mut buffers, mut held) = (SmallVec::new(), None);
     for batch in state.tail.from(state.offsets.flushed_end) {
         let length = batch.len();
-        let full = bytes + length > bytes_max || batches.len() >= bytes_max / SLICE_BYTES_MIN;
+        let full =
+            bytes + length > WRITE_BYTES_MAX || batches.len() >= WRITE_BYTES_MAX / SLICE_BYTES_MIN;
         if batch.base_offset >= end || (full && bytes > 0) {
             break;
         }

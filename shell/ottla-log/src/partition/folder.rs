@@ -88,7 +88,6 @@ impl<E: Env> PartitionLog<E> {
             state.segments.list.last().filter(|_| state.file_work.must_cut).copied()
         };
         let Some(last) = last else { return Ok(()) };
-        self.forget_direct();
         let path = self.log_path(last.base_offset);
         // The segment may have no file yet.
         let there = self.volume.env.disk().try_exists(&path);

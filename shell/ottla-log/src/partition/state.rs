@@ -14,7 +14,6 @@ use ottla_protocol::records::BatchHeader;
 
 use super::ProgressListener;
 use super::role::LogRole;
-use crate::bypass::Readers;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::config::LogConfig;
 use crate::lazy::{Empty, Lazy};
@@ -43,7 +42,6 @@ pub(crate) struct LogState {
     pub(crate) file_work: FileWork,
     pub(crate) cleaning: Lazy<CleaningState>,
     pub(crate) role: LogRole,
-    pub(crate) readers: Readers,
     pub(crate) listener: Option<Arc<dyn ProgressListener>>,
 }
 
@@ -67,7 +65,6 @@ impl LogState {
             file_work: FileWork::new(),
             cleaning: Lazy::new(),
             role: LogRole::default(),
-            readers: Readers::new(),
             listener: None,
         }
     }

@@ -258,7 +258,6 @@ impl<E: Env> PartitionLog<E> {
             .lsn;
         state.deleted = true;
         state.tail.clear();
-        self.forget_direct();
         if state.file_work.has_folder {
             self.volume.deleted_folders.lock().push(DeletedFolder { lsn, id: self.id.clone() });
         }

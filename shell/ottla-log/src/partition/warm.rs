@@ -61,8 +61,8 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<Sendable<E>, ReadError> {
-        let mut state = self.state.lock();
-        if let Some(slices) = super::read_memory(&mut state, from, options)? {
+        let state = self.state.lock();
+        if let Some(slices) = super::read_memory(&state, from, options)? {
             return Ok(Sendable::Hot(slices));
         }
         let options = ReadOptions { upper: options.upper.min(state.offsets.log_end), ..*options };

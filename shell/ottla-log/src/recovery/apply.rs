@@ -79,7 +79,6 @@ pub(crate) fn apply<E: Env>(
         replay.stored.end(registry).map_err(|error| error.at(volume.path()))?;
         replay.finish(begin, directory)?;
     }
-    volume.direct.end_replay();
     begin_session(volume, begin)?;
     let leftover = files.into_iter().map(|file| file.path).collect();
     volume.wal.adopt(leftover)?;
@@ -188,7 +187,6 @@ impl<E: Env> Replay<'_, E> {
             return Ok(());
         }
         self.in_memory = 0;
-        self.volume.direct.note_large_replay();
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
         for number in dirty {
             let Some(partition) = self.registry.by_number(number) else { continue };

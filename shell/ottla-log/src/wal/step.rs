@@ -15,7 +15,6 @@ use super::assembly::{Reference, StoredPartition};
 use super::files::WalFiles;
 use super::large::large;
 use super::staging::{LargePartitions, StagedRun, StoreAnswer, TakenRuns};
-use super::ways::Way;
 use super::write::WriteOutcome;
 use crate::error::DiskError;
 use crate::options::FlushMode;
@@ -51,27 +50,21 @@ impl<E: Env> Wal<E> {
         }
         let bytes = runs.iter().map(StagedRun::payload_bytes).sum();
         let large = self.large(&runs, bytes);
-        let way = if large.is_empty() { None } else { Some(self.ways.choose()) };
-        let began = self.env.now();
-        let outcome = match way {
-            Some(Way::Segment) => match self.store(large) {
-                Ok(stored) => {
-                    if self.flush == FlushMode::Wal && !stored.is_empty() {
-                        self.linger.lock().note_step(self.next_lsn() - self.durable());
-                    }
-                    self.write_runs(files, runs, &stored)
-                }
-                Err(error) => {
-                    self.fail(&error);
-                    WriteOutcome::Failed
-                }
-            },
-            _ => self.write_runs(files, runs, &[]),
-        };
-        if let Some(way) = way {
-            self.ways.note(way, self.env.now().since(began).as_nanos(), bytes);
+        if large.is_empty() {
+            return self.write_runs(files, runs, &[]);
         }
-        outcome
+        match self.store(large) {
+            Ok(stored) => {
+                if self.flush == FlushMode::Wal && !stored.is_empty() {
+                    self.linger.lock().note_step(self.next_lsn() - self.durable());
+                }
+                self.write_runs(files, runs, &stored)
+            }
+            Err(error) => {
+                self.fail(&error);
+                WriteOutcome::Failed
+            }
+        }
     }
 
     /// Writes the entries of runs to the log, except for the records of `stored` partitions.

@@ -98,7 +98,6 @@ impl Scenario {
             flush_bytes,
             checkpoint_bytes,
             stored_bytes_min: Some(way.stored_bytes_min),
-            direct_bytes_min: Some(way.direct_bytes_min),
             ..small(path)
         };
         let script = Script { recording, steps: Vec::new(), options };
@@ -370,17 +369,14 @@ fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) ->
 #[derive(Clone, Copy)]
 struct DiskWay {
     stored_bytes_min: usize,
-    direct_bytes_min: usize,
 }
 
 /// The write-ahead log holds all records.
-const IN_LOG: DiskWay = DiskWay { stored_bytes_min: usize::MAX, direct_bytes_min: usize::MAX };
+const IN_LOG: DiskWay = DiskWay { stored_bytes_min: usize::MAX };
 /// All records go straight to segments.
-const IN_SEGMENTS: DiskWay = DiskWay { stored_bytes_min: 1, ..IN_LOG };
-/// They also bypass the page cache.
-const DIRECT: DiskWay = DiskWay { direct_bytes_min: 1, ..IN_SEGMENTS };
+const IN_SEGMENTS: DiskWay = DiskWay { stored_bytes_min: 1 };
 /// The size of each write decides.
-const MIXED: DiskWay = DiskWay { stored_bytes_min: 600, direct_bytes_min: 800 };
+const MIXED: DiskWay = DiskWay { stored_bytes_min: 600 };
 
 fn cut_power_everywhere(script: &Script) {
     let started = std::time::Instant::now();
@@ -405,12 +401,6 @@ fn a_power_cut_at_any_moment_keeps_records_that_only_segments_have() {
 #[test]
 fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
     cut_power_everywhere(&script(15, FlushMode::Wal, MIXED));
-}
-
-/// Goal: a direct write replaces the last page of a segment and leaves zeroes behind it, and neither loses a record.
-#[test]
-fn a_power_cut_at_any_moment_keeps_records_of_direct_writes() {
-    cut_power_everywhere(&script(17, FlushMode::Wal, DIRECT));
 }
 
 /// Number of random losses after each effect. On the build server it is 75, which gives more than 100,000 disks.

@@ -7,7 +7,6 @@ mod basic;
 mod cleaner;
 mod crash;
 mod damage;
-mod direct;
 mod handover;
 mod lookups;
 mod model;

@@ -134,9 +134,7 @@ fn options(random: &mut Random) -> DataDirOptions {
     };
     // All, some or no records go straight to segments. The choice draws no number, so that older seeds keep theirs.
     let stored_bytes_min = [1, 2_000, usize::MAX, usize::MAX][(options.flush_age_ms % 4) as usize];
-    // Likewise, all, some or no writes of segments bypass the page cache.
-    let direct_bytes_min = Some([usize::MAX, usize::MAX, 1, 3_000][options.handles_max % 4]);
-    DataDirOptions { stored_bytes_min: Some(stored_bytes_min), direct_bytes_min, ..options }
+    DataDirOptions { stored_bytes_min: Some(stored_bytes_min), ..options }
 }
 
 fn config(random: &mut Random) -> LogConfig {

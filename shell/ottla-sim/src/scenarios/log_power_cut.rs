@@ -94,7 +94,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
 const STORED_BYTES_MIN: [usize; 3] = [1, 2_000, usize::MAX];
 
 fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
-    let options = DataDirOptions {
+    DataDirOptions {
         flush: if flush == Flush::Wal { FlushMode::Wal } else { FlushMode::None },
         wal_file_bytes: random.between(1 << 14, 1 << 16),
         wal_cap_bytes: 1 << 18,
@@ -107,10 +107,7 @@ fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
         handles_max: random.between(8, 40) as usize,
         stored_bytes_min: Some(STORED_BYTES_MIN[random.index(STORED_BYTES_MIN.len())]),
         ..DataDirOptions::new(Path::new("/data"))
-    };
-    // The same sizes decide which writes bypass the page cache.
-    let direct_bytes_min = Some(STORED_BYTES_MIN[options.handles_max % STORED_BYTES_MIN.len()]);
-    DataDirOptions { direct_bytes_min, ..options }
+    }
 }
 
 fn config(random: &mut Random) -> LogConfig {

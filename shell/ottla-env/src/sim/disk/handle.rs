@@ -103,11 +103,6 @@ impl SimDisk {
         self.live.lock().large_write_bytes = bytes;
     }
 
-    /// Sets the answer of [`crate::Disk::direct_write_bytes`].
-    pub fn set_direct_write_bytes(&self, bytes: Option<usize>) {
-        self.live.lock().direct_write_bytes = bytes;
-    }
-
     /// Number of files and locks the process has open.
     pub fn open_files(&self) -> usize {
         self.live.lock().open_files()

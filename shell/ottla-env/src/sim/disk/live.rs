@@ -33,7 +33,6 @@ pub(in crate::sim) struct Live {
     pub(super) capacity: u64,
     pub(super) open_files_max: usize,
     pub(super) large_write_bytes: usize,
-    pub(super) direct_write_bytes: Option<usize>,
     pub(in crate::sim) latency: (Duration, Duration),
     /// Whether the disk hangs.
     pub(super) hangs: watch::Sender<bool>,
@@ -62,7 +61,6 @@ impl Live {
             capacity: CAPACITY,
             open_files_max: usize::MAX,
             large_write_bytes: 128 << 10,
-            direct_write_bytes: None,
             latency: LATENCY,
             hangs: watch::Sender::new(false),
             locks: BTreeSet::new(),

@@ -49,10 +49,6 @@ impl Disk for SimDisk {
         self.live.lock().large_write_bytes
     }
 
-    fn direct_write_bytes(&self) -> Option<usize> {
-        self.live.lock().direct_write_bytes
-    }
-
     fn open(&self, path: &Path, options: &OpenOptions) -> io::Result<SimFile> {
         self.call(Call::Open, path, |live| {
             let makes = options.create || options.create_new || options.truncate;

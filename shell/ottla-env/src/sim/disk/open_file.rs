@@ -199,16 +199,6 @@ impl File for SimFile {
         self.options.direct
     }
 
-    fn reopen_direct(&self) -> io::Result<Option<SimFile>> {
-        self.disk.call(Call::Open, &self.path, |live| {
-            live.check_handles()?;
-            *live.open.entry(self.inode).or_default() += 1;
-            Ok(())
-        })?;
-        let options = OpenOptions { read: false, write: true, direct: true, ..self.options };
-        Ok(Some(SimFile::new(self.disk.clone(), self.inode, options, &self.path)))
-    }
-
     /// Does nothing: unsynced pages may reach the disk at any time anyway.
     fn start_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
         self.disk.call(Call::Writeback, &self.path, |_live| Ok(()))

@@ -167,24 +167,6 @@ pub(super) async fn direct_files_take_aligned_buffers<E: Env>(env: E, root: Path
     assert_eq!(file.len().unwrap(), 64 * 1024);
 }
 
-pub(super) async fn a_second_handle_writes_to_the_same_file<E: Env>(env: E, root: PathBuf) {
-    let (disk, path) = (env.disk(), folder(&env, root).join("a"));
-    let file = disk.open(&path, &CREATE).unwrap();
-    file.write_all_at(&[1; 5000], 0).unwrap();
-    // Another file gets the name.
-    disk.replace_file(&path, b"other").unwrap();
-    let direct = file.reopen_direct().unwrap();
-    assert!(direct.as_ref().is_none_or(File::is_direct) && !file.is_direct());
-    let mut page = AlignedBuffer::zeroed(4096);
-    page.fill(2);
-    // Not every file system has such handles.
-    direct.as_ref().unwrap_or(&file).write_all_at(&page, 4096).unwrap();
-    let mut bytes = [0; 2];
-    file.read_exact_at(&mut bytes, 4095).unwrap();
-    assert_eq!((bytes, file.len().unwrap()), ([1, 2], 8192));
-    assert_eq!(disk.read_file(&path, 100).unwrap(), b"other");
-}
-
 pub(super) async fn a_lock_has_one_holder<E: Env>(env: E, root: PathBuf) {
     let path = folder(&env, root).join(".lock");
     let lock = env.disk().lock(&path).unwrap();

@@ -73,7 +73,6 @@ promises! {
     disk::an_allocated_file_is_zeroes,
     disk::vectored_writes_are_contiguous,
     disk::direct_files_take_aligned_buffers,
-    disk::a_second_handle_writes_to_the_same_file,
     disk::a_lock_has_one_holder,
     disk::a_file_is_replaced_as_a_whole,
     disk::an_open_file_outlives_its_name,

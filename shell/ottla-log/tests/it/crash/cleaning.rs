@@ -7,7 +7,7 @@ use ottla_env::sim::LossPlan;
 use ottla_log::{AppendOptions, CleaningLimits, FlushMode};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, control};
 
-use super::{DIRECT, DiskWay, IN_LOG, IN_SEGMENTS, Scenario, Script, check, open, producer, sweep};
+use super::{DiskWay, IN_LOG, IN_SEGMENTS, Scenario, Script, check, open, producer, sweep};
 use crate::cleaner::{Log, clean, compacted, consume, table};
 use crate::world::id;
 
@@ -118,7 +118,7 @@ fn cut_everywhere(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds
 
 #[test]
 fn a_power_cut_while_cleaning_loses_nothing() {
-    for (seed, way) in [(21, IN_LOG), (22, DIRECT)] {
+    for (seed, way) in [(21, IN_LOG), (22, IN_SEGMENTS)] {
         let script = script(seed, FlushMode::Wal, way);
         sweep(&script, |_| LossPlan::lose_all(), 1);
         cut_everywhere(&script, |seed| LossPlan::seeded(seed).in_flight(), super::seeds() / 5);

@@ -221,8 +221,6 @@ pub(super) struct Choice {
     pub(super) moves: Option<Moves>,
     /// From this size on, records go straight to segments.
     pub(super) large_write_bytes: usize,
-    /// Writes of segments with so many bytes bypass the page cache.
-    pub(super) direct_write_bytes: Option<usize>,
     /// Temporary faults that do not end the process.
     pub(super) passing: Vec<Passing>,
     pub(super) transactions: Option<TransactionWork>,
@@ -288,7 +286,6 @@ impl Choice {
             },
             moves: Moves::new(later),
             large_write_bytes: 0,
-            direct_write_bytes: None,
             passing: Vec::new(),
             transactions: None,
             consumers: 0,
@@ -296,8 +293,7 @@ impl Choice {
         };
         // This draws no number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
-        let direct_write_bytes = (choice.trouble_ms / 4).is_multiple_of(4).then_some(500);
-        Choice { large_write_bytes, direct_write_bytes, ..choice }
+        Choice { large_write_bytes, ..choice }
     }
 
     /// Chooses temporary faults, with random numbers of their own.
@@ -359,9 +355,6 @@ impl std::fmt::Display for Choice {
             write!(f, ", two directories, {} ms", moves.pause_ms)?;
         }
         write!(f, ", large from {}", self.large_write_bytes)?;
-        if let Some(bytes) = self.direct_write_bytes {
-            write!(f, ", direct from {bytes}")?;
-        }
         if let Some(transactions) = &self.transactions {
             write!(f, ", {transactions:?}")?;
         }

@@ -69,7 +69,6 @@ impl<'a> SwarmCluster<'a> {
         let ips: Vec<_> = members.iter().map(|member| sim.node(&member.name).ip()).collect();
         for member in &members {
             sim.disk(&member.name).set_large_write_bytes(choice.large_write_bytes);
-            sim.disk(&member.name).set_direct_write_bytes(choice.direct_write_bytes);
         }
         let addresses = ips[..choice.nodes].iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
         let &Choice { nodes: brokers, begins_at, moves, compaction, .. } = choice;
