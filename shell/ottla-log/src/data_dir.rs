@@ -11,6 +11,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 
+use crate::aside::Shelf;
 use crate::checkpoint::{CopyState, encode_name};
 use crate::config::LogConfig;
 use crate::error::DiskError;
@@ -19,6 +20,8 @@ use crate::flusher::{Flusher, run_retention};
 use crate::handles::Handles;
 use crate::handover::{self, KafkaStop};
 use crate::kafka_dir::meta_properties::MetaProperties;
+use crate::ledger::Ledger;
+use crate::loss::Losses;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
@@ -30,6 +33,7 @@ use crate::volume::{CheckpointCount, CleanerNotes, Volume};
 use crate::wal::{Wal, WalSession};
 
 mod identity;
+mod removing;
 
 use identity::identify;
 pub use identity::{random_id, read_identity, write_identity};
@@ -140,6 +144,11 @@ impl<E: Env> DataDir<E> {
             awaits_checkpoint: AtomicBool::new(false),
             checkpoints: CheckpointCount::default(),
             cleaner: CleanerNotes::default(),
+            is_recovering: AtomicBool::new(true),
+            ledger: Ledger::default(),
+            shelf: Shelf::default(),
+            losses: Losses::default(),
+            taken_in: Mutex::default(),
         });
         let registry = Arc::new(LogRegistry::new(next_number));
         let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
@@ -178,7 +187,7 @@ impl<E: Env> DataDir<E> {
         let flusher = Flusher::new(volume.clone(), registry.clone(), session);
         let flusher = run_needed(&volume, "ottla-flusher", flusher.run());
         tasks.push(volume.env.spawn_dedicated("ottla-flusher", flusher));
-        let _detached = volume.env.spawn("removal", remove_leftovers(volume.clone()));
+        remove_leftovers(&volume);
         let mut names = TopicNames::default();
         registry.all().iter().for_each(|partition| names.add(partition.id()));
         let names = Mutex::new(names);
@@ -335,24 +344,6 @@ impl<E: Env> DataDir<E> {
         let mut all = self.inner.registry.all();
         all.retain(|partition| partition.is_copy());
         all
-    }
-
-    /// Deletes a partition or copy. The flusher removes its folder later. Returns the position that must become
-    /// durable, or `None` if there is no such partition.
-    ///
-    /// # Errors
-    /// If the directory is offline.
-    pub fn delete_partition(
-        &self,
-        topic_id: Uuid,
-        partition: i32,
-    ) -> Result<Option<u64>, LogError> {
-        let mut names = self.inner.names.lock();
-        let Some(found) = self.any(topic_id, partition) else { return Ok(None) };
-        let lsn = found.delete()?;
-        names.remove(found.id());
-        self.inner.registry.remove(found.number());
-        Ok(Some(lsn))
     }
 
     /// Waits until all entries below `lsn` are durable. In `flush=none` it writes them.

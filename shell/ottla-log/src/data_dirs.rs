@@ -15,9 +15,12 @@ use parking_lot::Mutex;
 use crate::config::LogConfig;
 use crate::data_dir::DataDir;
 use crate::fault::{Failed, LogError, OpenError};
+use crate::ledger::RemovalReason;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
 
+mod aside;
+mod by_hand;
 mod hand_back;
 
 /// Limit for partitions that have a preferred directory and do not exist yet.
@@ -103,6 +106,7 @@ impl<E: Env> DataDirs<E> {
                 Err(error) => return Err(error),
             }
         }
+        by_hand::settle_hand_moves(&dirs);
         finish_moves(&dirs, has_offline_dirs);
         refuse_duplicates(&dirs)?;
         let preferred_dirs = Arc::default();
@@ -250,7 +254,7 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<(), LogError> {
         for dir in self.iter().filter(|dir| from(dir)) {
             if dir.copy(of.topic_id, of.partition).is_some() {
-                dir.delete_partition(of.topic_id, of.partition)?;
+                dir.delete_partition(of.topic_id, of.partition, RemovalReason::CopyCancelled)?;
             }
         }
         Ok(())
@@ -263,7 +267,7 @@ impl<E: Env> DataDirs<E> {
     pub fn delete_replaced(&self, log: &PartitionLog<E>) -> Result<(), LogError> {
         let id = log.id();
         let dir = self.at(log.dir_index());
-        dir.delete_partition(id.topic_id, id.partition).map(|_| ())
+        dir.delete_partition(id.topic_id, id.partition, RemovalReason::Moved).map(|_| ())
     }
 
     /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions. If it exists,
@@ -306,12 +310,17 @@ impl<E: Env> DataDirs<E> {
     ///
     /// # Errors
     /// If the directory of the replica is offline.
-    pub fn delete_partition(&self, topic_id: Uuid, partition: i32) -> Result<(), LogError> {
+    pub fn delete_partition(
+        &self,
+        topic_id: Uuid,
+        partition: i32,
+        why: RemovalReason,
+    ) -> Result<(), LogError> {
         let mut outcome = Ok(());
         for dir in self.iter() {
             // Copies on an offline disk are ignored: a later start removes them.
             let is_copy = dir.copy(topic_id, partition).is_some();
-            let deleted = dir.delete_partition(topic_id, partition).map(|_| ());
+            let deleted = dir.delete_partition(topic_id, partition, why).map(|_| ());
             if !is_copy {
                 outcome = outcome.and(deleted);
             }
@@ -390,7 +399,9 @@ fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) {
             let log_end = partition.offsets().log_end;
             // The other log replaced this one only after it had all of its records.
             let took_over = |other: Arc<PartitionLog<E>>| {
-                other.copying().follows(partition.copying()) && other.offsets().log_end >= log_end
+                other.copying().follows(partition.copying())
+                    && other.offsets().log_end >= log_end
+                    && other.missing().is_none()
             };
             if others.any(took_over) {
                 tracing::info!(
@@ -412,7 +423,9 @@ fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) {
 }
 
 fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition) {
-    if let Err(error) = dir.delete_partition(id.topic_id, id.partition) {
+    let is_copy = dir.copy(id.topic_id, id.partition).is_some();
+    let why = if is_copy { RemovalReason::CopyCancelled } else { RemovalReason::Moved };
+    if let Err(error) = dir.delete_partition(id.topic_id, id.partition, why) {
         tracing::warn!(partition = %id, %error, "cannot delete a log that was moved; the next start retries it");
     }
 }

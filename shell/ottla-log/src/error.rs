@@ -54,6 +54,14 @@ impl DiskError {
     }
 }
 
+/// Accepts that a file to rename or remove does not exist.
+pub(crate) fn if_there(done: io::Result<()>) -> io::Result<()> {
+    match done {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        done => done,
+    }
+}
+
 /// [`DiskError::doing`] of a sync.
 pub(crate) const SYNC: &str = "sync";
 /// The machine has no free file descriptor.

@@ -20,13 +20,14 @@ use self::schedule::FlushSchedule;
 use crate::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::error::DiskError;
 use crate::fault::Failed;
-use crate::partition::{FlushError, PartitionLog, set_folder_aside};
+use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
-use crate::removal::remove_folders;
+use crate::removal::{expire_aside, remove_deleted_folders};
+use crate::review::{review_aside, review_losses};
 use crate::space::{Needs, Space};
 use crate::trouble::DiskTask;
 use crate::unsynced::{SyncWork, Unsynced};
-use crate::volume::{DeletedFolder, Volume};
+use crate::volume::Volume;
 use crate::wal::WalSession;
 
 /// Longest pause between two checks for work.
@@ -358,6 +359,7 @@ impl<E: Env> Flusher<E> {
 
     async fn save_all(&mut self) -> Result<(), Halt> {
         self.flush().await?;
+        review_losses(&self.volume, &self.registry);
         for partition in self.registry.all() {
             let saved = partition.save_indexes();
             self.or_halt(saved)?;
@@ -471,6 +473,9 @@ impl<E: Env> Flusher<E> {
     }
 
     fn retention(&mut self) {
+        review_aside(&self.volume);
+        expire_aside(&self.volume, self.space.is_short());
+        review_losses(&self.volume, &self.registry);
         let held = std::mem::take(&mut *self.volume.cleaner.expired.lock());
         for partition in held.into_iter().filter_map(|number| self.registry.by_number(number)) {
             retain(&partition, self.volume.env.wall_ms());
@@ -544,35 +549,4 @@ pub(crate) fn write_checkpoint<E: Env>(volume: &Volume<E>, bytes: &[u8]) -> Resu
         return written.map_err(DiskError::at("replace", &path));
     }
     volume.env.disk().replace_file(&path, bytes).map_err(DiskError::at("replace", &path))
-}
-
-/// Removes the folders of partitions that were deleted at a position up to `lsn`. They get another name at once, and
-/// their space is free a little later.
-pub(crate) fn remove_deleted_folders<E: Env>(
-    volume: &Arc<Volume<E>>,
-    lsn: u64,
-    written: &mut Unsynced,
-) -> Result<(), DiskError> {
-    let mut due: Vec<_> =
-        volume.deleted_folders.lock().extract_if(.., |folder| folder.lsn <= lsn).collect();
-    let mut aside = Vec::new();
-    let mut done = Ok(());
-    while let Some(DeletedFolder { id, .. }) = due.last() {
-        let folder = volume.folder(&id.topic, id.partition);
-        written.note_folder(volume.path());
-        match set_folder_aside(volume.env.disk(), &volume.handles, volume.path(), &folder, id) {
-            Ok(path) => aside.push(path),
-            Err(error) => {
-                volume.deleted_folders.lock().append(&mut due);
-                done = Err(error);
-                break;
-            }
-        }
-        due.pop();
-    }
-    if !aside.is_empty() {
-        // The task ends by itself. What it leaves is removed by the next start.
-        let _detached = volume.env.spawn("removal", remove_folders(volume.clone(), aside));
-    }
-    done
 }

@@ -39,11 +39,6 @@ impl<D: Disk> Handles<D> {
         self.get(path, &OpenOptions::read_write())
     }
 
-    /// Opens a file, or creates it if it does not exist.
-    pub(crate) fn created(&self, path: &Path) -> Result<Arc<OpenFile<D::File>>, DiskError> {
-        self.get(path, &OpenOptions::read_write_create())
-    }
-
     /// Creates a file, or empties an existing one.
     pub(crate) fn fresh(&self, path: &Path) -> Result<Arc<OpenFile<D::File>>, DiskError> {
         self.forget(path);

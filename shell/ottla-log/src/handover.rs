@@ -32,13 +32,13 @@ mod leftovers;
 mod segments;
 mod zookeeper;
 
-pub(crate) use adopt::{KafkaStop, adopt};
+pub(crate) use adopt::{KafkaStop, adopt, read_folder};
 pub(crate) use export::export;
 use folder::DiskFolder;
 pub(crate) use folder::lock;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
-const METADATA_FOLDER: &str = "__cluster_metadata-0";
+pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
 /// ends before it has touched a log, and its error shows the name.
 const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";
@@ -73,6 +73,17 @@ pub(crate) fn is_on_trial<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskEr
 /// Whether the directory has a checkpoint.
 pub(crate) fn is_ottlas<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
     DiskFolder::new(disk, root).has(FILE_NAME)
+}
+
+/// Writes the indexes of a sealed segment anew, unless it is damaged.
+pub(crate) fn reindex<D: Disk>(disk: &D, folder: &Path, base_offset: i64) -> Result<(), OpenError> {
+    let folder = DiskFolder::new(disk, folder);
+    let scanned = segments::scan(&folder, base_offset, |_, _| {})?;
+    if scanned.damage.is_none() {
+        scanned.save(&folder)?;
+        tracing::info!(path = %folder.path().display(), base_offset, "rebuilt the indexes of a segment");
+    }
+    Ok(())
 }
 
 /// Keeps Kafka from starting. It would not see the records in the write-ahead log.

@@ -16,6 +16,10 @@ pub mod kafka_dir;
 
 pub mod options;
 pub mod fault;
+mod ledger;
+mod owner;
+mod aside;
+mod loss;
 mod trouble;
 mod open_file;
 mod handles;
@@ -26,24 +30,29 @@ mod cleaner;
 mod space;
 mod tail;
 mod volume;
-mod removal;
 pub mod partition;
+mod removal;
 mod cleaning;
 mod registry;
 mod names;
+mod review;
 mod flusher;
 mod recovery;
 pub mod handover;
 pub mod data_dir;
 pub mod data_dirs;
+pub mod inspect;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 
+pub use aside::{AsideLog, AsideReason};
 pub use cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
 pub use config::LogConfig;
 pub use data_dir::{DataDir, RecoveryReport};
 pub use data_dirs::{DataDirs, Mark};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError};
+pub use ledger::RemovalReason;
+pub use loss::{Loss, LossStage};
 pub use open_file::FileRange;
 pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,

@@ -104,6 +104,8 @@ pub struct DataDirOptions {
     pub handles_max: usize,
     /// Interval of retention.
     pub retention_check_ms: u64,
+    /// A set-aside log is removed after this time. Negative: only when the disk is short of space.
+    pub aside_retention_ms: i64,
     /// A producer id expires after this time without a write.
     pub producer_id_expiration_ms: i64,
 }
@@ -131,6 +133,7 @@ impl DataDirOptions {
             checkpoint_bytes: 256 << 20,
             handles_max: 4096,
             retention_check_ms: 300_000,
+            aside_retention_ms: 604_800_000,
             producer_id_expiration_ms: 86_400_000,
         }
     }

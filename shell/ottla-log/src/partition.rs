@@ -6,12 +6,15 @@
 //! only take `state`, for a moment.
 
 mod append;
+mod aside;
 mod cleaning;
 mod cold;
 mod flush;
 mod folder;
+mod gaps;
 mod lookup;
 mod moving;
+mod remove;
 mod replay;
 mod role;
 mod scan;
@@ -47,7 +50,7 @@ pub(crate) use cleaning::RoundStart;
 pub use cold::ColdRead;
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
-pub(crate) use folder::{if_there, set_folder_aside};
+pub(crate) use folder::{mark_deleted, set_unknown_aside};
 pub use moving::FormerRole;
 pub(crate) use replay::EntryError;
 pub use warm::{FileRun, Sendable};

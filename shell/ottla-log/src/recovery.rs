@@ -1,14 +1,18 @@
 //! Recovery of a data directory at a start, in three steps. The survey collects facts from the disk. The plan decides
 //! what to do, by a pure table of cases. The last step applies the plan; it may be interrupted anywhere and repeated.
 //!
-//! Recovery never gives up acknowledged records silently. If only their loss explains the facts, it refuses to open the
-//! directory and says what to do.
+//! Recovery never gives up acknowledged records silently. Missing segments become gaps, which it records as losses. If the
+//! checkpoint, the write-ahead log or the metadata log lacks something, it refuses to open the directory and says what to
+//! do.
 
 mod apply;
+mod compare;
+mod mend;
 mod plan;
 mod stored;
 mod survey;
 
 pub(crate) use apply::{SessionStart, apply};
+pub(crate) use compare::compare;
 pub(crate) use plan::{RecoveryCase, RecoveryPlan, plan};
 pub(crate) use survey::{Survey, survey};

@@ -59,7 +59,7 @@ impl<E: Env> LogRegistry<E> {
     pub(crate) fn remove(&self, number: u64) {
         let mut inner = self.inner.write();
         if let Some(partition) = inner.by_number.remove(&number) {
-            inner.forget(partition.id());
+            inner.forget(partition.id(), number);
         }
     }
 
@@ -92,14 +92,18 @@ impl<E: Env> PartitionMaps<E> {
         let topic = self.by_id.entry(partition.id().topic_id).or_default();
         let index = partition.id().partition;
         match topic.binary_search_by_key(&index, |known| known.id().partition) {
+            // A replay may create and delete an older log of a partition that the checkpoint has.
+            Ok(at) if topic[at].number() > partition.number() => {}
             Ok(at) => topic[at] = partition,
             Err(at) => topic.insert(at, partition),
         }
     }
 
-    fn forget(&mut self, id: &TopicIdPartition) {
+    fn forget(&mut self, id: &TopicIdPartition, number: u64) {
         let Some(topic) = self.by_id.get_mut(&id.topic_id) else { return };
-        if let Ok(at) = topic.binary_search_by_key(&id.partition, |known| known.id().partition) {
+        if let Ok(at) = topic.binary_search_by_key(&id.partition, |known| known.id().partition)
+            && topic[at].number() == number
+        {
             topic.remove(at);
         }
         if topic.is_empty() {

@@ -3,16 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use parking_lot::{Mutex, RwLock};
 
+use crate::aside::Shelf;
 use crate::error::{DiskError, SYNC};
 use crate::handles::Handles;
+use crate::ledger::Ledger;
+use crate::loss::Losses;
 use crate::options::{DataDirOptions, TopicIdPartition};
+use crate::owner::FolderOwner;
 use crate::unsynced::SyncWork;
 use crate::wal::Wal;
 
@@ -21,6 +25,7 @@ use crate::wal::Wal;
 pub(crate) struct DeletedFolder {
     pub(crate) lsn: u64,
     pub(crate) id: TopicIdPartition,
+    pub(crate) number: u64,
 }
 
 /// Numbers of checkpoints since the start, from 1 on.
@@ -60,6 +65,13 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) awaits_checkpoint: AtomicBool,
     pub(crate) checkpoints: CheckpointCount,
     pub(crate) cleaner: CleanerNotes,
+    /// The start has not begun its session yet.
+    pub(crate) is_recovering: AtomicBool,
+    pub(crate) ledger: Ledger,
+    pub(crate) shelf: Shelf,
+    pub(crate) losses: Losses,
+    /// Numbers of the logs that this start has made from unknown folders.
+    pub(crate) taken_in: Mutex<Vec<u64>>,
 }
 
 impl<E: Env> Volume<E> {
@@ -67,9 +79,26 @@ impl<E: Env> Volume<E> {
         &self.options.path
     }
 
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.is_recovering.load(Ordering::Acquire)
+    }
+
     /// The folder of a partition.
     pub(crate) fn folder(&self, topic: &str, partition: i32) -> PathBuf {
         self.options.path.join(format!("{topic}-{partition}"))
+    }
+
+    /// The owner that the folder of a log names.
+    pub(crate) fn owner(&self, topic_id: Uuid, number: u64) -> FolderOwner {
+        FolderOwner::of(topic_id, self.directory_id, number)
+    }
+
+    /// Whether the folder of a partition, which names `found` as its owner, is that of a deleted log.
+    pub(crate) fn was_deleted(&self, of: (&str, i32), found: Option<FolderOwner>) -> bool {
+        self.deleted_folders.lock().iter().any(|DeletedFolder { id, number, .. }| {
+            (&*id.topic, id.partition) == of
+                && found.is_none_or(|found| found.admits(self.owner(id.topic_id, *number)))
+        })
     }
 
     /// Syncs files, then the folders that name them.

@@ -101,7 +101,11 @@ impl<E: Env> ReplicaDriver<E> {
                 continue;
             }
             loop {
-                match self.data_dirs.delete_partition(id.topic_id, partition) {
+                match self.data_dirs.delete_partition(
+                    id.topic_id,
+                    partition,
+                    ottla_log::RemovalReason::TopicDeleted,
+                ) {
                     Ok(_) => break,
                     Err(LogError::Busy) => self.data_dirs.wait_for_space().await,
                     Err(error) => return Err(error),

@@ -238,7 +238,11 @@ impl<E: Env> PartitionRegistry<E> {
                             partition = %stale, topic_id = %stale.topic_id,
                             "deleting the log of a deleted topic, because a new topic has its name"
                         );
-                        self.data_dirs.delete_partition(stale.topic_id, stale.partition)?;
+                        self.data_dirs.delete_partition(
+                            stale.topic_id,
+                            stale.partition,
+                            ottla_log::RemovalReason::TopicDeleted,
+                        )?;
                     }
                 }
                 self.data_dirs.create_partition(id, Arc::clone(config))?
@@ -257,7 +261,11 @@ impl<E: Env> PartitionRegistry<E> {
     /// Deletes the log of a partition. If its data directory is offline, the log stays there until the directory is
     /// back.
     fn delete(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {
-        match self.data_dirs.delete_partition(partition.topic_id(), partition.index()) {
+        match self.data_dirs.delete_partition(
+            partition.topic_id(),
+            partition.index(),
+            ottla_log::RemovalReason::TopicDeleted,
+        ) {
             Err(LogError::Failed(_)) if !partition.log.dir_index().is_first() => Ok(()),
             outcome => outcome,
         }

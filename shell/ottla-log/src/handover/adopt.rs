@@ -8,6 +8,7 @@ use ottla_protocol::{Str, Uuid};
 use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
 use super::{ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, refusal};
+use crate::aside;
 use crate::checkpoint::{Builder, CheckpointHeader, CopyState, FILE_NAME, PartitionRecord};
 use crate::config::LogConfig;
 use crate::error::DiskError;
@@ -50,12 +51,17 @@ pub(crate) fn adopt<D: Disk>(
     check(&root, &folders, is_first)?;
     let offsets = KafkaOffsets::read(&root)?;
     let (mut builder, mut logs) = (Builder::new(), 0);
+    // A start drops a log that has the number of a set-aside one.
+    let entries = disk.read_dir(root.path()).map_err(DiskError::at("list", root.path()))?;
+    let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
+    let used =
+        ended.filter(|log| log.directory == directory).map(|log| log.number).max().unwrap_or(0);
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
         } else if let Some(record) = partition(&root, name, &parsed, &offsets)? {
             logs += 1;
-            builder.push(&PartitionRecord { number: logs, ..record });
+            builder.push(&PartitionRecord { number: used + logs, ..record });
         }
     }
     root.mark(UNDER_WAY)?;
@@ -67,7 +73,7 @@ pub(crate) fn adopt<D: Disk>(
         directory,
         epoch: 0,
         wal_start_lsn: 0,
-        next_number: logs + 1,
+        next_number: used + logs + 1,
         clean: true,
     };
     root.write(FILE_NAME, &builder.finish(&header))?;
@@ -77,6 +83,22 @@ pub(crate) fn adopt<D: Disk>(
     // Kafka leaves no sign of an orderly stop in a directory that has only the metadata log.
     let is_whole = offsets.is_clean || logs <= u64::from(is_first);
     Ok(Some(if is_whole { KafkaStop::Orderly } else { KafkaStop::Crash }))
+}
+
+/// Reads a folder that no checkpoint describes. Only the end of its last segment may be torn. The record has no number.
+pub(crate) fn read_folder<D: Disk>(
+    disk: &D,
+    root: &std::path::Path,
+    parsed: &DirName,
+) -> Result<Option<PartitionRecord>, OpenError> {
+    let (root, name) =
+        (DiskFolder::new(disk, root), dir_name::current(&parsed.topic, parsed.partition));
+    let last = root.join(&name).offsets(SegmentFileKind::Log, FileStage::Live)?.pop().unwrap_or(0);
+    let offsets = KafkaOffsets {
+        recovery_points: BTreeMap::from([(name.clone(), last)]),
+        ..KafkaOffsets::default()
+    };
+    partition(&root, &name, parsed, &offsets)
 }
 
 /// The folders of replicas and of their copies. A folder may be a link to another disk.
@@ -171,6 +193,10 @@ fn partition<D: Disk>(
             return Err(refusal(folder.path().join(PARTITION_METADATA), what));
         }
     };
+    // The log gets a new number.
+    if folder.text(PARTITION_METADATA)?.lines().count() > 2 {
+        folder.write(PARTITION_METADATA, partition_metadata::format(topic_id).as_bytes())?;
+    }
     let log_start = match is_metadata {
         true => metadata_start(&folder, first, log.log_end)?,
         false => of(&offsets.log_starts).max(first),
@@ -224,6 +250,7 @@ fn metadata_start<D: Disk>(
 }
 
 /// Kafka's offsets of all partitions, by the name of the folder.
+#[derive(Default)]
 pub(super) struct KafkaOffsets {
     is_clean: bool,
     recovery_points: BTreeMap<String, i64>,

@@ -208,6 +208,8 @@ impl<E: Env> PartitionLog<E> {
         let (begun, done) =
             (count.begun.load(Ordering::Acquire), count.done.load(Ordering::Acquire));
         if state.use_replacements(begun, done) {
+            let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
+            self.note_removed(offsets, crate::ledger::RemovalReason::Compacted);
             self.note_changed(state);
         }
         let Some(cleaning) = state.cleaning.existing() else { return };

@@ -78,6 +78,7 @@ impl<E: Env> ColdRead<E> {
                 Err(error) => {
                     // If the segment was removed meanwhile, `view` returns the error that says so.
                     self.partition.view(from)?;
+                    self.partition.note_vanished(from);
                     return Err(error);
                 }
             }

@@ -281,7 +281,7 @@ impl<E: Env> PartitionLog<E> {
     fn file_of(&self, chunk: &Chunk, written: &mut Lazy<Unsynced>) -> Result<OpenOf<E>, DiskError> {
         let path = self.log_path(chunk.base_offset);
         let handles = &self.volume.handles;
-        let file = if chunk.fresh { handles.fresh(&path)? } else { handles.created(&path)? };
+        let file = if chunk.fresh { handles.fresh(&path)? } else { handles.existing(&path)? };
         if chunk.fresh {
             written.note_folder(&self.folder());
         }

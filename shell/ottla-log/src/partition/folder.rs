@@ -7,15 +7,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, Env, File};
+use ottla_protocol::Uuid;
 
 use super::PartitionLog;
-use crate::error::DiskError;
-use crate::kafka_dir::dir_name::{DirRole, suffixed};
-use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata};
+use crate::aside::{self, AsideNote, AsideReason, NOTE, TAIL};
+use crate::error::{DiskError, SYNC, if_there};
+use crate::kafka_dir::dir_name::{DirName, DirRole, suffixed};
+use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::lazy::Lazy;
+use crate::ledger::RemovalReason;
+use crate::owner::FolderOwner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
 use crate::unsynced::Unsynced;
-use crate::volume::DeletedFolder;
+use crate::volume::{DeletedFolder, Volume};
 
 impl<E: Env> PartitionLog<E> {
     /// Removes the files of removed segments. The write-ahead log is durable past the entries that removed them.
@@ -75,6 +79,9 @@ impl<E: Env> PartitionLog<E> {
             written.forget(&path);
             written.note_folder(&folder);
             disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+            if is_live && kind == SegmentFileKind::Log && base_offset >= self.offsets().log_end {
+                self.note_removed(base_offset..base_offset, RemovalReason::TornTail);
+            }
         }
         self.state.lock().file_work.may_have_strays = false;
         Ok(())
@@ -94,7 +101,8 @@ impl<E: Env> PartitionLog<E> {
         if last.size == 0 && !there.map_err(DiskError::at("look at", &path))? {
             return Ok(());
         }
-        let file = self.volume.handles.created(&path)?;
+        // A file that has vanished must not come back full of zeroes.
+        let file = self.volume.handles.existing(&path)?;
         file.forget_from(last.size);
         file.set_len(last.size).map_err(DiskError::at("cut", &path))?;
         written.note_file(&path);
@@ -107,19 +115,72 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().file_work.has_folder
     }
 
+    /// Whether a flush would remove or rename files that the last checkpoint lists. Recovery does that only after its
+    /// replay.
+    pub(crate) fn flush_would_remove(&self) -> bool {
+        let state = self.state.lock();
+        let is_namesake = |deleted: &DeletedFolder| {
+            (&deleted.id.topic, deleted.id.partition) == (&self.id.topic, self.id.partition)
+        };
+        !state.file_work.removed.is_empty()
+            || state.segments.list.iter().any(|segment| segment.is_swap)
+            || self.volume.deleted_folders.lock().iter().any(is_namesake)
+    }
+
+    /// The owner that the log's folder names.
+    pub(crate) fn owner(&self) -> FolderOwner {
+        self.volume.owner(self.id.topic_id, self.number)
+    }
+
+    /// Whether the folder names this log as its owner.
+    pub(crate) fn owns_folder(&self) -> Result<bool, DiskError> {
+        let found = FolderOwner::read(self.volume.env.disk(), &self.folder())?;
+        Ok(found.is_some_and(|found| found.admits(self.owner())))
+    }
+
+    /// Whether the folder with this log's name has only records of a deleted log, or of a flush after the last
+    /// checkpoint.
+    pub(crate) fn has_only_leftovers(&self, follows_crash: bool) -> Result<bool, DiskError> {
+        let (volume, folder) = (&self.volume, self.folder());
+        let found = FolderOwner::read(volume.env.disk(), &folder)?;
+        let is_own = match found {
+            // A crash may have torn the file.
+            None => follows_crash,
+            // An earlier release has flushed the records that the replay has brought.
+            Some(found @ FolderOwner { log: None, .. }) => {
+                follows_crash && found.admits(self.owner()) && self.size_in_bytes() > 0
+            }
+            // The own folder of a log that has lost it comes from the operator.
+            Some(found) => found == self.owner() && !volume.losses.concern(&self.id),
+        };
+        let is_deleted = volume.was_deleted((&self.id.topic, self.id.partition), found);
+        if is_deleted || is_own || self.id.topic_id == Uuid::ONE {
+            return Ok(true);
+        }
+        Ok(aside::log_files(volume.env.disk(), &folder)?.iter().all(|(_, size)| *size == 0))
+    }
+
     /// Removes the files in the folder of a partition that should not have one yet.
     pub(crate) fn clear_folder(&self) -> Result<(), DiskError> {
         let (disk, handles) = (self.volume.env.disk(), &self.volume.handles);
         clear_folder(disk, handles, self.volume.path(), &self.folder(), &self.id)
     }
 
-    /// Makes the partition's folder, at its first flush. Log files in an existing folder belong to a deleted partition
-    /// of the same name, or to a flush after the last checkpoint, and are removed. Other files stay: the metadata log's
-    /// folder also holds the quorum's state and snapshots.
+    /// Makes the partition's folder, at its first flush. Log files in an existing folder are removed if they are
+    /// leftovers, and otherwise set aside. Other files stay: the metadata log's folder also holds the quorum's state and
+    /// snapshots.
     pub(super) fn make_folder(&self, written: &mut Lazy<Unsynced>) -> Result<(), DiskError> {
         let (disk, folder) = (self.volume.env.disk(), self.folder());
         if disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {
-            self.clear_folder()?;
+            if self.has_only_leftovers(self.volume.is_recovering())? {
+                self.clear_folder()?;
+            } else {
+                let (topic, partition) = (self.id.topic.to_string(), self.id.partition);
+                set_unknown_aside(
+                    &self.volume,
+                    &DirName { topic, partition, role: DirRole::Current },
+                )?;
+            }
         }
         self.volume.deleted_folders.lock().retain(|folder| {
             folder.id.topic != self.id.topic || folder.id.partition != self.id.partition
@@ -127,7 +188,7 @@ impl<E: Env> PartitionLog<E> {
         disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
         let path = folder.join(PARTITION_METADATA);
         let file = self.volume.handles.fresh(&path)?;
-        let text = partition_metadata::format(self.id.topic_id);
+        let text = self.owner().text();
         file.write_all_at(text.as_bytes(), 0).map_err(DiskError::at("write", &path))?;
         written.note_file(&path);
         written.note_folder(&folder);
@@ -136,8 +197,7 @@ impl<E: Env> PartitionLog<E> {
         state.file_work.has_folder = true;
         if state.deleted {
             // The partition was deleted meanwhile, when it had no folder to remove.
-            let (lsn, id) = (state.wal.applied_lsn, self.id.clone());
-            self.volume.deleted_folders.lock().push(DeletedFolder { lsn, id });
+            self.volume.deleted_folders.lock().push(self.deleted_folder(state.wal.applied_lsn));
         }
         Ok(())
     }
@@ -166,7 +226,8 @@ fn clear_folder<D: Disk>(
 }
 
 fn is_of_a_log(name: &str) -> bool {
-    names::parse(name).is_some() || [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT].contains(&name)
+    names::parse(name).is_some()
+        || [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, NOTE, TAIL].contains(&name)
 }
 
 /// Removes a folder.
@@ -177,13 +238,13 @@ fn remove_folder<D: Disk>(
     folder: &Path,
     id: &crate::options::TopicIdPartition,
 ) -> Result<(), DiskError> {
-    let aside = set_folder_aside(disk, handles, root, folder, id)?;
+    let aside = mark_deleted(disk, handles, root, folder, id)?;
     if_there(disk.remove_dir_all(&aside)).map_err(DiskError::at("remove", &aside))
 }
 
 /// Gives a folder the name that Kafka gives to deleted folders, so that an interrupted removal is recognized. Returns
 /// its new path.
-pub(crate) fn set_folder_aside<D: Disk>(
+pub(crate) fn mark_deleted<D: Disk>(
     disk: &D,
     handles: &crate::handles::Handles<D>,
     root: &Path,
@@ -199,10 +260,17 @@ pub(crate) fn set_folder_aside<D: Disk>(
     Ok(aside)
 }
 
-/// Accepts that a file to rename or remove does not exist.
-pub(crate) fn if_there(done: std::io::Result<()>) -> std::io::Result<()> {
-    match done {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        done => done,
-    }
+/// Sets a folder aside that belongs to no log of the directory.
+pub(crate) fn set_unknown_aside<E: Env>(
+    volume: &Volume<E>,
+    name: &DirName,
+) -> Result<(), DiskError> {
+    let (env, root) = (&volume.env, volume.path());
+    let folder = volume.folder(&name.topic, name.partition);
+    let mut note = AsideNote::of_folder(env.disk(), &folder, name)?;
+    note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
+    (note.log.reason, note.log.since_ms) = (AsideReason::UnknownFolder, env.wall_ms());
+    aside::shelve(env.disk(), &folder, &note)?;
+    volume.shelf.add(note.log, 0, None);
+    env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
 }

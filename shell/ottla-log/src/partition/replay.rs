@@ -124,8 +124,7 @@ impl<E: Env> PartitionLog<E> {
         let mut state: parking_lot::MutexGuard<'_, LogState> = self.state.lock();
         state.deleted = true;
         state.tail.clear();
-        let folder = crate::volume::DeletedFolder { lsn: 0, id: self.id.clone() };
-        self.volume.deleted_folders.lock().push(folder);
+        self.volume.deleted_folders.lock().push(self.deleted_folder(0));
     }
 
     pub(crate) fn is_deleted(&self) -> bool {

@@ -59,6 +59,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn lead(self: &Arc<Self>, epoch: i32) -> Result<(), LogError> {
         self.assign_leader_epoch(epoch)?;
         self.state.lock().role.source = AppendSource::Leading(epoch);
+        self.serve_gaps();
         Ok(())
     }
 

@@ -12,14 +12,10 @@ use super::{FlushError, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{Corruption, DiskError};
 use crate::index::{FileView, ReadAt};
-use crate::kafka_dir::{PARTITION_METADATA, partition_metadata};
 use crate::lazy::Lazy;
 use crate::producers::end_marker;
 use crate::segment::{HeaderWalk, scan};
 use crate::unsynced::Unsynced;
-
-/// Largest `partition.metadata` that is read.
-const METADATA_BYTES_MAX: u64 = 1 << 12;
 
 impl<E: Env> PartitionLog<E> {
     /// Adds the batches below `upto` that follow the log's end in its segments. Returns the log end.
@@ -93,6 +89,9 @@ impl<E: Env> PartitionLog<E> {
         };
         let has_next =
             last.is_none_or(|last| last.base_offset < log_end) && length(log_end)?.is_some();
+        if is_longer {
+            self.note_removed(log_end..log_end, crate::ledger::RemovalReason::TornTail);
+        }
         if is_longer || has_next {
             let mut state = self.state.lock();
             state.file_work.must_cut = true;
@@ -141,15 +140,6 @@ impl<E: Env> PartitionLog<E> {
         Ok(state.offsets.log_end)
     }
 
-    /// Whether the folder is that of this partition, not of a deleted one with the same name.
-    pub(super) fn owns_folder(&self) -> Result<bool, DiskError> {
-        let path = self.folder().join(PARTITION_METADATA);
-        let bytes = self.volume.env.disk().read_file_if_any(&path, METADATA_BYTES_MAX);
-        let bytes = bytes.map_err(DiskError::at("read", &path))?.unwrap_or_default();
-        let found = partition_metadata::parse(&String::from_utf8_lossy(&bytes));
-        Ok(found.is_ok_and(|topic_id| topic_id == self.id.topic_id))
-    }
-
     /// Goes on to the segment that begins at the log end. Returns whether there is one.
     fn enter_next_segment(
         &self,
@@ -162,7 +152,7 @@ impl<E: Env> PartitionLog<E> {
         if !self.volume.env.disk().try_exists(&path).map_err(DiskError::at("look at", &path))? {
             return Ok(false);
         }
-        if !has_segment && !self.owns_folder()? {
+        if !self.has_folder() && !self.owns_folder()? {
             return Ok(false);
         }
         written.note_folder(&self.folder());

@@ -9,19 +9,20 @@ use std::sync::atomic::Ordering;
 
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
-use ottla_protocol::ErrorCode;
 use ottla_protocol::records::BatchHeader;
+use ottla_protocol::{ErrorCode, Uuid};
 
+use super::remove::RemovedPart;
 use super::role::AppendSource;
 use super::scan::{LogPrefix, PrefixQuestion};
 use super::{LogState, PartitionLog};
-use crate::checkpoint::{CopyState, SegmentRecord, encode_name};
+use crate::checkpoint::{CopyState, SegmentRecord};
 use crate::error::DiskError;
 use crate::fault::{AppendError, LogError};
+use crate::ledger::RemovalReason;
 use crate::options::{DeletedRecords, TopicIdPartition};
 use crate::producers::end_marker;
-use crate::retention::{Bounds, RetentionPlan, SegmentFacts, plan};
-use crate::volume::DeletedFolder;
+use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
 use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 /// Value of `expired_lsn` until recovery has written its checkpoint.
@@ -38,10 +39,12 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Like [`PartitionLog::truncate_to`], for a follower in `epoch`. Rejected if the log's role has changed since.
+    /// Committed records are set aside first.
     ///
     /// # Errors
     /// Those of [`PartitionLog::truncate_to`].
     pub fn truncate_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
+        self.save_committed(epoch, offset)?;
         self.truncate_in(Some(epoch), offset)
     }
 
@@ -75,7 +78,11 @@ impl<E: Env> PartitionLog<E> {
         }
         let mut state = self.state.lock();
         state.role.source.check_truncation(epoch)?;
-        let lsn = self.stage_control(&mut state, EntryKind::Truncate, prefix.offset, 0)?;
+        let lsn = self.stage_removal(
+            &mut state,
+            RemovedPart::From(prefix.offset),
+            RemovalReason::LeaderTruncation,
+        )?;
         self.truncate_state(&mut state, prefix, lsn);
         self.mark_dirty(&mut state);
         Ok(lsn)
@@ -106,6 +113,8 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// Those of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
+        // The leader has deleted the records below `offset`.
+        self.save_committed(epoch, offset)?;
         self.restart_in(Some(epoch), offset)
     }
 
@@ -115,7 +124,12 @@ impl<E: Env> PartitionLog<E> {
         check_exists(&state)?;
         state.role.source.check_truncation(epoch)?;
         check_names(&state)?;
-        let lsn = self.stage_control(&mut state, EntryKind::Restart, offset, 0)?;
+        let why = match offset >= state.offsets.log_end {
+            true if self.id.topic_id == Uuid::ONE => RemovalReason::Snapshot,
+            true => RemovalReason::LeaderLogStart,
+            false => RemovalReason::LeaderTruncation,
+        };
+        let lsn = self.stage_removal(&mut state, RemovedPart::All(offset), why)?;
         let removed = state.restart(offset);
         self.remove_segments(&mut state, removed, lsn);
         Ok(lsn)
@@ -130,6 +144,11 @@ impl<E: Env> PartitionLog<E> {
         self: &Arc<Self>,
         offset: i64,
     ) -> Result<DeletedRecords, LogError> {
+        let why = match self.state.lock().role.source {
+            _ if self.id.topic_id == Uuid::ONE => RemovalReason::Snapshot,
+            AppendSource::Following(_) => RemovalReason::LeaderLogStart,
+            _ => RemovalReason::DeleteRecords,
+        };
         let _files = self.files.lock();
         let mut state = self.state.lock();
         check_exists(&state)?;
@@ -142,7 +161,7 @@ impl<E: Env> PartitionLog<E> {
             );
             return Err(out_of_range(message));
         }
-        self.advance_log_start(&mut state, offset)
+        self.advance_log_start(&mut state, offset, why)
     }
 
     /// Prepares an empty log for a batch that begins before its log start. DeleteRecords can leave a leader's log start
@@ -169,9 +188,8 @@ impl<E: Env> PartitionLog<E> {
         if !is_within(&state) {
             return Ok(None);
         }
-        let (kind, offset) = (EntryKind::Restart, first.base_offset);
-        let head = EntryHead { kind, number: self.number, offset, extra: 0 };
-        let lsn = self.stage(&mut state, &head, EntryPayload::new(0, |_| {}), Urgency::MustGo)?.lsn;
+        let part = RemovedPart::All(first.base_offset);
+        let lsn = self.stage_removal(&mut state, part, RemovalReason::LeaderLogStart)?;
         let log_start = state.offsets.log_start;
         let removed = state.restart(first.base_offset);
         self.remove_segments(&mut state, removed, lsn);
@@ -182,7 +200,9 @@ impl<E: Env> PartitionLog<E> {
     /// repeats the request.
     pub(super) fn delete_before(self: &Arc<Self>, log_start: i64) {
         let mut state = self.state.lock();
-        if let Err(error) = self.advance_log_start(&mut state, log_start) {
+        if let Err(error) =
+            self.advance_log_start(&mut state, log_start, RemovalReason::LeaderLogStart)
+        {
             tracing::debug!(partition = %self.id, %error, "cannot move the log start now; the next fetch retries it");
         }
     }
@@ -230,11 +250,11 @@ impl<E: Env> PartitionLog<E> {
         if delete.is_empty() {
             return Ok(0);
         }
-        tracing::info!(
-            partition = %self.id, segments = delete.len(), new_log_start,
-            "retention removes expired segments"
-        );
-        self.advance_log_start(&mut state, new_log_start)?;
+        // Segments below the log start do not move it, so they need no reason.
+        let is_by_time = delete.last() == Some(&Breach::Time);
+        let why =
+            if is_by_time { RemovalReason::RetentionTime } else { RemovalReason::RetentionSize };
+        self.advance_log_start(&mut state, new_log_start, why)?;
         if roll_active || state.has_expired() {
             // The last checkpoint may still list these segments, also if it has this log start already.
             let lsn = self.stage_control(&mut state, EntryKind::LogStart, new_log_start, 0)?;
@@ -242,26 +262,6 @@ impl<E: Env> PartitionLog<E> {
             self.expire_segments(&mut state, &removed, lsn);
         }
         Ok(delete.len())
-    }
-
-    /// Deletes the partition. Appends and reads fail from here on, and the flusher removes the folder. Returns the
-    /// position that must become durable.
-    pub(crate) fn delete(self: &Arc<Self>) -> Result<u64, LogError> {
-        let mut state = self.state.lock();
-        check_exists(&state)?;
-        let head = EntryHead { kind: EntryKind::Delete, number: self.number, offset: 0, extra: 0 };
-        // The entry has the partition's name, because a checkpoint may drop the partition before its folder is removed.
-        let name = encode_name(&self.id, state.config.segment_bytes);
-        let fill = |room: &mut [u8]| room.copy_from_slice(&name);
-        let lsn = self
-            .stage(&mut state, &head, EntryPayload::new(name.len(), fill), Urgency::MustGo)?
-            .lsn;
-        state.deleted = true;
-        state.tail.clear();
-        if state.file_work.has_folder {
-            self.volume.deleted_folders.lock().push(DeletedFolder { lsn, id: self.id.clone() });
-        }
-        Ok(lsn)
     }
 
     /// Writes the first entry of a new partition.
@@ -340,6 +340,7 @@ impl<E: Env> PartitionLog<E> {
         self: &Arc<Self>,
         state: &mut LogState,
         offset: i64,
+        why: RemovalReason,
     ) -> Result<DeletedRecords, LogError> {
         if offset <= state.offsets.log_start {
             return Ok(DeletedRecords {
@@ -347,7 +348,7 @@ impl<E: Env> PartitionLog<E> {
                 lsn: state.wal.applied_lsn,
             });
         }
-        let lsn = self.stage_control(state, EntryKind::LogStart, offset, 0)?;
+        let lsn = self.stage_removal(state, RemovedPart::Below(offset), why)?;
         let removed = state.raise_log_start(offset);
         self.expire_segments(state, &removed, lsn);
         if state.has_expired() {
@@ -425,7 +426,7 @@ fn facts(segment: &SegmentRecord) -> SegmentFacts {
     }
 }
 
-fn check_exists(state: &LogState) -> Result<(), LogError> {
+pub(super) fn check_exists(state: &LogState) -> Result<(), LogError> {
     if state.deleted {
         let message = "the partition was deleted".to_owned();
         return Err(LogError::Refused { code: ErrorCode::UnknownTopicOrPartition, message });

@@ -1,27 +1,31 @@
 //! Applies a recovery plan: restores the partitions, replays entries into segments, syncs them, replaces the
 //! checkpoint, and begins a session.
 //!
-//! Until the checkpoint is replaced, nothing changes that the old checkpoint or the write-ahead log refers to. An
+//! Folders are removed and renamed only after the replay. Until the checkpoint is replaced, nothing changes that the old checkpoint or the write-ahead log refers to. An
 //! interrupted recovery can therefore be repeated: it writes the same bytes again.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_env::{Disk, Env, File, FileKind};
 use ottla_plant::{Plant, planted};
 
 use crate::checkpoint::{Builder, CheckpointError, CheckpointHeader, decode_name};
 use crate::config::LogConfig;
-use crate::error::DiskError;
+use crate::error::{DiskError, if_there};
 use crate::fault::OpenError;
-use crate::flusher::{remove_deleted_folders, sync_all, write_checkpoint};
+use crate::flusher::{sync_all, write_checkpoint};
 use crate::kafka_dir::dir_name::{DirRole, parse};
-use crate::partition::{FlushError, PartitionLog, if_there};
+use crate::partition::{FlushError, PartitionLog};
+use crate::recovery::compare::compare;
+use crate::recovery::mend::Mending;
 use crate::recovery::plan::RecoveryCase;
 use crate::recovery::stored::{EntryReplayError, StoredReplay};
 use crate::recovery::survey::Survey;
 use crate::registry::LogRegistry;
+use crate::removal::remove_deleted_folders;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 use crate::wal::{EntryKind, EpochFile, FoundGroup, WalEntry, WalFile, entries, read_payloads};
@@ -49,13 +53,19 @@ pub(crate) struct SessionStart {
 pub(crate) fn apply<E: Env>(
     volume: &Arc<Volume<E>>,
     registry: &LogRegistry<E>,
-    survey: Survey,
+    mut survey: Survey,
     case: RecoveryCase,
     groups: usize,
     begin: &SessionStart,
     directory: ottla_protocol::Uuid,
 ) -> Result<ReplayTotals, OpenError> {
-    let Survey { checkpoint, files, groups: found, stored, .. } = survey;
+    let (disk, root) = (volume.env.disk(), volume.path());
+    let known = crate::loss::read(disk, root)?;
+    let mut findings = compare(disk, root, directory, &mut survey, &known)?;
+    let Survey {
+        checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
+    } = survey;
+    volume.shelf.fill(aside.iter().map(|note| note.log.clone()));
     let records = checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default();
     for record in records {
         let name = record.id.to_string();
@@ -63,7 +73,6 @@ pub(crate) fn apply<E: Env>(
             let what = format!("the leader epochs of {name} are out of order");
             OpenError::Corrupt { path: volume.path().to_path_buf(), what }
         })?;
-        partition.adopt_swaps()?;
         registry.insert(partition);
     }
     let mut replay = Replay {
@@ -72,13 +81,28 @@ pub(crate) fn apply<E: Env>(
         written: Unsynced::default(),
         stored: StoredReplay::new(stored),
         in_memory: 0,
+        ended,
+        with_gaps: findings.gaps.keys().copied().collect(),
     };
-    sync_groups(volume.env.disk(), volume.path(), &files, &found[..groups])?;
+    sync_groups(disk, root, &files, &found[..groups])?;
     let recovered = replay.groups(&files, &found[..groups])?;
-    if !matches!(case, RecoveryCase::Clean) {
-        replay.stored.end(registry).map_err(|error| error.at(volume.path()))?;
+    replay.stored.end(registry, &mut findings.gaps).map_err(|error| error.at(root))?;
+    registry.all().iter().try_for_each(|partition| partition.adopt_swaps())?;
+    aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
+    let follows_crash = case != RecoveryCase::Clean;
+    let mut mending = Mending { volume, registry, findings, follows_crash, taken_in: Vec::new() };
+    mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;
+    let Mending { findings, taken_in, .. } = mending;
+    if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {
+        replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();
         replay.finish(begin, directory)?;
     }
+    // Until the checkpoint has these logs, their folders must look unknown to the next start.
+    for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
+        log.owner().write(disk, &log.folder())?;
+    }
+    *volume.taken_in.lock() = taken_in;
+    volume.is_recovering.store(false, Ordering::Release);
     begin_session(volume, begin)?;
     let leftover = files.into_iter().map(|file| file.path).collect();
     volume.wal.adopt(leftover)?;
@@ -118,6 +142,10 @@ struct Replay<'a, E: Env> {
     written: Unsynced,
     stored: StoredReplay,
     in_memory: usize,
+    /// Numbers of logs that are set aside.
+    ended: BTreeSet<u64>,
+    /// Numbers of logs whose files may be missing.
+    with_gaps: BTreeSet<u64>,
 }
 
 impl<E: Env> Replay<'_, E> {
@@ -150,6 +178,7 @@ impl<E: Env> Replay<'_, E> {
         let number = entry.head.number;
         let known = self.registry.by_number(number);
         match (entry.head.kind, known) {
+            _ if self.ended.contains(&number) => {}
             (EntryKind::Create, None) => {
                 let (id, segment_bytes) = decode_name(&entry.payload).map_err(malformed)?;
                 let config = LogConfig { segment_bytes, ..LogConfig::default() };
@@ -165,12 +194,16 @@ impl<E: Env> Replay<'_, E> {
                     other.id().topic == id.topic && other.id().partition == id.partition
                 });
                 if !taken {
-                    self.volume.deleted_folders.lock().push(DeletedFolder { lsn: 0, id });
+                    self.volume.deleted_folders.lock().push(DeletedFolder { lsn: 0, id, number });
                 }
             }
             // The partition was deleted before the checkpoint was written, or the entry belongs to no single one.
             (_, None) => {}
-            (_, Some(partition)) => {
+            (kind, Some(partition)) => {
+                if kind == EntryKind::Truncate && !self.stored.is_doomed(number) {
+                    // The truncation reads the segments that the checkpoint lists.
+                    partition.adopt_swaps()?;
+                }
                 if !self.stored.replay(&partition, entry)? {
                     self.in_memory += partition.replay(entry)?;
                 }
@@ -190,7 +223,10 @@ impl<E: Env> Replay<'_, E> {
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
         for number in dirty {
             let Some(partition) = self.registry.by_number(number) else { continue };
-            if self.stored.needs_segments(&partition) {
+            if self.stored.needs_segments(&partition)
+                || partition.flush_would_remove()
+                || self.with_gaps.contains(&number)
+            {
                 self.volume.dirty.lock().push(number);
                 continue;
             }
@@ -211,6 +247,9 @@ impl<E: Env> Replay<'_, E> {
         self.volume.dirty.lock().clear();
         let mut builder = Builder::new();
         for partition in self.registry.all() {
+            if self.with_gaps.contains(&partition.number()) {
+                flushed(partition.close_gaps().map(|()| 0))?;
+            }
             if !planted(Plant::AheadKept) {
                 partition.note_ahead()?;
             }

@@ -27,8 +27,6 @@ pub(crate) enum RecoveryCase {
     EpochContradicts,
     /// A group is missing or damaged, and a later group says that it was durable.
     GroupLost,
-    /// A segment has lost bytes that were synced.
-    SegmentLost,
 }
 
 /// Decision of recovery.
@@ -80,9 +78,6 @@ pub(crate) fn plan(survey: &Survey) -> RecoveryPlan {
 /// Follows the groups from `start_lsn` to the first gap. Refuses if a later group says that the missing ones were
 /// durable.
 fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
-    if let Some(short) = survey.short_segments.first() {
-        return RecoveryPlan::Refuse { case: RecoveryCase::SegmentLost, why: short.clone() };
-    }
     let mut end_lsn = start_lsn;
     let mut taken = 0;
     for found in &survey.groups {

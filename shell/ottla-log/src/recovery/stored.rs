@@ -4,6 +4,7 @@
 //! removed before that, so an interrupted recovery finds the same records again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::wal::{EntryKind, WalEntry, end_offset};
 pub(crate) enum EntryReplayError {
     /// The entry contradicts the log or cannot be read. Its checksum is valid, so a bug wrote it.
     Malformed(String),
-    /// The segments lack records that were on stable storage.
+    /// Records that were on stable storage are damaged.
     Lost(String),
     Disk(DiskError),
 }
@@ -58,6 +59,8 @@ struct Progress {
     records: StoredRecords,
     /// The log end after the replayed entries, if the log has yet to take their records in.
     wanted: Option<i64>,
+    /// Offsets whose files are missing.
+    gaps: Vec<Range<i64>>,
 }
 
 /// The partitions with stored records, by number.
@@ -67,14 +70,22 @@ pub(super) struct StoredReplay {
 
 impl StoredReplay {
     pub(super) fn new(stored: BTreeMap<u64, StoredRecords>) -> StoredReplay {
-        let begin = |(number, records)| (number, Progress { records, wanted: None });
+        let begin =
+            |(number, records)| (number, Progress { records, wanted: None, gaps: Vec::new() });
         StoredReplay { partitions: stored.into_iter().map(begin).collect() }
     }
 
     /// Whether a partition has records in its segments that the log has not taken in yet.
     pub(super) fn needs_segments<E: Env>(&self, partition: &PartitionLog<E>) -> bool {
         let progress = self.partitions.get(&partition.number());
-        progress.is_some_and(|progress| partition.offsets().log_end < progress.records.end)
+        progress.is_some_and(|one| {
+            partition.offsets().log_end < one.records.end || !one.gaps.is_empty()
+        })
+    }
+
+    /// Whether a later entry deletes the log.
+    pub(super) fn is_doomed(&self, number: u64) -> bool {
+        self.partitions.get(&number).is_some_and(|progress| progress.records.is_deleted)
     }
 
     /// Replays an entry if its records lie in the segments. Returns whether it did. The caller replays all others.
@@ -105,16 +116,27 @@ impl StoredReplay {
         }
     }
 
-    /// Takes in all remaining records.
+    /// Takes in all remaining records. Adds the offsets whose files are missing to the `gaps` of their log.
     pub(super) fn end<E: Env>(
         &mut self,
         registry: &LogRegistry<E>,
+        gaps: &mut BTreeMap<u64, Vec<Range<i64>>>,
     ) -> Result<(), EntryReplayError> {
         for (number, progress) in &mut self.partitions {
             let Some(partition) = registry.by_number(*number) else { continue };
             progress.settle(&partition)?;
             if progress.records.is_open {
                 partition.take_in(progress.records.end, false)?;
+                // No entry names these records. Behind a missing segment, later files show how far the log had come.
+                while gaps.contains_key(number)
+                    && let Some(gap) = partition.skip_missing(progress.records.end, None)?
+                {
+                    progress.gaps.push(gap);
+                    partition.take_in(progress.records.end, false)?;
+                }
+            }
+            if !progress.gaps.is_empty() {
+                gaps.entry(*number).or_default().append(&mut progress.gaps);
             }
         }
         Ok(())
@@ -176,8 +198,13 @@ impl Progress {
     /// Takes in the records of the replayed entries, except those that a later entry has removed.
     fn settle<E: Env>(&mut self, partition: &Arc<PartitionLog<E>>) -> Result<(), EntryReplayError> {
         let Some(wanted) = self.wanted.take() else { return Ok(()) };
-        let log_end = partition.take_in(wanted.min(self.records.end), true)?;
-        if log_end < wanted && wanted <= self.records.end {
+        let mut log_end = partition.take_in(wanted.min(self.records.end), true)?;
+        while log_end < wanted && wanted <= self.records.end {
+            if let Some(gap) = partition.skip_missing(wanted, Some(wanted))? {
+                self.gaps.push(gap);
+                log_end = partition.take_in(wanted, true)?;
+                continue;
+            }
             let what = format!(
                 "the segments of {} end at offset {log_end}, but records up to {wanted} were on stable storage",
                 partition.id()

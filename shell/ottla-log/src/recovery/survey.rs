@@ -1,19 +1,18 @@
 //! Collects facts about a data directory and decides nothing. Reads the checkpoint and the epoch file. If the last
-//! session did not stop in order, also reads the write-ahead log, and the sizes of the segments that its entries
-//! concern.
+//! session did not stop in order, also reads the write-ahead log.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
-use ottla_env::Disk;
+use ottla_env::{Disk, Entry};
 use ottla_protocol::Uuid;
 
-use crate::checkpoint::Checkpoint;
+use crate::aside::{self, AsideNote};
+use crate::checkpoint::{Checkpoint, decode_name};
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
+use crate::options::TopicIdPartition;
 use crate::wal::{
     EntryKind, EpochFile, FoundGroup, OPEN_END, WalEntry, WalFile, WalSession, entries, groups,
     read, scan_files,
@@ -27,10 +26,17 @@ pub(crate) struct Survey {
     pub(crate) files: Vec<WalFile>,
     /// Valid groups of the newest session, in order of position.
     pub(crate) groups: Vec<FoundGroup>,
-    /// Segments that are shorter than the checkpoint says, although no entry has truncated or removed them.
-    pub(crate) short_segments: Vec<String>,
+    /// The entries behind the checkpoint, by the number of their log.
+    pub(crate) changes: BTreeMap<u64, SegmentChanges>,
     /// By the partition's number.
     pub(crate) stored: BTreeMap<u64, StoredRecords>,
+    /// The names in the directory.
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) aside: Vec<AsideNote>,
+    /// Numbers of logs that are set aside. Their entries count for nothing, and `checkpoint` lacks them.
+    pub(crate) ended: BTreeSet<u64>,
+    /// The checkpoint's file has such a log.
+    pub(crate) lists_ended: bool,
 }
 
 /// Records of a partition that lie in segments alone, according to entries behind the checkpoint.
@@ -46,19 +52,21 @@ pub(crate) struct StoredRecords {
 }
 
 /// Changes of a partition's segments by entries after the checkpoint.
-#[derive(Debug, Default)]
-struct SegmentChanges {
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct SegmentChanges {
+    /// The name of a log that the checkpoint lacks.
+    pub(crate) created: Option<TopicIdPartition>,
     /// The checkpoint covers the partition's entries up to this position.
     applied_lsn: u64,
     /// The offset after the last stored record.
     stored_end: Option<i64>,
-    is_deleted: bool,
+    pub(super) is_deleted: bool,
     /// The first offset that was removed at the end of the log.
     removed_from: Option<i64>,
     /// Segments with records at or after this offset may be shorter or missing.
-    cut_from: Option<i64>,
+    pub(super) cut_from: Option<i64>,
     /// Segments with only records below this offset may be missing.
-    start: i64,
+    pub(super) start: i64,
 }
 
 /// Collects the facts about a directory.
@@ -72,6 +80,7 @@ pub(crate) fn survey<D: Disk>(
     let epoch = EpochFile::read(disk, &wal.join("epoch"))?;
     let files = scan_files(disk, &wal)?;
     let mut survey = Survey { checkpoint, epoch, files, ..Survey::default() };
+    survey.find_aside(disk, folder, directory)?;
     let (Some(checkpoint), Some(epoch)) = (&survey.checkpoint, survey.epoch) else {
         return Ok(survey);
     };
@@ -102,10 +111,33 @@ pub(crate) fn survey<D: Disk>(
             }
         }
     }
-    survey.short_segments = short_segments(disk, folder, checkpoint, &changes)?;
     let stored = changes.iter().filter_map(|(number, change)| Some((*number, change.stored()?)));
     survey.stored = stored.collect();
+    survey.changes = changes;
     Ok(survey)
+}
+
+impl Survey {
+    fn find_aside<D: Disk>(
+        &mut self,
+        disk: &D,
+        root: &Path,
+        directory: Uuid,
+    ) -> Result<(), DiskError> {
+        self.entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
+        self.aside = aside::list(disk, root, &self.entries)?;
+        let ended = self.aside.iter().filter_map(|note| note.ended);
+        self.ended = ended.filter(|log| log.directory == directory).map(|log| log.number).collect();
+        if let Some(Checkpoint { header, partitions }) = &mut self.checkpoint {
+            let count = partitions.len();
+            partitions.retain(|record| !self.ended.contains(&record.number));
+            self.lists_ended = partitions.len() < count;
+            // A crash may have undone the creation of such a log. No other log may get its number.
+            header.next_number =
+                header.next_number.max(self.ended.last().map_or(0, |last| last.saturating_add(1)));
+        }
+        Ok(())
+    }
 }
 
 impl SegmentChanges {
@@ -138,6 +170,9 @@ impl SegmentChanges {
         if entry.lsn <= self.applied_lsn && !is_open {
             return;
         }
+        if entry.head.kind == EntryKind::Create {
+            self.created = decode_name(&entry.payload).ok().map(|(id, _)| id);
+        }
         self.is_deleted |= entry.head.kind == EntryKind::Delete;
         if let Some(offset) = removed_from {
             self.removed_from = lower(self.removed_from, offset);
@@ -164,43 +199,4 @@ fn note_changes(
         });
         change.note(entry);
     }
-}
-
-/// The length of a file. `None` if it does not exist.
-fn length<D: Disk>(disk: &D, path: &Path) -> Result<Option<u64>, DiskError> {
-    match disk.metadata(path) {
-        Ok(metadata) => Ok(Some(metadata.len)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(DiskError::at("look at", path)(error)),
-    }
-}
-
-fn short_segments<D: Disk>(
-    disk: &D,
-    folder: &Path,
-    checkpoint: &Checkpoint,
-    changes: &BTreeMap<u64, SegmentChanges>,
-) -> Result<Vec<String>, DiskError> {
-    let mut short = Vec::new();
-    for partition in &checkpoint.partitions {
-        let Some(change) = changes.get(&partition.number) else { continue };
-        let segments = &partition.segments;
-        for (index, segment) in segments.iter().enumerate() {
-            let end = segments.get(index + 1).map_or(partition.log_end, |next| next.base_offset);
-            let is_expected = end <= change.start || change.cut_from.is_some_and(|cut| cut < end);
-            if is_expected || segment.size == 0 {
-                continue;
-            }
-            let folder = folder.join(partition.id.to_string());
-            let path = folder.join(name(segment.base_offset, SegmentFileKind::Log));
-            let swap = staged(segment.base_offset, SegmentFileKind::Log, FileStage::Swap);
-            let swapped = if segment.is_swap { length(disk, &folder.join(swap))? } else { None };
-            let found = swapped.or(length(disk, &path)?).unwrap_or(0);
-            if found < segment.size {
-                let (path, size) = (path.display(), segment.size);
-                short.push(format!("{path} has {found} bytes, but {size} were synced"));
-            }
-        }
-    }
-    Ok(short)
 }

@@ -58,7 +58,7 @@ async fn clean_all(env: &SimEnv, log: &Log, limits: &CleaningLimits) -> usize {
     panic!("the cleaner does not get to the end: {:?}", log.offsets());
 }
 
-fn keyed(options: BatchOptions, records: &[(u8, Option<&[u8]>)]) -> Bytes {
+pub(crate) fn keyed(options: BatchOptions, records: &[(u8, Option<&[u8]>)]) -> Bytes {
     let mut builder = BatchBuilder::new(options);
     records.iter().for_each(|(key, value)| builder.push(5, Some(&[*key]), *value, &[]));
     builder.build()

@@ -220,7 +220,11 @@ fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     at.stop(false);
     at.open();
     at.append(&a, 3, batch(&[&[79; 200]], 300));
-    at.step("delete topic", |dir| dir.delete_partition(a.topic_id, 0).unwrap().unwrap());
+    at.step("delete topic", |dir| {
+        dir.delete_partition(a.topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
+            .unwrap()
+            .unwrap()
+    });
     at.create(&c);
     at.append(&c, 0, batch(&[&[80; 200], &[81; 10]], 300));
     at.pass(2500);

@@ -3,12 +3,14 @@
 #![allow(clippy::unwrap_used)] // Tests may panic.
 #![allow(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod aside;
 mod basic;
 mod cleaner;
 mod crash;
 mod damage;
 mod handover;
 mod lookups;
+mod missing;
 mod model;
 mod moves;
 mod pace;

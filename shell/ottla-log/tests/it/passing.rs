@@ -176,7 +176,12 @@ fn live_through(fault: DiskFault) -> u64 {
                 produce(&env, &dir, &doomed, number).await;
             }
             if number == 25 {
-                dir.delete_partition(doomed.id().topic_id, 0).unwrap();
+                dir.delete_partition(
+                    doomed.id().topic_id,
+                    0,
+                    ottla_log::RemovalReason::TopicDeleted,
+                )
+                .unwrap();
             }
             if number == 45 {
                 // Rejected records have no offsets, so the high watermark decides.
@@ -365,7 +370,10 @@ fn clients_leave_room_for_the_node() {
             let appended = groups.append(batch(&[&value(number)], 1), &commit).unwrap();
             small.dir.wait_durable(appended.lsn).await.unwrap();
         }
-        small.dir.delete_partition(first.id().topic_id, 0).unwrap();
+        small
+            .dir
+            .delete_partition(first.id().topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
+            .unwrap();
         small.env.sleep(PATIENCE).await;
         let now = produce(&small.env, &small.dir, &second, 1_000_000).await;
         assert_eq!(now, Answer::Acknowledged, "the deletion made room: {}", small.free());

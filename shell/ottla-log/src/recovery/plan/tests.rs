@@ -55,19 +55,17 @@ fn all_combinations_of_facts_get_the_right_case() {
     for checkpoint in [None, Some(checkpoint(true)), Some(checkpoint(false))] {
         for epoch in [None, Some(EPOCH - 1), Some(EPOCH), Some(EPOCH + 1), Some(EPOCH + 2)] {
             for (groups, taken, witnessed) in shapes() {
-                for short in [false, true] {
-                    let survey = Survey {
-                        checkpoint: checkpoint.clone(),
-                        epoch: epoch.map(|epoch| EpochFile { epoch, start_lsn: START }),
-                        files: vec![WalFile { start_lsn: START, path: "w".into() }],
-                        groups: groups.clone(),
-                        short_segments: if short { vec!["short".into()] } else { vec![] },
-                        stored: BTreeMap::new(),
-                    };
-                    let found = plan(&survey);
-                    expect(&survey, &found, taken, witnessed, short);
-                    cases.push(case(&found));
-                }
+                let survey = Survey {
+                    checkpoint: checkpoint.clone(),
+                    epoch: epoch.map(|epoch| EpochFile { epoch, start_lsn: START }),
+                    files: vec![WalFile { start_lsn: START, path: "w".into() }],
+                    groups: groups.clone(),
+                    stored: BTreeMap::new(),
+                    ..Survey::default()
+                };
+                let found = plan(&survey);
+                expect(&survey, &found, taken, witnessed);
+                cases.push(case(&found));
             }
         }
     }
@@ -78,7 +76,6 @@ fn all_combinations_of_facts_get_the_right_case() {
         RecoveryCase::CheckpointLost,
         RecoveryCase::EpochContradicts,
         RecoveryCase::GroupLost,
-        RecoveryCase::SegmentLost,
     ] {
         assert!(cases.contains(&wanted), "{wanted:?}");
     }
@@ -91,7 +88,7 @@ fn case(plan: &RecoveryPlan) -> RecoveryCase {
     }
 }
 
-fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool, short: bool) {
+fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool) {
     let Some(checkpoint) = &survey.checkpoint else {
         assert_eq!(case(found), RecoveryCase::CheckpointLost);
         return;
@@ -105,8 +102,6 @@ fn expect(survey: &Survey, found: &RecoveryPlan, taken: usize, witnessed: bool, 
         assert_eq!(*found, super::go(RecoveryCase::Clean, 0, START, 0));
     } else if epoch != session {
         assert_eq!(case(found), RecoveryCase::EpochContradicts);
-    } else if short {
-        assert_eq!(case(found), RecoveryCase::SegmentLost);
     } else if witnessed {
         assert_eq!(case(found), RecoveryCase::GroupLost);
     } else {

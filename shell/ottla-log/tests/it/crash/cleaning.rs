@@ -79,7 +79,11 @@ pub(super) fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     at.write(&log, 9, Some(&[4; 900]), false);
     at.pass(1500);
     at.clean(&log);
-    at.step("delete topic", |dir| dir.delete_partition(id.topic_id, 0).unwrap().unwrap());
+    at.step("delete topic", |dir| {
+        dir.delete_partition(id.topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
+            .unwrap()
+            .unwrap()
+    });
     drop(log);
     at.create(&super::id("latest", 2, 0));
     at.pass(1500);

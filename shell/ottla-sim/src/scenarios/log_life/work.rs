@@ -491,7 +491,11 @@ impl<E: Env> Worker<E> {
     ) -> Result<Arc<PartitionLog<E>>, Over> {
         let topic_id = partition.id().topic_id;
         self.job.lives[index].lock().delete_tried = true;
-        let Ok(Some(lsn)) = self.data_dir.delete_partition(topic_id, 0) else { return Err(Over) };
+        let Ok(Some(lsn)) =
+            self.data_dir.delete_partition(topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
+        else {
+            return Err(Over);
+        };
         self.data_dir.wait_durable(lsn).await.map_err(|_| Over)?;
         self.job.deleted.lock().push(topic_id);
         *self.job.lives[index].lock() = TopicLife::new(self.random(new_id));

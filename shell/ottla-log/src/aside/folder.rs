@@ -1,0 +1,184 @@
+//! The folders of set-aside logs. Each step may be repeated.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ottla_env::{Disk, Entry, Env, File, FileKind, OpenOptions};
+use ottla_protocol::Uuid;
+use ottla_protocol::records::BatchHeader;
+
+use super::{AsideLog, AsideNote, AsideReason, NOTE};
+use crate::error::{DiskError, SYNC, if_there};
+use crate::kafka_dir::dir_name::{self, DirName, DirRole};
+use crate::owner::FolderOwner;
+use crate::segment::names::{self, FileStage, SegmentFileKind, name};
+
+/// Holds the records that were only in memory, until [`finish`] makes it the last segment.
+pub(crate) const TAIL: &str = "ottla.tail";
+const NOTE_BYTES_MAX: u64 = 64 << 20;
+/// A copied segment ends after this many bytes.
+const SEGMENT_BYTES: u64 = 1 << 30;
+
+/// A new path for a folder of a partition.
+pub(crate) fn unique_path<E: Env>(env: &E, root: &Path, of: (&str, i32), role: DirRole) -> PathBuf {
+    let unique = format!("{:016x}{:016x}", env.random_u64(), env.random_u64());
+    root.join(dir_name::suffixed(of.0, of.1, &unique, role))
+}
+
+/// The path that marks a set-aside log as deleted.
+pub(crate) fn doomed_path<E: Env>(env: &E, log: &AsideLog) -> PathBuf {
+    let root = log.path.parent().unwrap_or(&log.path);
+    unique_path(env, root, (&log.topic, log.partition), DirRole::Deleted)
+}
+
+/// Writes the note into `folder`, and gives the folder the path in the note. The caller syncs the directory.
+pub(crate) fn shelve<D: Disk>(disk: &D, folder: &Path, note: &AsideNote) -> Result<(), DiskError> {
+    write_note(disk, folder, note)?;
+    disk.rename(folder, &note.log.path).map_err(DiskError::at("rename", folder))
+}
+
+fn write_note<D: Disk>(disk: &D, folder: &Path, note: &AsideNote) -> Result<(), DiskError> {
+    let path = folder.join(NOTE);
+    disk.replace_file(&path, note.text().as_bytes()).map_err(DiskError::at("replace", &path))
+}
+
+/// Does the work that the log had left to its next flush, so that the segments have exactly its records.
+pub(crate) fn finish<D: Disk>(disk: &D, note: &AsideNote) -> Result<(), DiskError> {
+    let (Some(segments), folder) = (&note.unfinished, &note.log.path) else { return Ok(()) };
+    let mut renamed = Vec::new();
+    for segment in segments {
+        let (from, to) = (
+            folder.join(&segment.file),
+            folder.join(name(segment.base_offset, SegmentFileKind::Log)),
+        );
+        if from != to {
+            if_there(disk.rename(&from, &to)).map_err(DiskError::at("rename", &from))?;
+            renamed.push(segment.base_offset);
+        }
+        let cut = disk.open(&to, &OpenOptions::read_write()).and_then(|file| {
+            if file.len()? > segment.size {
+                file.set_len(segment.size)?;
+                file.sync_all()?;
+            }
+            Ok(())
+        });
+        if_there(cut).map_err(DiskError::at("cut", &to))?;
+    }
+    for entry in disk.read_dir(folder).map_err(DiskError::at("list", folder))? {
+        let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
+        let is_listed = segments.binary_search_by_key(&base_offset, |one| one.base_offset).is_ok();
+        let fits = kind == SegmentFileKind::Log || !renamed.contains(&base_offset);
+        if !(is_listed && fits && stage == FileStage::Live) {
+            let path = folder.join(&entry.name);
+            disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+        }
+    }
+    disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))?;
+    write_note(disk, folder, &AsideNote { unfinished: None, ..note.clone() })
+}
+
+/// The set-aside logs among the `entries` of a directory. Changes nothing.
+pub(crate) fn list<D: Disk>(
+    disk: &D,
+    root: &Path,
+    entries: &[Entry],
+) -> Result<Vec<AsideNote>, DiskError> {
+    let mut notes = Vec::new();
+    for entry in
+        entries.iter().filter(|entry| entry.kind == FileKind::Dir && entry.name.ends_with("-stray"))
+    {
+        let Ok(parsed) = dir_name::parse(&entry.name) else { continue };
+        let (folder, path) = (root.join(&entry.name), root.join(&entry.name).join(NOTE));
+        let bytes =
+            disk.read_file_if_any(&path, NOTE_BYTES_MAX).map_err(DiskError::at("read", &path))?;
+        notes.push(
+            match AsideNote::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()), &folder) {
+                Some(note) => note,
+                None => AsideNote::of_folder(disk, &folder, &parsed)?,
+            },
+        );
+    }
+    Ok(notes)
+}
+
+impl AsideNote {
+    /// Describes a folder by its files alone.
+    pub(crate) fn of_folder<D: Disk>(
+        disk: &D,
+        folder: &Path,
+        name: &DirName,
+    ) -> Result<AsideNote, DiskError> {
+        let files = log_files(disk, folder)?;
+        let base = |file: Option<&(i64, u64)>| file.map_or(0, |(base_offset, _)| *base_offset);
+        let log = AsideLog {
+            topic: name.topic.clone(),
+            partition: name.partition,
+            topic_id: FolderOwner::read(disk, folder)?.map_or(Uuid::ZERO, |owner| owner.topic_id),
+            path: folder.to_path_buf(),
+            reason: AsideReason::Unexplained,
+            since_ms: disk.metadata(folder).map_err(DiskError::at("look at", folder))?.modified_ms,
+            bytes: files.iter().map(|(_, size)| size).sum(),
+            offsets: base(files.first())..base(files.last()),
+        };
+        Ok(AsideNote { log, ended: None, unfinished: None })
+    }
+}
+
+/// Base offset and length of each `.log` file in a folder, by rising offset. None if the folder does not exist.
+pub(crate) fn log_files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(i64, u64)>, DiskError> {
+    let entries = match disk.read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries.map_err(DiskError::at("list", folder))?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        if let Some((base_offset, SegmentFileKind::Log, FileStage::Live)) =
+            names::parse(&entry.name)
+        {
+            let path = folder.join(&entry.name);
+            files.push((
+                base_offset,
+                disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len,
+            ));
+        }
+    }
+    Ok(files)
+}
+
+/// Writes batches to new segments without indexes.
+pub(crate) struct SegmentWriter<'a, D: Disk> {
+    disk: &'a D,
+    folder: &'a Path,
+    /// The last segment: its file, its base offset and its size.
+    last: Option<(D::File, i64, u64)>,
+    pub(crate) bytes: u64,
+}
+
+impl<'a, D: Disk> SegmentWriter<'a, D> {
+    pub(crate) fn new(disk: &'a D, folder: &'a Path) -> Self {
+        SegmentWriter { disk, folder, last: None, bytes: 0 }
+    }
+
+    pub(crate) fn push(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), DiskError> {
+        let fits = |(_, base_offset, size): &(D::File, i64, u64)| {
+            *size < SEGMENT_BYTES && header.last_offset() - base_offset <= i64::from(i32::MAX)
+        };
+        if !self.last.as_ref().is_some_and(fits) {
+            self.sync()?;
+            let path = self.folder.join(name(header.base_offset, SegmentFileKind::Log));
+            let file = self.disk.open(&path, &OpenOptions::read_write_create());
+            self.last =
+                Some((file.map_err(DiskError::at("create", &path))?, header.base_offset, 0));
+        }
+        let (file, _, size) = self.last.as_mut().expect("a segment was begun above");
+        file.write_all_at(batch, *size).map_err(DiskError::at("write", self.folder))?;
+        *size += batch.len() as u64;
+        self.bytes += batch.len() as u64;
+        Ok(())
+    }
+
+    pub(crate) fn sync(&self) -> Result<(), DiskError> {
+        let Some((file, ..)) = &self.last else { return Ok(()) };
+        file.sync_all().map_err(DiskError::at(SYNC, self.folder))
+    }
+}

@@ -1,0 +1,74 @@
+//! Finishes the moves that an operator has made by hand: one directory has lost a partition's folder, and another has
+//! taken it in.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_env::Env;
+
+use crate::aside::AsideReason;
+use crate::data_dir::DataDir;
+use crate::ledger::RemovalReason;
+use crate::loss::without;
+use crate::options::{AppendOptions, ReadOptions};
+use crate::partition::PartitionLog;
+use crate::validate::BatchOrigin;
+
+/// Bytes that are copied at once.
+const COPY_BYTES: usize = 256 << 10;
+
+/// Leaves one log of each partition that a directory has taken in. A folder that only repeats a whole log is set aside.
+pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
+    for to in dirs {
+        for new in to.taken_in() {
+            let id = new.id();
+            let others = dirs.iter().filter(|dir| dir.directory_id() != to.directory_id());
+            let mut found =
+                others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
+            let Some((from, old)) = found.next() else { continue };
+            let (had, has) = (old.offsets(), new.offsets());
+            let lost =
+                old.missing().filter(|lost| lost.end <= had.log_start && lost.start < has.log_end);
+            let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
+                Some(lost) => {
+                    to.note_gaps(
+                        id,
+                        without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end))),
+                    );
+                    if has.log_end >= had.log_end {
+                        from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
+                            .map(drop)
+                    } else {
+                        // The copies of its records are not durable yet.
+                        from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
+                    }
+                    .inspect(|()| old.forget_missing_below(i64::MAX))
+                }
+                None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
+            };
+            if let Err(error) = outcome {
+                tracing::warn!(partition = %id, %error, "cannot finish the move of a folder");
+            }
+        }
+    }
+}
+
+/// Gives the moved log the bounds of the old one, and the records that only the write-ahead log had. `None` if they do not
+/// fit into memory, or the disk fails.
+fn continue_with<E: Env>(
+    old: &Arc<PartitionLog<E>>,
+    new: &Arc<PartitionLog<E>>,
+    lost: &Range<i64>,
+) -> Option<()> {
+    let had = old.offsets();
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
+    let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
+    while new.offsets().log_end < had.log_end {
+        let slices = old.read_blocking(new.offsets().log_end.max(had.log_start), &read).ok()?;
+        let batches =
+            if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
+        new.append(batches, &copy).ok()?;
+    }
+    new.advance_high_watermark(lost.start);
+    new.delete_records_before(lost.start).ok().map(drop)
+}

@@ -1,0 +1,297 @@
+//! The operator's work on a data directory whose node does not run: `ottla storage check`, `accept` and `aside`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
+use ottla_protocol::Uuid;
+use ottla_protocol::records::BatchHeader;
+
+use crate::aside::{self, AsideLog, log_files};
+use crate::data_dir::read_identity;
+use crate::error::{DiskError, SYNC, if_there};
+use crate::fault::OpenError;
+use crate::handover::{self, METADATA_FOLDER};
+use crate::index::FileView;
+use crate::kafka_dir::dir_name::{self, DirRole};
+use crate::ledger::{Ledger, RemovalReason};
+use crate::loss::{self, Loss, LossStage, merged, without};
+use crate::options::TopicIdPartition;
+use crate::owner::FolderOwner;
+use crate::producers::{Producers, end_marker};
+use crate::recovery::{RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
+use crate::segment::names::{SegmentFileKind, name};
+use crate::segment::{HeaderWalk, scan};
+
+/// The content of a data directory.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Inventory {
+    /// False for a new directory, and for one that is Apache Kafka's. The other fields are empty then, except `aside`.
+    pub has_checkpoint: bool,
+    /// The node stopped in order, so the write-ahead log has no records of its own.
+    pub is_clean: bool,
+    pub logs: usize,
+    /// Size of the segments that the checkpoint lists and the folders have.
+    pub bytes: u64,
+    pub losses: Vec<Loss>,
+    /// Folders with records that no log accounts for. The next start takes them in or sets them aside.
+    pub unknown: Vec<PathBuf>,
+    pub aside: Vec<AsideLog>,
+}
+
+/// Compares a directory with its checkpoint and its write-ahead log, as a start does. Changes nothing.
+///
+/// # Errors
+/// If the node runs, if a start would refuse the directory, and those of the disk.
+pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
+    let _lock = handover::lock(disk, root)?;
+    let directory =
+        read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
+    let mut found = survey(disk, root, directory)?;
+    let mut inventory = Inventory { aside: aside_logs(disk, root)?, ..Inventory::default() };
+    match plan(&found) {
+        RecoveryPlan::Refuse { why, .. } => {
+            return Err(OpenError::Corrupt { path: root.to_path_buf(), what: why });
+        }
+        RecoveryPlan::Go { case: RecoveryCase::New, .. } => return Ok(inventory),
+        RecoveryPlan::Go { case, .. } => {
+            (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
+        }
+    }
+    let mut findings = compare(disk, root, directory, &mut found, &loss::read(disk, root)?)?;
+    inventory.losses = findings.fetching;
+    let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
+    for log in logs(&found) {
+        let folder = root.join(log.id.to_string());
+        let own = FolderOwner::of(log.id.topic_id, directory, log.number);
+        let is_own = log.has_folder
+            || FolderOwner::read(disk, &folder)?.is_none_or(|owner| owner.admits(own));
+        known.extend(is_own.then(|| log.id.to_string()));
+        let stored = found.stored.get(&log.number);
+        if stored.is_some_and(|stored| stored.is_deleted) {
+            continue;
+        }
+        (inventory.logs, inventory.bytes) = (inventory.logs + 1, inventory.bytes + log.bytes);
+        let mut gaps = findings.gaps.remove(&log.number).unwrap_or_default();
+        if let Some(stored) = stored.filter(|stored| !stored.is_open && stored.end > log.log_end) {
+            let present =
+                if is_own { offsets_in_files(disk, &folder, log.log_end)? } else { Vec::new() };
+            gaps.extend(without(std::slice::from_ref(&(log.log_end..stored.end)), &present));
+        }
+        let loss = |offsets| Loss {
+            id: log.id.clone(),
+            path: root.to_path_buf(),
+            offsets,
+            stage: LossStage::Gap,
+        };
+        inventory.losses.extend(merged(gaps).into_iter().map(loss));
+    }
+    for entry in found
+        .entries
+        .iter()
+        .filter(|entry| entry.kind != FileKind::File && !known.contains(&entry.name))
+    {
+        let is_partition =
+            dir_name::parse(&entry.name).is_ok_and(|name| name.role == DirRole::Current);
+        if is_partition
+            && log_files(disk, &root.join(&entry.name))?.iter().any(|(_, size)| *size > 0)
+        {
+            inventory.unknown.push(root.join(&entry.name));
+        }
+    }
+    Ok(inventory)
+}
+
+/// A log as the checkpoint has it, or as a later entry creates it.
+struct SurveyedLog<'a> {
+    number: u64,
+    id: &'a TopicIdPartition,
+    has_folder: bool,
+    log_end: i64,
+    bytes: u64,
+}
+
+fn logs(found: &Survey) -> Vec<SurveyedLog<'_>> {
+    let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+    let listed = records.map(|record| SurveyedLog {
+        number: record.number,
+        id: &record.id,
+        has_folder: record.has_folder,
+        log_end: record.log_end,
+        bytes: record.segments.iter().map(|segment| segment.size).sum(),
+    });
+    let created = found.changes.iter().filter(|(number, _)| !found.ended.contains(number));
+    let created = created.filter_map(|(number, changes)| {
+        Some(SurveyedLog {
+            number: *number,
+            id: changes.created.as_ref()?,
+            has_folder: false,
+            log_end: 0,
+            bytes: 0,
+        })
+    });
+    listed.chain(created).collect()
+}
+
+/// The offsets in the segments of a folder, from the one with `from` on.
+fn offsets_in_files<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    from: i64,
+) -> Result<Vec<Range<i64>>, DiskError> {
+    let files = log_files(disk, folder)?;
+    let first = files.partition_point(|(base_offset, _)| *base_offset <= from).saturating_sub(1);
+    let mut present = Vec::new();
+    for (base_offset, size) in files.into_iter().skip(first) {
+        let path = folder.join(name(base_offset, SegmentFileKind::Log));
+        let file =
+            disk.open(&path, &OpenOptions::read_only()).map_err(DiskError::at("open", &path))?;
+        let source = FileView { file: &file, size };
+        let (mut walk, mut end) = (HeaderWalk::new(&source, 0), base_offset);
+        while let Ok(Some((_, header))) = walk.next_batch() {
+            end = header.next_offset();
+        }
+        present.push(base_offset..end);
+    }
+    Ok(merged(present))
+}
+
+/// Accepts the losses that starts have recorded, of one topic or of all. Returns them.
+///
+/// # Errors
+/// If the node runs, and those of the disk.
+pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
+    let _lock = handover::lock(disk, root)?;
+    let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
+    let (accepted, kept): (Vec<_>, Vec<_>) =
+        loss::read(disk, root)?.into_iter().partition(is_meant);
+    loss::write(disk, root, &kept)?;
+    Ok(accepted)
+}
+
+/// The set-aside logs of a directory. The node may be running.
+///
+/// # Errors
+/// Those of the disk.
+pub fn aside_logs<D: Disk>(disk: &D, root: &Path) -> Result<Vec<AsideLog>, DiskError> {
+    let entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
+    Ok(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log).collect())
+}
+
+/// Removes a set-aside log. The node may be running.
+///
+/// # Errors
+/// Those of the disk.
+pub fn drop_aside<E: Env>(env: &E, log: &AsideLog) -> Result<(), DiskError> {
+    let (disk, doomed) = (env.disk(), aside::doomed_path(env, log));
+    disk.rename(&log.path, &doomed).map_err(DiskError::at("rename", &log.path))?;
+    Ledger::default().note(
+        &log.path.display(),
+        log.offsets.clone(),
+        RemovalReason::Operator,
+        env.wall_ms(),
+    );
+    if_there(disk.remove_dir_all(&doomed)).map_err(DiskError::at("remove", &doomed))
+}
+
+/// Gives a set-aside log the name of its partition again, so that the next start takes it in with its offsets.
+///
+/// # Errors
+/// If the node runs or did not stop in order, if the partition has other records or another topic id here, and those of
+/// the disk.
+pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError> {
+    let root = log.path.parent().unwrap_or(&log.path);
+    let _lock = handover::lock(disk, root)?;
+    let refuse =
+        |what: &str| Err(OpenError::Foreign { path: log.path.clone(), what: what.to_owned() });
+    let found = survey(disk, root, Uuid::ZERO)?;
+    if !matches!(
+        plan(&found),
+        RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
+    ) {
+        return refuse("the node did not stop in order; start it, stop it, and try again");
+    }
+    let folder = root.join(dir_name::current(&log.topic, log.partition));
+    let is_namesake =
+        |one: &SurveyedLog<'_>| (&*one.id.topic, one.id.partition) == (&*log.topic, log.partition);
+    let is_taken = logs(&found)
+        .into_iter()
+        .find(is_namesake)
+        .is_some_and(|one| one.id.topic_id != log.topic_id || one.bytes > 0);
+    if is_taken
+        || log.topic_id.is_zero()
+        || log_files(disk, &folder)?.iter().any(|(_, size)| *size > 0)
+    {
+        return refuse(
+            "its partition has another topic id or other records here, so it cannot keep its offsets. Copy its records \
+             instead: `ottla storage aside read NAME | ottla produce TOPIC --input jsonl --keep-timestamp`",
+        );
+    }
+    // The folder has no records.
+    if_there(disk.remove_dir_all(&folder)).map_err(DiskError::at("remove", &folder))?;
+    FolderOwner { topic_id: log.topic_id, log: None }.write(disk, &log.path)?;
+    disk.rename(&log.path, &folder).map_err(DiskError::at("rename", &log.path))?;
+    Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
+}
+
+/// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit
+/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start.
+///
+/// # Errors
+/// If a segment is damaged, and those of the disk.
+pub fn read_aside<D: Disk>(
+    disk: &D,
+    log: &AsideLog,
+    mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
+) -> Result<(), DiskError> {
+    let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
+    // Damage ends both passes at the same batch, and the second one reports it.
+    let _damage = each_batch(disk, &log.path, |header, batch| {
+        let ended = producers.apply(header, end_marker(header, batch).ok().flatten());
+        committed.extend(
+            ended
+                .filter(|ended| !ended.aborted)
+                .map(|one| (one.producer_id, one.last_offset, one.first_offset)),
+        );
+        true
+    });
+    each_batch(disk, &log.path, |header, batch| {
+        let next = committed.range((header.producer_id, header.base_offset, 0)..).next();
+        let has_committed = next.is_some_and(|(id, _, first)| {
+            *id == header.producer_id && *first <= header.base_offset
+        });
+        let is_hidden = header.is_control() || header.is_transactional() && !has_committed;
+        is_hidden || visit(header, batch)
+    })
+}
+
+fn each_batch<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
+) -> Result<(), DiskError> {
+    for (base_offset, _) in log_files(disk, folder)? {
+        let (path, mut goes_on) = (folder.join(name(base_offset, SegmentFileKind::Log)), true);
+        let scanned = disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
+            let damage = scan(
+                &FileView { file: &file, size: file.len()? },
+                0,
+                |position, header, batch| {
+                    goes_on = visit(header, batch);
+                    if goes_on { Ok(()) } else { Err(crate::error::Corruption::new(position, "")) }
+                },
+            )?;
+            damage
+                .filter(|_| goes_on)
+                .map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))
+        });
+        scanned.map_err(DiskError::at("read", &path))?;
+        if !goes_on {
+            break;
+        }
+    }
+    Ok(())
+}

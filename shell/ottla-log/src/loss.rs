@@ -1,0 +1,249 @@
+//! Records that a directory should have and lacks. The file `ottla.losses` keeps them over restarts, until the replica has
+//! fetched them anew or the operator accepts their loss.
+
+use std::fmt::{self, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_env::Disk;
+use ottla_protocol::{Str, Uuid};
+use parking_lot::Mutex;
+
+use crate::error::{DiskError, SYNC, if_there};
+use crate::fault::OpenError;
+use crate::options::TopicIdPartition;
+
+/// Offsets of a partition whose files are missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loss {
+    pub id: TopicIdPartition,
+    /// The data directory.
+    pub path: PathBuf,
+    pub offsets: Range<i64>,
+    pub stage: LossStage,
+}
+
+/// The state of a loss.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LossStage {
+    /// The log has a gap there, and serves its other records.
+    Gap,
+    /// The log has led with this gap since the start, so it does not fetch it anew.
+    Served,
+    /// The replica was cut back to the gap, and fetches from its leader.
+    Fetching,
+    /// A file vanished while the node ran. Reads fail until the next start makes a gap of it.
+    Vanished,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (id, path, from, last) =
+            (&self.id, self.path.display(), self.offsets.start, self.offsets.end - 1);
+        write!(f, "{id} lacks the offsets {from} to {last}: their files are missing in {path}; ")?;
+        f.write_str(match self.stage {
+            LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla storage accept`",
+            LossStage::Fetching => "the replica is fetching them anew",
+            LossStage::Vanished => "put the files back, or restart the node to serve the other records",
+        })
+    }
+}
+
+const FILE_NAME: &str = "ottla.losses";
+const HEAD: &str =
+    "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion 1\n";
+const BYTES_MAX: u64 = 1 << 30;
+/// The broker writes this file. Without it, the node registers as after an unclean stop.
+const RUN_FILE: &str = "ottla.run";
+
+/// Reads the losses of a directory.
+pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
+    let path = root.join(FILE_NAME);
+    let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
+    let Some(bytes) = bytes else { return Ok(Vec::new()) };
+    let text = String::from_utf8_lossy(&bytes);
+    let losses = text
+        .strip_prefix(HEAD)
+        .and_then(|rest| rest.lines().map(|line| parse(line, root)).collect());
+    let what =
+        "this list of missing records is damaged; remove the file to accept their loss".to_owned();
+    losses.ok_or(OpenError::Foreign { path, what })
+}
+
+fn parse(line: &str, root: &Path) -> Option<Loss> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let [topic, partition, topic_id, from, to, stage] = words[..] else { return None };
+    let (topic_id, partition) = (topic_id.parse().ok()?, partition.parse().ok()?);
+    Some(Loss {
+        id: TopicIdPartition { topic: Str::copy_from(topic), topic_id, partition },
+        path: root.to_path_buf(),
+        offsets: Some(from.parse().ok()?..to.parse().ok()?)
+            .filter(|offsets| 0 <= offsets.start && !offsets.is_empty())?,
+        stage: if stage == "fetching" { LossStage::Fetching } else { LossStage::Gap },
+    })
+}
+
+/// Replaces the losses of a directory durably.
+pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), DiskError> {
+    let (path, mut text) = (root.join(FILE_NAME), HEAD.to_owned());
+    for Loss { id, offsets, stage, .. } in
+        losses.iter().filter(|loss| loss.stage != LossStage::Vanished)
+    {
+        let stage = if *stage == LossStage::Fetching { "fetching" } else { "gap" };
+        // Writing to a string cannot fail.
+        let _ = writeln!(
+            text,
+            "{} {} {} {} {} {stage}",
+            id.topic, id.partition, id.topic_id, offsets.start, offsets.end
+        );
+    }
+    if text == HEAD {
+        return remove(disk, root, FILE_NAME);
+    }
+    disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
+}
+
+/// Makes the node say that it may have lost records. This must be durable before a checkpoint hides the loss.
+pub(crate) fn confess<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    remove(disk, root, RUN_FILE)
+}
+
+fn remove<D: Disk>(disk: &D, root: &Path, name: &str) -> Result<(), DiskError> {
+    let path = root.join(name);
+    if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
+    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
+}
+
+/// The losses of an open directory.
+#[derive(Debug, Default)]
+pub(crate) struct Losses {
+    inner: Mutex<LossList>,
+    /// Spares the fetches of a healthy directory the lock.
+    is_used: AtomicBool,
+    /// Held while the file is written.
+    saving: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct LossList {
+    all: Vec<Loss>,
+    /// The file is out of date. It may be written once the write-ahead log is stable up to here.
+    due_lsn: Option<u64>,
+    changes: u64,
+}
+
+impl Losses {
+    /// Sets the losses that the file has.
+    pub(crate) fn fill(&self, all: Vec<Loss>) {
+        self.is_used.store(!all.is_empty(), Ordering::Release);
+        self.inner.lock().all = all;
+    }
+
+    /// Whether a log has any loss.
+    pub(crate) fn concern(&self, id: &TopicIdPartition) -> bool {
+        self.inner.lock().all.iter().any(|loss| loss.id == *id)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Loss> {
+        self.inner.lock().all.clone()
+    }
+
+    /// From the first to the last offset in the gaps of a partition.
+    pub(crate) fn gaps(&self, topic_id: Uuid, partition: i32) -> Option<Range<i64>> {
+        if !self.is_used.load(Ordering::Acquire) {
+            return None;
+        }
+        let inner = self.inner.lock();
+        let own = inner
+            .all
+            .iter()
+            .filter(|loss| (loss.id.topic_id, loss.id.partition) == (topic_id, partition));
+        let gaps = own.filter(|loss| loss.stage == LossStage::Gap).map(|loss| loss.offsets.clone());
+        gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
+    }
+
+    /// Adds a loss. Returns false if it is known.
+    pub(crate) fn add(&self, loss: Loss) -> bool {
+        let mut inner = self.inner.lock();
+        let is_same = |known: &Loss| {
+            (&known.id, known.offsets.start, known.stage)
+                == (&loss.id, loss.offsets.start, loss.stage)
+        };
+        let is_new = !inner.all.iter().any(is_same);
+        if is_new {
+            self.is_used.store(true, Ordering::Release);
+            inner.all.push(loss);
+            inner.changed(0);
+        }
+        is_new
+    }
+
+    /// Changes losses because of the entry at `lsn`. Those for which `keep` returns false end.
+    pub(crate) fn update(&self, lsn: u64, keep: impl FnMut(&mut Loss) -> bool) {
+        let mut inner = self.inner.lock();
+        let before = inner.all.clone();
+        inner.all.retain_mut(keep);
+        if inner.all != before {
+            inner.changed(lsn);
+        }
+    }
+
+    /// Writes the file if it is out of date.
+    pub(crate) fn save<D: Disk>(
+        &self,
+        disk: &D,
+        root: &Path,
+        stable_lsn: u64,
+    ) -> Result<(), DiskError> {
+        let _saving = self.saving.lock();
+        let (all, changes) = {
+            let inner = self.inner.lock();
+            if inner.due_lsn.is_none_or(|lsn| lsn > stable_lsn) {
+                return Ok(());
+            }
+            (inner.all.clone(), inner.changes)
+        };
+        write(disk, root, &all)?;
+        let mut inner = self.inner.lock();
+        if inner.changes == changes {
+            inner.due_lsn = None;
+        }
+        Ok(())
+    }
+}
+
+impl LossList {
+    fn changed(&mut self, lsn: u64) {
+        self.due_lsn = self.due_lsn.max(Some(lsn));
+        self.changes += 1;
+    }
+}
+
+/// The same offsets as sorted ranges that do not touch.
+pub(crate) fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        if touches {
+            last.end = last.end.max(next.end);
+        }
+        touches
+    });
+    ranges
+}
+
+/// The offsets of `ranges` that `others` lack. Both are sorted.
+pub(crate) fn without(ranges: &[Range<i64>], others: &[Range<i64>]) -> Vec<Range<i64>> {
+    let mut rest = Vec::new();
+    for range in ranges {
+        let mut from = range.start;
+        for other in others.iter().filter(|other| other.start < range.end) {
+            rest.push(from..other.start);
+            from = from.max(other.end);
+        }
+        rest.push(from..range.end);
+    }
+    merged(rest)
+}

@@ -1,0 +1,168 @@
+//! Gaps that missing files leave in a log. The log serves its other records and keeps its end. A follower is cut back to
+//! its first gap, and fetches the rest anew.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_env::Env;
+use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions};
+
+use super::{FlushError, PartitionLog};
+use crate::aside::log_files;
+use crate::error::DiskError;
+use crate::index::FileView;
+use crate::loss::{Loss, LossStage};
+use crate::segment::HeaderWalk;
+use crate::tail::BatchLocation;
+
+impl<E: Env> PartitionLog<E> {
+    /// From the first to the last offset that a follower must fetch anew. `None` for a log without gaps, and once the log
+    /// has led with them: its followers have the same gaps then.
+    pub fn missing(&self) -> Option<Range<i64>> {
+        self.volume.losses.gaps(self.id.topic_id, self.id.partition)
+    }
+
+    /// Ends the losses below the leader's log start: no replica needs these records.
+    pub fn forget_missing_below(&self, log_start: i64) {
+        self.volume.losses.update(0, |loss| loss.id != self.id || loss.offsets.end > log_start);
+    }
+
+    /// The log leads, so its gaps are those of the partition.
+    pub(super) fn serve_gaps(&self) {
+        self.volume.losses.update(0, |loss| {
+            if loss.id == self.id && loss.stage != LossStage::Vanished {
+                loss.stage = LossStage::Served;
+            }
+            true
+        });
+    }
+
+    /// Reports it if the file for `offset` has vanished.
+    pub(super) fn note_vanished(&self, offset: i64) {
+        let Some(view) = self.view(offset).ok().flatten().filter(|_| self.has_vanished(offset))
+        else {
+            return;
+        };
+        let (id, path) = (self.id.clone(), self.volume.path().to_path_buf());
+        let loss = Loss {
+            id,
+            path,
+            offsets: view.record.base_offset..view.end,
+            stage: LossStage::Vanished,
+        };
+        if self.volume.losses.add(loss.clone()) {
+            tracing::error!("{loss}");
+        }
+    }
+
+    /// Whether the log has a segment with this base offset, and a later one.
+    pub(crate) fn is_sealed(&self, base_offset: i64) -> bool {
+        self.state
+            .lock()
+            .segments
+            .list
+            .iter()
+            .rev()
+            .skip(1)
+            .any(|one| one.base_offset == base_offset)
+    }
+
+    /// In a replay, moves the log end to the next segment's file below `wanted`, or else to `otherwise`. Returns the
+    /// offsets that it has skipped. `None` if there are none, or if the last segment is damaged and not missing.
+    pub(crate) fn skip_missing(
+        &self,
+        wanted: i64,
+        otherwise: Option<i64>,
+    ) -> Result<Option<Range<i64>>, DiskError> {
+        let is_own = self.has_folder() || self.owns_folder()?;
+        let files =
+            if is_own { log_files(self.volume.env.disk(), &self.folder())? } else { Vec::new() };
+        let mut state = self.state.lock();
+        let (last, from) = (state.segments.list.last().copied(), state.offsets.log_end);
+        let is_damaged = files.iter().any(|(base_offset, length)| {
+            last.is_some_and(|last| last.base_offset == *base_offset && last.size < *length)
+        });
+        let next = files.iter().map(|file| file.0).find(|base| from < *base && *base < wanted);
+        let Some(to) =
+            next.or(otherwise).filter(|_| !is_damaged && state.offsets.flushed_end == from)
+        else {
+            return Ok(None);
+        };
+        if last.is_some_and(|last| last.size == 0) {
+            state.segments.list.pop();
+            state.segments.active = None;
+        }
+        (state.offsets.log_end, state.offsets.flushed_end, state.offsets.durable_end) =
+            (to, to, to);
+        if !state.role.replicated {
+            state.raise_high_watermark(to);
+        }
+        Ok(Some(from..to))
+    }
+
+    /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
+    /// with an empty batch, so that readers and followers reach its end.
+    pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
+        self.flush(None)?;
+        let (last, log_end) = {
+            let mut state = self.state.lock();
+            let (mut filled, log_end) =
+                (state.segments.list.iter().filter(|one| one.size > 0), state.offsets.log_end);
+            let (first, last) = (filled.clone().next().copied(), filled.next_back().copied());
+            let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
+            self.expire_segments(&mut state, &expired, 0);
+            (last, log_end)
+        };
+        let Some(last) = last else { return Ok(()) };
+        let path = self.log_path(last.base_offset);
+        let file = self.volume.handles.existing(&path)?;
+        let source = FileView { file: &**file, size: last.size };
+        let (mut walk, mut end) = (HeaderWalk::new(&source, 0), last.base_offset);
+        loop {
+            match walk.next_batch() {
+                Ok(Some((_, header))) => end = header.next_offset(),
+                Ok(None) if end < log_end => return self.append_empty_batch(log_end - 1),
+                Err(error) if error.kind() != std::io::ErrorKind::InvalidData => {
+                    return Err(DiskError::at("read", &path)(error).into());
+                }
+                // Readers report the damage.
+                Ok(None) | Err(_) => return Ok(()),
+            }
+        }
+    }
+
+    /// The batch gets a segment of its own, which gives way if the missing file comes back.
+    fn append_empty_batch(&self, offset: i64) -> Result<(), FlushError> {
+        let now_ms = self.volume.env.wall_ms();
+        let batch = self.empty_batch(offset);
+        let header = BatchHeader::parse(&batch).expect("a built batch is whole");
+        {
+            let mut state = self.state.lock();
+            while state.segments.list.pop_if(|last| last.size == 0).is_some() {
+                state.segments.active = None;
+            }
+            (state.offsets.log_end, state.offsets.flushed_end) = (offset, offset);
+            state.tail.push(&header, BatchLocation::replayed(batch));
+            state.offsets.log_end = offset + 1;
+        }
+        self.roll(now_ms, &mut self.files.lock())?;
+        self.flush(None)?;
+        let mut written = self.files.lock();
+        self.roll(now_ms, &mut written)?;
+        let path = self.log_path(offset + 1);
+        self.volume.handles.fresh(&path)?;
+        written.note_file(&path);
+        Ok(())
+    }
+
+    /// A batch without records at `offset`, like those that the cleaner leaves.
+    pub(crate) fn empty_batch(&self, offset: i64) -> Bytes {
+        let leader_epoch = self.state.lock().derived.epochs.epoch_for_offset(offset).unwrap_or(-1);
+        BatchBuilder::new(BatchOptions {
+            base_offset: offset,
+            leader_epoch,
+            ..BatchOptions::default()
+        })
+        .build()
+    }
+}

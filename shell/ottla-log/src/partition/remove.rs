@@ -1,0 +1,108 @@
+//! The only place that writes an entry which removes records. Each needs its reason (`ledger`).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_env::Env;
+
+use super::{LogState, PartitionLog};
+use crate::checkpoint::encode_name;
+use crate::ledger::RemovalReason;
+use crate::loss::LossStage;
+use crate::volume::DeletedFolder;
+use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
+
+/// The records that an entry removes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RemovedPart {
+    /// Those from this offset on.
+    From(i64),
+    /// Those below this offset.
+    Below(i64),
+    /// All. The log continues at this offset.
+    All(i64),
+}
+
+impl<E: Env> PartitionLog<E> {
+    /// Stages the entry and notes the removal. The caller changes the state. Returns the entry's position.
+    pub(super) fn stage_removal(
+        self: &Arc<Self>,
+        state: &mut LogState,
+        part: RemovedPart,
+        why: RemovalReason,
+    ) -> Result<u64, StageError> {
+        let (start, end) = (state.offsets.log_start, state.offsets.log_end);
+        let (kind, offset, removed) = match part {
+            RemovedPart::From(offset) => (EntryKind::Truncate, offset, offset..end),
+            RemovedPart::Below(offset) => (EntryKind::LogStart, offset, start..offset),
+            RemovedPart::All(offset) => (EntryKind::Restart, offset, start..end),
+        };
+        let head = EntryHead { kind, number: self.number, offset, extra: 0 };
+        let lsn = self.stage(state, &head, EntryPayload::new(0, |_| {}), Urgency::MustGo)?.lsn;
+        if !removed.is_empty() {
+            self.note_removed(removed, why);
+        }
+        self.volume.losses.update(lsn, |loss| {
+            if loss.id != self.id {
+                return true;
+            }
+            match part {
+                // The records would be gone by now in any case.
+                RemovedPart::Below(offset) => return offset < loss.offsets.end,
+                RemovedPart::From(offset) if offset > loss.offsets.start => {}
+                RemovedPart::From(_) | RemovedPart::All(_) => loss.stage = LossStage::Fetching,
+            }
+            true
+        });
+        Ok(lsn)
+    }
+
+    /// Deletes the partition. Appends and reads fail from here on, and the flusher removes the folder. Returns the
+    /// position that must become durable.
+    pub(crate) fn delete(
+        self: &Arc<Self>,
+        why: RemovalReason,
+    ) -> Result<u64, crate::fault::LogError> {
+        let mut state = self.state.lock();
+        super::truncate::check_exists(&state)?;
+        let lsn = self.stage_end(&mut state)?;
+        self.end(&mut state, lsn, why == RemovalReason::Moved);
+        self.note_removed(state.offsets.log_start..state.offsets.log_end, why);
+        if state.file_work.has_folder {
+            self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
+        }
+        Ok(lsn)
+    }
+
+    /// Ends a log whose folder is set aside. Returns the position from which a start knows this without the folder.
+    pub(super) fn end_aside(self: &Arc<Self>) -> u64 {
+        let mut state = self.state.lock();
+        let lsn = self.stage_end(&mut state).ok();
+        self.end(&mut state, lsn.unwrap_or(0), false);
+        state.file_work.has_folder = false;
+        lsn.unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn deleted_folder(&self, lsn: u64) -> DeletedFolder {
+        DeletedFolder { lsn, id: self.id.clone(), number: self.number }
+    }
+
+    pub(super) fn note_removed(&self, offsets: Range<i64>, why: RemovalReason) {
+        self.volume.ledger.note(&self.id, offsets, why, self.volume.env.wall_ms());
+    }
+
+    fn stage_end(self: &Arc<Self>, state: &mut LogState) -> Result<u64, StageError> {
+        let head = EntryHead { kind: EntryKind::Delete, number: self.number, offset: 0, extra: 0 };
+        // The entry has the partition's name, because a checkpoint may drop the partition before its folder is removed.
+        let name = encode_name(&self.id, state.config.segment_bytes);
+        let fill = |room: &mut [u8]| room.copy_from_slice(&name);
+        Ok(self.stage(state, &head, EntryPayload::new(name.len(), fill), Urgency::MustGo)?.lsn)
+    }
+
+    /// A log that has moved passes its gaps on, so its losses stay.
+    fn end(&self, state: &mut LogState, lsn: u64, has_moved: bool) {
+        state.deleted = true;
+        state.tail.clear();
+        self.volume.losses.update(lsn, |loss| has_moved || loss.id != self.id);
+    }
+}

@@ -1,0 +1,327 @@
+//! Compares the logs of a checkpoint with their folders. It changes no file: it takes the segments that are missing out of
+//! the records, and reads those that differ. The log end stays, so no offset is given twice.
+//!
+//! A log that fits costs one listing, one small read and one stat(2). A log without a folder costs nothing.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use ottla_env::{Disk, File, OpenOptions};
+use ottla_protocol::Uuid;
+
+use crate::checkpoint::{PartitionRecord, SegmentRecord};
+use crate::error::{Corruption, DiskError};
+use crate::fault::OpenError;
+use crate::index::{AbortedTransaction, FileView};
+use crate::loss::{Loss, LossStage, merged, without};
+use crate::owner::FolderOwner;
+use crate::producers::{Producers, end_marker};
+use crate::recovery::survey::{SegmentChanges, Survey};
+use crate::segment::names::{self, FileStage, SegmentFileKind};
+use crate::segment::scan;
+
+/// The differences between a checkpoint and the files.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// The gaps of each log that has any, by its number.
+    pub(crate) gaps: BTreeMap<u64, Vec<Range<i64>>>,
+    /// The losses of the last session that are no gaps.
+    pub(crate) fetching: Vec<Loss>,
+    /// The checkpoint's file does not describe the segments.
+    pub(crate) differs: bool,
+    /// Segments without fitting indexes: the log's number and the base offset.
+    pub(crate) unindexed: Vec<(u64, i64)>,
+}
+
+/// Compares all logs. `known` are the losses of earlier starts.
+///
+/// # Errors
+/// Those of the disk. Also if the metadata log lacks records: a voter must not forget them.
+pub(crate) fn compare<D: Disk>(
+    disk: &D,
+    root: &Path,
+    directory: Uuid,
+    survey: &mut Survey,
+    known: &[Loss],
+) -> Result<Findings, OpenError> {
+    let mut findings = Findings::default();
+    let mut by_id: BTreeMap<_, Vec<&Loss>> = BTreeMap::new();
+    known.iter().for_each(|loss| by_id.entry(&loss.id).or_default().push(loss));
+    let unchanged = SegmentChanges::default();
+    for record in survey.checkpoint.iter_mut().flat_map(|found| &mut found.partitions) {
+        let changes = survey.changes.get(&record.number);
+        // The folder of a deleted log may belong to a newer one.
+        if changes.is_some_and(|changes| changes.is_deleted) {
+            continue;
+        }
+        let losses = by_id.remove(&record.id).unwrap_or_default();
+        let gaps = findings.take_known(&losses, changes.unwrap_or(&unchanged));
+        if !record.has_folder && gaps.is_empty() {
+            continue;
+        }
+        let mut log = ComparedLog {
+            disk,
+            folder: root.join(record.id.to_string()),
+            changes: changes.unwrap_or(&unchanged),
+            looks_at_all: changes.is_some() || !gaps.is_empty(),
+            files: Vec::new(),
+            gaps,
+        };
+        log.compare(record, directory, &mut findings)?;
+        if let Some(gap) = log.gaps.first().filter(|_| record.id.topic_id == Uuid::ONE) {
+            return Err(metadata_lost(log.folder, gap));
+        }
+        if !log.gaps.is_empty() {
+            findings.gaps.insert(record.number, log.gaps);
+        }
+    }
+    Ok(findings)
+}
+
+pub(super) fn metadata_lost(path: PathBuf, gap: &Range<i64>) -> OpenError {
+    let (from, last) = (gap.start, gap.end - 1);
+    let what = format!("the metadata log lacks the files of the offsets {from} to {last}");
+    OpenError::Corrupt { path: path.parent().unwrap_or(&path).to_path_buf(), what }
+}
+
+impl Findings {
+    /// Returns the gaps among the known losses of a log, as the entries behind the checkpoint leave them.
+    fn take_known(&mut self, losses: &[&Loss], changes: &SegmentChanges) -> Vec<Range<i64>> {
+        let (mut gaps, cut) = (Vec::new(), changes.cut_from.unwrap_or(i64::MAX));
+        for loss in losses.iter().filter(|loss| loss.offsets.end > changes.start) {
+            if loss.stage == LossStage::Fetching || cut <= loss.offsets.start {
+                self.fetching.push(Loss { stage: LossStage::Fetching, ..(*loss).clone() });
+            } else {
+                gaps.push(loss.offsets.start..loss.offsets.end.min(cut));
+            }
+        }
+        merged(gaps)
+    }
+}
+
+struct ComparedLog<'a, D> {
+    disk: &'a D,
+    folder: PathBuf,
+    changes: &'a SegmentChanges,
+    /// Otherwise only the length of the last segment is compared, as long as all names are there.
+    looks_at_all: bool,
+    /// The files of segments, sorted by base offset. None if the folder is not the log's.
+    files: Vec<(i64, SegmentFileKind, FileStage)>,
+    gaps: Vec<Range<i64>>,
+}
+
+impl<D: Disk> ComparedLog<'_, D> {
+    fn compare(
+        &mut self,
+        record: &mut PartitionRecord,
+        directory: Uuid,
+        findings: &mut Findings,
+    ) -> Result<(), DiskError> {
+        let has_folder = self.list(record, directory)?;
+        if has_folder && self.gaps.is_empty() && self.all_fit(record)? {
+            let sealed =
+                record.segments.iter().rev().skip(1).filter(|one| one.size > 0 && !one.is_swap);
+            let kinds = [SegmentFileKind::Index, SegmentFileKind::TimeIndex];
+            let is_indexed = |one: &&SegmentRecord| {
+                kinds.iter().all(|kind| self.has(one.base_offset, *kind, FileStage::Live))
+            };
+            findings.unindexed.extend(
+                sealed.filter(|one| !is_indexed(one)).map(|one| (record.number, one.base_offset)),
+            );
+            return Ok(());
+        }
+        self.looks_at_all = true;
+        let listed = record.segments.clone();
+        self.relist(record, has_folder)?;
+        if record.segments != listed || record.has_folder != has_folder {
+            let new = record.segments.iter().filter(|one| !listed.contains(one));
+            findings.unindexed.extend(new.map(|one| (record.number, one.base_offset)));
+            (record.has_folder, record.index_saved, findings.differs) = (has_folder, false, true);
+        }
+        Ok(())
+    }
+
+    /// Lists the folder. Returns whether it exists and is the log's.
+    fn list(&mut self, record: &PartitionRecord, directory: Uuid) -> Result<bool, DiskError> {
+        let entries = match self.disk.read_dir(&self.folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            entries => entries.map_err(DiskError::at("list", &self.folder))?,
+        };
+        let own = FolderOwner::of(record.id.topic_id, directory, record.number);
+        let is_own = match FolderOwner::read(self.disk, &self.folder)? {
+            _ if own.topic_id == Uuid::ONE => true,
+            Some(found) if found == own => true,
+            // A log that has lost its folder trusts only its own name.
+            found => record.has_folder && found.is_none_or(|found| found.admits(own)),
+        };
+        if is_own {
+            self.files = entries.iter().filter_map(|entry| names::parse(&entry.name)).collect();
+        }
+        Ok(is_own)
+    }
+
+    fn has(&self, base_offset: i64, kind: SegmentFileKind, stage: FileStage) -> bool {
+        let from = self.files.partition_point(|file| file.0 < base_offset);
+        self.files[from..]
+            .iter()
+            .take_while(|file| file.0 == base_offset)
+            .any(|file| (file.1, file.2) == (kind, stage))
+    }
+
+    fn all_fit(&self, record: &PartitionRecord) -> Result<bool, DiskError> {
+        for at in 0..record.segments.len() {
+            if !self.fits(record, at)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether a segment's file is as the checkpoint says, or a later entry explains the difference.
+    fn fits(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
+        let (segment, end) = (&record.segments[at], end_of(record, at));
+        let (cut, is_last) =
+            (self.changes.cut_from.unwrap_or(i64::MAX), at + 1 == record.segments.len());
+        if segment.size == 0 || end <= self.changes.start || cut <= segment.base_offset {
+            return Ok(true);
+        }
+        let is_swap =
+            segment.is_swap && self.has(segment.base_offset, SegmentFileKind::Log, FileStage::Swap);
+        let stage = if is_swap { FileStage::Swap } else { FileStage::Live };
+        if !self.has(segment.base_offset, SegmentFileKind::Log, stage) {
+            return Ok(false);
+        }
+        if cut < end || !(is_last || self.looks_at_all) {
+            return Ok(true);
+        }
+        let path =
+            self.folder.join(names::staged(segment.base_offset, SegmentFileKind::Log, stage));
+        let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
+        Ok(length == segment.size || is_last && length > segment.size)
+    }
+
+    /// Lists the segments that are there, and notes the offsets that none of them has.
+    fn relist(&mut self, record: &mut PartitionRecord, has_folder: bool) -> Result<(), DiskError> {
+        let (mut segments, mut present) = (Vec::new(), Vec::new());
+        let cut = self.changes.cut_from.unwrap_or(i64::MAX);
+        for (at, segment) in record.segments.iter().enumerate() {
+            // The empty batch at the end of a gap is read again, because the missing file may be back.
+            let is_in_gap = self.gaps.iter().any(|gap| gap.end - 1 == segment.base_offset);
+            let is_useful = segment.size > 0 || at + 1 < record.segments.len();
+            if has_folder && !is_in_gap && self.fits(record, at)? {
+                segments.push(*segment);
+                let next_gap = self
+                    .gaps
+                    .iter()
+                    .map(|gap| gap.start)
+                    .find(|start| *start > segment.base_offset);
+                let end = end_of(record, at).min(next_gap.unwrap_or(i64::MAX));
+                present.extend(is_useful.then_some(segment.base_offset..end));
+            }
+        }
+        let first = record.segments.first().map_or(record.log_end, |first| first.base_offset);
+        let mut wanted = self.gaps.clone();
+        wanted.push(record.log_start.max(first).max(self.changes.start)..record.log_end.min(cut));
+        let wanted = merged(wanted);
+        self.read_others(record, &wanted, &mut segments, &mut present)?;
+        // Files that are back may begin below the log start, which a loss had raised.
+        let front = wanted
+            .iter()
+            .find(|range| range.start < record.log_start && record.log_start <= range.end);
+        if let (Some(front), Some(first)) = (front, segments.first()) {
+            record.log_start = record.log_start.min(front.start.max(first.base_offset));
+        }
+        (record.segments, self.gaps) = (segments, without(&wanted, &merged(present)));
+        Ok(())
+    }
+
+    /// Reads the files that lie between the `segments`, and adds those with wanted offsets.
+    fn read_others(
+        &self,
+        record: &mut PartitionRecord,
+        wanted: &[Range<i64>],
+        segments: &mut Vec<SegmentRecord>,
+        present: &mut Vec<Range<i64>>,
+    ) -> Result<(), DiskError> {
+        let logs = self
+            .files
+            .iter()
+            .filter(|file| (file.1, file.2) == (SegmentFileKind::Log, FileStage::Live));
+        let mut producers = Producers::new();
+        for base_offset in logs.map(|file| file.0).filter(|base| *base < record.log_end) {
+            let at = segments.partition_point(|one| one.base_offset < base_offset);
+            let limit = segments.get(at).map_or(record.log_end, |next| next.base_offset);
+            let is_wanted =
+                wanted.iter().any(|range| base_offset < range.end && range.start < limit);
+            if limit == base_offset
+                || !is_wanted
+                || present.iter().any(|range| range.contains(&base_offset))
+            {
+                continue;
+            }
+            let (found, end) =
+                self.read(base_offset..limit, &mut producers, &mut record.aborted)?;
+            let is_same =
+                |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
+            if found.size > 0 {
+                segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
+                present.push(base_offset..end);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the valid batches of a segment within `offsets`. Returns it with the offset after its last record.
+    fn read(
+        &self,
+        offsets: Range<i64>,
+        producers: &mut Producers,
+        aborted: &mut Vec<AbortedTransaction>,
+    ) -> Result<(SegmentRecord, i64), DiskError> {
+        let path = self.folder.join(names::name(offsets.start, SegmentFileKind::Log));
+        let (mut next, mut end) = (offsets.start, offsets.start);
+        let read = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
+            let mut record =
+                SegmentRecord::empty(offsets.start, self.disk.metadata(&path)?.modified_ms);
+            scan(&FileView { file: &file, size: file.len()? }, 0, |position, header, batch| {
+                if header.base_offset < next || header.next_offset() > offsets.end {
+                    return Err(Corruption::new(position, "another segment has these offsets"));
+                }
+                // The log start and the cleaner may have dropped these transactions from the checkpoint.
+                if let Some(ended) = producers
+                    .apply(header, end_marker(header, batch)?)
+                    .filter(|ended| ended.aborted)
+                    && let Err(at) =
+                        aborted.binary_search_by_key(&ended.last_offset, |one| one.last_offset)
+                {
+                    let (producer_id, first_offset, last_offset) =
+                        (ended.producer_id, ended.first_offset, ended.last_offset);
+                    let last_stable_offset = ended.last_stable_offset;
+                    aborted.insert(
+                        at,
+                        AbortedTransaction {
+                            producer_id,
+                            first_offset,
+                            last_offset,
+                            last_stable_offset,
+                        },
+                    );
+                }
+                record.note(header.last_offset(), header.max_timestamp, batch.len());
+                next = header.next_offset();
+                if header.records_count > 0 || header.has_producer_id() {
+                    end = next;
+                }
+                Ok(())
+            })?;
+            Ok(record)
+        });
+        Ok((read.map_err(DiskError::at("read", &path))?, end))
+    }
+}
+
+fn end_of(record: &PartitionRecord, at: usize) -> i64 {
+    record.segments.get(at + 1).map_or(record.log_end, |next| next.base_offset)
+}

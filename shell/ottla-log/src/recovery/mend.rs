@@ -1,0 +1,184 @@
+//! Acts on the differences between the checkpoint and the files, once the replay has succeeded: makes the node say that it
+//! has lost records, takes unknown folders in or sets them aside, and writes the list of losses.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_env::{Entry, Env, FileKind};
+use ottla_protocol::Uuid;
+
+use crate::aside::log_files;
+use crate::checkpoint::PartitionRecord;
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::handover;
+use crate::kafka_dir::dir_name::{self, DirName, DirRole};
+use crate::loss::{self, Loss, LossStage, merged, without};
+use crate::owner::FolderOwner;
+use crate::partition::{PartitionLog, set_unknown_aside};
+use crate::recovery::compare::{Findings, metadata_lost};
+use crate::registry::LogRegistry;
+use crate::volume::Volume;
+
+/// A directory after its replay.
+pub(super) struct Mending<'a, E: Env> {
+    pub(super) volume: &'a Arc<Volume<E>>,
+    pub(super) registry: &'a LogRegistry<E>,
+    pub(super) findings: Findings,
+    /// The last session did not stop in order.
+    pub(super) follows_crash: bool,
+    /// Numbers of the logs that were made from unknown folders.
+    pub(super) taken_in: Vec<u64>,
+}
+
+type Log<E> = Arc<PartitionLog<E>>;
+
+impl<E: Env> Mending<'_, E> {
+    /// `entries` are the names in the directory, and `known` the losses in its file.
+    pub(super) fn run(
+        &mut self,
+        entries: &[Entry],
+        known: &[Loss],
+        has_lost_groups: bool,
+    ) -> Result<(), OpenError> {
+        let (disk, root) = (self.volume.env.disk(), self.volume.path());
+        let unknown = self.unknown_folders(entries)?;
+        // A replica with a gap is about to be cut back to it, so it must not count as in sync.
+        let is_replicated =
+            |number: &u64| self.registry.by_number(*number).is_some_and(|log| log.is_replicated());
+        let is_new = self.losses()?.iter().any(|loss| !known.contains(loss));
+        if has_lost_groups
+            || is_new
+            || !unknown.is_empty()
+            || self.findings.gaps.keys().any(is_replicated)
+        {
+            loss::confess(disk, root)?;
+        }
+        for (name, log) in unknown {
+            if !self.take_in(&name, log.as_ref())? {
+                set_unknown_aside(self.volume, &name)?;
+            }
+        }
+        let losses = self.losses()?;
+        if losses != known {
+            loss::write(disk, root, &losses)?;
+        }
+        losses.iter().for_each(|loss| tracing::error!(topic_id = %loss.id.topic_id, "{loss}"));
+        self.volume.losses.fill(losses);
+        for (number, base_offset) in &self.findings.unindexed {
+            if let Some(log) =
+                self.registry.by_number(*number).filter(|log| log.is_sealed(*base_offset))
+            {
+                handover::reindex(disk, &log.folder(), *base_offset)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn losses(&self) -> Result<Vec<Loss>, OpenError> {
+        let mut losses = self.findings.fetching.clone();
+        for (number, gaps) in &self.findings.gaps {
+            let Some(log) = self.registry.by_number(*number) else { continue };
+            for offsets in merged(gaps.clone()) {
+                if log.id().topic_id == Uuid::ONE {
+                    return Err(metadata_lost(log.folder(), &offsets));
+                }
+                let (id, path) = (log.id().clone(), self.volume.path().to_path_buf());
+                losses.push(Loss { id, path, offsets, stage: LossStage::Gap });
+            }
+        }
+        Ok(losses)
+    }
+
+    /// Folders with records that no log of the directory accounts for, each with the log that has its name.
+    fn unknown_folders(
+        &self,
+        entries: &[Entry],
+    ) -> Result<Vec<(DirName, Option<Log<E>>)>, DiskError> {
+        let all = self.registry.all();
+        let by_name: HashMap<_, _> =
+            all.iter().map(|log| ((&*log.id().topic, log.id().partition), log)).collect();
+        let mut unknown = Vec::new();
+        for entry in entries.iter().filter(|entry| entry.kind != FileKind::File) {
+            let Ok(name @ DirName { role: DirRole::Current, .. }) = dir_name::parse(&entry.name)
+            else {
+                continue;
+            };
+            let log = by_name.get(&(&*name.topic, name.partition)).copied();
+            let folder = self.volume.path().join(&entry.name);
+            let is_known = match log {
+                Some(log) => log.has_folder() || log.has_only_leftovers(self.follows_crash)?,
+                None => {
+                    let (disk, of) = (self.volume.env.disk(), (&*name.topic, name.partition));
+                    entry.name == handover::METADATA_FOLDER
+                        || self.volume.was_deleted(of, FolderOwner::read(disk, &folder)?)
+                        || log_files(disk, &folder)?.iter().all(|(_, size)| *size == 0)
+                }
+            };
+            if !is_known {
+                unknown.push((name, log.cloned()));
+            }
+        }
+        Ok(unknown)
+    }
+
+    /// Makes a log of a folder if that hides no record and revives none. Returns whether it did.
+    fn take_in(&mut self, name: &DirName, empty: Option<&Log<E>>) -> Result<bool, OpenError> {
+        let (volume, disk) = (self.volume, self.volume.env.disk());
+        let folder = volume.folder(&name.topic, name.partition);
+        let Some(owner) = FolderOwner::read(disk, &folder)? else { return Ok(false) };
+        let is_safe = match empty {
+            Some(log) => {
+                log.id().topic_id == owner.topic_id && log.size_in_bytes() == 0 && !log.is_copy()
+            }
+            // This directory has deleted its own log of that number.
+            None => {
+                owner.log.is_none_or(|log| log.directory != volume.directory_id)
+                    && self.registry.by_id(owner.topic_id, name.partition).is_none()
+            }
+        };
+        if !is_safe {
+            return Ok(false);
+        }
+        let mut record = match handover::read_folder(disk, volume.path(), name) {
+            Ok(Some(record)) => record,
+            Err(error @ OpenError::Disk { .. }) => return Err(error),
+            Ok(None) | Err(_) => return Ok(false),
+        };
+        let found = record.log_start..record.log_end;
+        record.number = empty.map_or_else(|| self.registry.take_number(), |log| log.number());
+        if let Some(log) = empty
+            && !self.continue_log(&mut record, log)
+        {
+            return Ok(false);
+        }
+        let number = record.number;
+        let Some(log) = PartitionLog::restore(record, volume.clone()) else { return Ok(false) };
+        if let Some(gaps) = self.findings.gaps.get_mut(&number) {
+            *gaps = without(&merged(gaps.clone()), std::slice::from_ref(&found));
+        }
+        tracing::warn!(
+            path = %folder.display(), from = found.start, to = found.end,
+            "took in a folder that was moved or put back by hand"
+        );
+        self.registry.insert(log);
+        self.taken_in.push(number);
+        Ok(true)
+    }
+
+    /// Gives a folder's record the bounds of the empty log that it replaces. False if that log has deleted its records.
+    fn continue_log(&self, record: &mut PartitionRecord, log: &PartitionLog<E>) -> bool {
+        let offsets = log.offsets();
+        let gaps = self.findings.gaps.get(&log.number()).into_iter().flatten();
+        let log_start = gaps.map(|gap: &Range<i64>| gap.start).fold(offsets.log_start, i64::min);
+        if log_start >= record.log_end {
+            return false;
+        }
+        record.log_start = record.log_start.max(log_start);
+        record.log_end = record.log_end.max(offsets.log_end);
+        record.high_watermark = record.log_start;
+        (record.replicated, record.copying) = (log.is_replicated(), log.copying());
+        true
+    }
+}

@@ -1,0 +1,337 @@
+//! Goal: after an operator has removed, moved or put back files of a stopped node, a start serves what is there, says what
+//! is missing, gives no offset twice, and deletes nothing.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_env::Disk;
+use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
+use ottla_log::{
+    AppendOptions, AsideReason, BatchOrigin, CleaningLimits, DataDirOptions, DataDirs, LossStage,
+    ReadOptions, inspect,
+};
+use ottla_protocol::records::BatchOptions;
+
+use crate::aside::{Log, numbers, numbers_aside, write};
+use crate::cleaner::{clean, compacted, keyed};
+use crate::world::{batch, config, id, small};
+
+/// A running node with the directories `/a` and `/b`. Its segments have three records each.
+struct Node {
+    sim: Sim,
+    disk: SimDisk,
+    dirs: DataDirs<SimEnv>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Stop {
+    InOrder,
+    Killed,
+}
+
+fn options() -> Vec<DataDirOptions> {
+    let of = |folder: &str| DataDirOptions {
+        cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
+        stored_bytes_min: Some(900),
+        checkpoint_bytes: 80 << 10,
+        ..small(Path::new(folder))
+    };
+    vec![of("/a"), of("/b")]
+}
+
+impl Node {
+    fn start(disk: &SimDisk) -> Node {
+        let (sim, disk) = (Sim::new(1), disk.clone());
+        let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options(), false).unwrap();
+        Node { sim, disk, dirs }
+    }
+
+    /// A node with the records 0 to 11 in its checkpoint.
+    fn filled() -> Node {
+        let node = Node::start(&SimDisk::new(1));
+        node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        node.write(0..12);
+        let node = Node::start(&node.stop(Stop::InOrder));
+        node.disk.replace_file(Path::new("/a/ottla.run"), b"7").unwrap();
+        node
+    }
+
+    fn log(&self) -> Log {
+        self.dirs.partition(id("t", 1, 0).topic_id, 0).unwrap()
+    }
+
+    fn write(&self, numbers: Range<u8>) {
+        let log = self.log();
+        let dir = self.dirs.iter().find(|dir| dir.directory_id() == log.directory_id()).unwrap();
+        self.sim.block_on(write(dir, &log, numbers));
+    }
+
+    fn stop(self, stop: Stop) -> SimDisk {
+        match stop {
+            Stop::InOrder => self.sim.block_on(self.dirs.close()),
+            Stop::Killed => self.sim.block_on(self.dirs.abandon()),
+        }
+        self.disk.after(&LossPlan::kill())
+    }
+
+    fn lost(&self) -> Vec<(i64, i64)> {
+        self.dirs.losses().into_iter().map(|loss| (loss.offsets.start, loss.offsets.end)).collect()
+    }
+
+    fn has_confessed(&self) -> bool {
+        !self.disk.try_exists(Path::new("/a/ottla.run")).unwrap()
+    }
+}
+
+fn segment(base_offset: i64) -> PathBuf {
+    format!("/a/t-0/{base_offset:020}.log").into()
+}
+
+fn copy_folder(from: (&SimDisk, &str), to: (&SimDisk, &str)) {
+    to.0.create_dir_all(Path::new(to.1)).unwrap();
+    for entry in from.0.read_dir(Path::new(from.1)).unwrap() {
+        let bytes = from.0.read_file(&Path::new(from.1).join(&entry.name), 1 << 20).unwrap();
+        to.0.replace_file(&Path::new(to.1).join(&entry.name), &bytes).unwrap();
+    }
+}
+
+fn all_but(end: u8, lost: &[(i64, i64)]) -> Vec<u8> {
+    (0..end)
+        .filter(|number| !lost.iter().any(|(from, to)| (*from..*to).contains(&i64::from(*number))))
+        .collect()
+}
+
+/// The records 12 to 20 are behind the checkpoint of a killed node, and only the segments have them.
+#[test]
+fn a_start_serves_the_segments_that_are_left() {
+    let cases: [(&[i64], &[(i64, i64)]); 7] = [
+        (&[], &[(0, 21)]),
+        (&[0, 3], &[(0, 6)]),
+        (&[3], &[(3, 6)]),
+        (&[9, 12], &[(9, 15)]),
+        (&[15], &[(15, 18)]),
+        (&[3, 18], &[(3, 6), (18, 21)]),
+        (&[0, 3, 6, 9, 12, 15, 18], &[(0, 21)]),
+    ];
+    for (stop, (removed, lost)) in
+        [Stop::InOrder, Stop::Killed].into_iter().flat_map(|stop| cases.map(|case| (stop, case)))
+    {
+        let case = format!("{stop:?}, without {removed:?}");
+        let node = Node::filled();
+        node.write(12..21);
+        let disk = node.stop(stop);
+        assert_eq!(inspect::check(&disk, Path::new("/a")).unwrap().losses, [], "{case}");
+        removed.iter().for_each(|base_offset| disk.remove_file(&segment(*base_offset)).unwrap());
+        if removed.is_empty() {
+            disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        }
+        let checked = inspect::check(&disk, Path::new("/a")).unwrap().losses;
+        // The recovery is interrupted after each of its effects.
+        let recording = disk.record();
+        let mut node = Node::start(&disk);
+        assert_eq!(node.dirs.losses(), checked, "{case}");
+        for effects in 0..recording.len() {
+            let again = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+            let found = (numbers(&again.log()), again.lost(), again.has_confessed());
+            assert_eq!(found, (all_but(21, lost), lost.to_vec(), true), "{case}, effect {effects}");
+        }
+        for end in 21..24 {
+            let (log, offsets) = (node.log(), node.log().offsets());
+            assert_eq!(
+                (numbers(&log), node.lost(), offsets.log_end),
+                (all_but(end, lost), lost.to_vec(), end.into()),
+                "{case}"
+            );
+            assert_eq!(offsets.log_start, if lost[0].0 == 0 { lost[0].1 } else { 0 }, "{case}");
+            let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
+            let last =
+                log.read_blocking(offsets.log_start.max(offsets.log_end - 1), &read).unwrap();
+            assert_eq!(last.next_offset, offsets.log_end, "{case}: a reader reaches the end");
+            node.write(end..end + 1);
+            node = Node::start(&node.stop(if end % 2 == 0 { Stop::InOrder } else { Stop::Killed }));
+        }
+        let disk = node.stop(Stop::InOrder);
+        assert_eq!(inspect::accept(&disk, Path::new("/a"), Some("t")).unwrap().len(), lost.len());
+        let node = Node::start(&disk);
+        assert_eq!(
+            (numbers(&node.log()), node.lost(), node.dirs.aside()),
+            (all_but(24, lost), vec![], vec![]),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn files_that_are_put_back_end_their_loss() {
+    for (removed, writes) in [(None, 0), (None, 2), (Some(0), 2), (Some(3), 2), (Some(9), 2)] {
+        let disk = Node::filled().stop(Stop::InOrder);
+        let backup = disk.after(&LossPlan::kill());
+        match removed {
+            Some(base_offset) => disk.remove_file(&segment(base_offset)).unwrap(),
+            None => disk.remove_dir_all(Path::new("/a/t-0")).unwrap(),
+        }
+        let node = Node::start(&disk);
+        node.write(12..12 + writes);
+        let disk = node.stop(Stop::InOrder);
+        copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+        let node = Node::start(&Node::start(&disk).stop(Stop::Killed));
+        assert_eq!(
+            (numbers(&node.log()), node.lost()),
+            (all_but(12 + writes, &[]), vec![]),
+            "{removed:?}"
+        );
+    }
+}
+
+#[test]
+fn a_folder_from_a_backup_keeps_the_log_end() {
+    for stop in [Stop::InOrder, Stop::Killed] {
+        let node = Node::filled();
+        node.write(12..13);
+        let backup = node.stop(Stop::InOrder);
+        let node = Node::start(&backup.after(&LossPlan::kill()));
+        node.write(13..20);
+        let disk = node.stop(stop);
+        disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+        let node = Node::start(&disk);
+        let found =
+            (numbers(&node.log()), node.lost(), node.log().offsets().log_end, node.has_confessed());
+        assert_eq!(found, (all_but(13, &[]), vec![(13, 20)], 20, true), "{stop:?}");
+    }
+}
+
+#[test]
+fn missing_indexes_are_rebuilt() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let index = segment(3).with_extension("timeindex");
+    let before = disk.read_file(&index, 1 << 20).unwrap();
+    [index.clone(), segment(9).with_extension("index")]
+        .iter()
+        .for_each(|path| drop(disk.remove_file(path)));
+    let node = Node::start(&disk);
+    assert_eq!(
+        (numbers(&node.log()), node.lost(), node.has_confessed()),
+        (all_but(12, &[]), vec![], false)
+    );
+    assert_eq!(disk.read_file(&index, 1 << 20).unwrap(), before);
+}
+
+#[test]
+fn a_folder_may_move_to_another_directory() {
+    for stop in [Stop::InOrder, Stop::Killed] {
+        let node = Node::filled();
+        node.log().delete_records_before(1).unwrap();
+        node.write(12..14);
+        // Only the write-ahead log has this one.
+        let appended = node.log().append(batch(&[&[14]], 1), &AppendOptions::client(0, 1)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+        let disk = node.stop(stop);
+        disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+        let node = Node::start(&disk);
+        node.write(15..16);
+        let node = Node::start(&node.stop(Stop::InOrder));
+        assert_eq!((numbers(&node.log()), node.lost()), ((1..16).collect(), vec![]), "{stop:?}");
+        assert_eq!((node.dirs.partitions().len(), node.log().dir_index().is_first()), (1, false));
+    }
+}
+
+#[test]
+fn a_folder_that_cannot_be_taken_in_is_set_aside() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let backup = disk.after(&LossPlan::kill());
+    copy_folder((&backup, "/a/t-0"), (&disk, "/b/t-0"));
+    let node = Node::start(&disk);
+    node.dirs
+        .delete_partition(id("t", 1, 0).topic_id, 0, ottla_log::RemovalReason::TopicDeleted)
+        .unwrap();
+    node.dirs.main().create_partition(&id("t", 2, 0), config()).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+    assert_eq!(inspect::check(&disk, Path::new("/a")).unwrap().unknown, [Path::new("/a/t-0")]);
+    let node = Node::start(&disk);
+    let aside: Vec<_> =
+        node.dirs.aside().iter().map(|log| (log.reason, numbers_aside(&disk, log))).collect();
+    assert_eq!(
+        aside,
+        [AsideReason::UnknownFolder, AsideReason::Duplicate].map(|why| (why, all_but(12, &[])))
+    );
+}
+
+#[test]
+fn a_set_aside_log_comes_back_with_its_offsets() {
+    let node = Node::filled();
+    node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    let aside = node.dirs.aside().remove(0);
+    let disk = node.stop(Stop::InOrder);
+    inspect::restore_aside(&disk, &aside).unwrap();
+    let node = Node::start(&disk);
+    node.write(12..13);
+    let node = Node::start(&node.stop(Stop::Killed));
+    assert_eq!((numbers(&node.log()), node.dirs.aside()), (all_but(13, &[]), vec![]));
+}
+
+#[test]
+fn a_loss_lasts_until_the_follower_has_fetched_the_records() {
+    let (leader, disk) = (Node::filled(), Node::filled().stop(Stop::InOrder));
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&disk);
+    node.log().follow(0);
+    assert_eq!(node.log().missing(), Some(3..6));
+    let lsn = node.log().truncate_following(0, 3).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    let node = Node::start(&node.stop(Stop::Killed));
+    let stages: Vec<_> = node.dirs.losses().iter().map(|loss| loss.stage).collect();
+    assert_eq!((node.log().missing(), stages), (None, vec![LossStage::Fetching]));
+    let read = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: 6 };
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    node.log().append(leader.log().read_blocking(3, &read).unwrap().into_bytes(), &copy).unwrap();
+    node.sim.advance(Duration::from_secs(3));
+    assert_eq!(Node::start(&node.stop(Stop::Killed)).lost(), []);
+}
+
+#[test]
+fn a_file_that_vanishes_gives_an_error_and_a_loss() {
+    let node = Node::filled();
+    node.disk.remove_file(&segment(3)).unwrap();
+    let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
+    assert!(node.log().read_blocking(4, &read).is_err());
+    assert_eq!(node.lost(), [(3, 6)]);
+}
+
+/// Goal: the checkpoint lists a cleaned segment of a log that was deleted since. A newer log of the same topic has the
+/// folder, with segments in the range of the cleaned one.
+#[test]
+fn a_start_leaves_the_folder_of_a_newer_log_alone() {
+    let node = Node::start(&SimDisk::new(1));
+    let (dir, of) = (node.dirs.main(), id("t", 1, 0));
+    let log = dir.create_partition(&of, compacted()).unwrap();
+    for _ in 0..10 {
+        let appended = log
+            .append(
+                keyed(BatchOptions::default(), &[(1, Some(&[0; 200]))]),
+                &AppendOptions::client(0, 1),
+            )
+            .unwrap();
+        node.sim.block_on(dir.wait_durable(appended.lsn)).unwrap();
+    }
+    node.sim.advance(Duration::from_secs(3));
+    // With this size, the cleaner joins several segments.
+    log.set_config(ottla_log::LogConfig { segment_bytes: 1 << 20, ..compacted() });
+    clean(&log, &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(3));
+    let checkpoint =
+        |disk: &SimDisk| disk.read_file(Path::new("/a/ottla.checkpoint"), 1 << 20).unwrap();
+    let listed = checkpoint(&node.disk);
+    assert!(listed.ends_with(&[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]), "one swap, at offset 0");
+    dir.delete_partition(of.topic_id, 0, ottla_log::RemovalReason::Moved).unwrap();
+    dir.create_partition(&of, config()).unwrap();
+    node.write(0..1);
+    node.sim.advance(Duration::from_secs(3));
+    node.write(1..10);
+    assert_eq!(checkpoint(&node.disk), listed);
+    let node = Node::start(&node.stop(Stop::Killed));
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(10, &[]), vec![]));
+}
