@@ -119,6 +119,33 @@ def librdkafka_100(bench, broker):
     return librdkafka_produce(bench, broker, 4_000_000, 100)
 
 
+def backlog(bench, broker):
+    """Produces 2 GB as fast as librdkafka can, then reads them for the first time. A write is judged with its first read."""
+    topic, count, size = bench.topic("backlog"), int(2_000_000 * bench.scale), 1024
+    try:
+        with broker.connect() as sock:
+            raw.create_topic(sock, topic, 1)
+        # One window also counts the work that the broker does between the two clients.
+        window = machine.Window(broker.pid)
+        produce = librdkafka_run(bench, broker, count, size, ["-P", "-t", topic, "-s", str(size), "-a", "-1"])
+        with broker.connect() as sock:
+            there = raw.end_offsets(sock, topic, 1)[0]
+        if there != count:
+            raise RuntimeError(f"{count} records were sent, but the topic has {there}")
+        # With its default of one second, librdkafka rests whenever its queue is full, and the broker's speed would not show.
+        read = librdkafka_run(bench, broker, count, size,
+                              ["-C", "-t", topic, "-p", "0", "-o", "beginning", "-X", "fetch.queue.backoff.ms=1"])
+        used = window.end()
+    finally:
+        drop(broker, topic)
+    gigabytes = count * size / 1e9
+    found = {f"{name}_{key}": part[key] for name, part in (("produce", produce), ("read", read))
+             for key in ("mb_per_s", "wall_mb_per_s", "cpu_s_per_gb", "client_cpu_s_per_gb")}
+    return {**found, "cpu_s_per_gb": used["broker_cpu_s"] / gigabytes, "system_cpu_s_per_gb": used["system_cpu_s"] / gigabytes,
+            "mb_per_s": 1 / (1 / produce["mb_per_s"] + 1 / read["mb_per_s"]),
+            "foreign_share": used["foreign_share"], "stolen_share": used["stolen_share"]}
+
+
 def librdkafka_consume(bench, broker, partitions):
     """Reads a topic with records of 1 KiB that had no consumer while they arrived."""
     name = bench.topic("read")

@@ -19,19 +19,19 @@ import security
 import volumes
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-LOAD = ["librdkafka_1k", "librdkafka_100", "lean_64k", "lean_100x1k", "lean_one", "consume_lagging", "consume_1", "consume_6",
-        "latency_100", "end_to_end_200", "end_to_end_10k", "java_16", "java_left_out"]
+LOAD = ["librdkafka_1k", "librdkafka_100", "lean_64k", "lean_100x1k", "lean_one", "backlog", "consume_lagging", "consume_1",
+        "consume_6", "latency_100", "end_to_end_200", "end_to_end_10k", "java_16", "java_left_out"]
 # These come after the peak of memory is read: the map of the log cleaner has a size of its own.
 AFTER_LOAD = ["rebalance", "compaction"]
 ALONE = ["first_record", "recovery", "partitions"]
 CELLS = LOAD + AFTER_LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS + security.CELLS
 # Cells that run rdkafka_performance.
-LIBRDKAFKA = {"librdkafka_1k", "librdkafka_100", "consume_lagging", "consume_1", "consume_6", "replicated_1k",
+LIBRDKAFKA = {"librdkafka_1k", "librdkafka_100", "backlog", "consume_lagging", "consume_1", "consume_6", "replicated_1k",
               "capped_1", "capped_4", volumes.REPLICATED}
 # Figures that are printed after each cell.
 TOLD = ["cpu_s_per_gb", "mb_per_s", "us_per_request", "disk_bytes_per_byte", "gap_s", "p50_ms", "p99_ms", "acknowledged_ms",
         "acknowledged_s", "start_s", "bytes_per_partition", "records_per_s", "records_per_cpu_s", "calm_p99_ms", "rebalance_ms",
-        "foreign_share"]
+        "produce_mb_per_s", "read_mb_per_s", "foreign_share"]
 
 
 class Run:
