@@ -231,7 +231,10 @@ impl<E: Env> Cleaning<E> {
         }
         while step.bytes < STEP_BYTES {
             let done = if self.is_mapped { self.copy()? } else { self.map()? };
-            let Some(count) = done else { return Ok(CleaningStep { is_done: true, ..step }) };
+            let Some(count) = done else {
+                self.log.note_round(self.range.first_dirty);
+                return Ok(CleaningStep { is_done: true, ..step });
+            };
             step.bytes += count;
             // The next group needs room of its own.
             if self.is_mapped && self.writer.is_none() {

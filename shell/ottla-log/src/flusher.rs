@@ -7,6 +7,7 @@
 //! After an error that passes by itself (ADR 1), the pass is repeated from its beginning. All its work is still noted,
 //! and each step may be done twice.
 
+mod halt;
 mod schedule;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::schedule::FlushSchedule;
 use crate::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::error::DiskError;
 use crate::fault::Failed;
+use crate::headway::Headway;
 use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
 use crate::removal::{expire_aside, remove_deleted_folders};
@@ -122,6 +124,7 @@ impl<E: Env> Flusher<E> {
 
     /// Runs until the directory is closed or goes offline.
     pub(crate) async fn run(mut self) {
+        let mut headway = Headway::new();
         loop {
             let wal = self.volume.wal.clone();
             if wal.check().is_err() {
@@ -135,8 +138,17 @@ impl<E: Env> Flusher<E> {
                 // A flush that can wait has larger writes.
                 self.evict(wal.flushed(), self.volume.options.buffer_budget_bytes / 2);
             }
+            // Readers may hold the buffers that appends wait for.
+            if wal.was_busy() || wal.is_stalled() || self.must_retry {
+                headway.excuse();
+            }
+            let position = (wal.next_lsn(), wal.flushed(), wal.checkpointed_lsn());
+            if !self.goes_on(&mut headway, position) {
+                return;
+            }
             let done = match self.due() {
                 DueWork::Nothing => {
+                    headway.excuse();
                     tokio::select! {
                         biased;
                         () = wal.flush_wanted.notified() => {}
@@ -255,9 +267,14 @@ impl<E: Env> Flusher<E> {
         partition: &Arc<PartitionLog<E>>,
         schedule: &mut FlushSchedule,
     ) -> Result<(), Halt> {
+        let (mut headway, mut written) = (Headway::new(), 0);
         while !self.is_in_haste() {
+            if !self.goes_on(&mut headway, written) {
+                return Err(Halt::Offline);
+            }
             let bytes_max = schedule.bytes_max(self.volume.env.now());
             let piece = self.flush_with(|| partition.flush_piece(bytes_max)).await?;
+            written += piece.bytes;
             if let Some(pause) = schedule.note_write(self.volume.env.now(), piece.bytes) {
                 self.volume.env.sleep(pause).await;
             }
@@ -389,11 +406,15 @@ impl<E: Env> Flusher<E> {
         &mut self,
         mut flush: impl FnMut() -> Result<T, FlushError>,
     ) -> Result<T, Halt> {
+        let mut headway = Headway::new();
         loop {
             self.volume.wal.check()?;
             match flush() {
                 Ok(done) => return Ok(done),
                 Err(FlushError::NotDurable(lsn)) => {
+                    if !self.goes_on(&mut headway, lsn) {
+                        return Err(Halt::Offline);
+                    }
                     self.volume.wal.kick();
                     if self.volume.wal.wait_settled(lsn).await? < lsn {
                         return Err(Halt::Later(LOG_PAUSE));
@@ -489,20 +510,6 @@ impl<E: Env> Flusher<E> {
         }
         self.last_retention = now;
         run_retention(&self.registry, self.volume.env.wall_ms());
-    }
-
-    /// Decides whether an error of the disk stops the pass or takes the directory offline.
-    fn or_halt(&self, result: Result<(), DiskError>) -> Result<(), Halt> {
-        result.map_err(|error| self.halt(&error))?;
-        Ok(self.volume.wal.check()?)
-    }
-
-    fn halt(&self, error: &DiskError) -> Halt {
-        if error.passes() {
-            return Halt::Later(self.volume.wal.note_error(DiskTask::Segments, error));
-        }
-        self.volume.wal.fail(error);
-        Halt::Offline
     }
 }
 

@@ -21,6 +21,7 @@ mod owner;
 mod aside;
 mod loss;
 mod trouble;
+pub mod headway;
 mod open_file;
 mod handles;
 mod unsynced;
@@ -51,6 +52,7 @@ pub use config::LogConfig;
 pub use data_dir::{DataDir, RecoveryReport};
 pub use data_dirs::{DataDirs, Mark};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError};
+pub use headway::Headway;
 pub use ledger::RemovalReason;
 pub use loss::{Loss, LossStage};
 pub use open_file::FileRange;
@@ -59,7 +61,7 @@ pub use options::{
     ReadOptions, Slices, TimestampedOffset, TopicIdPartition,
 };
 pub use partition::{
-    CleaningNeed, ColdRead, FileRun, FormerRole, MovedOffset, PartitionLog, ProgressListener,
-    ReadOutcome, Sendable,
+    CleaningHold, CleaningNeed, ColdRead, FileRun, FormerRole, MovedOffset, PartitionLog,
+    ProgressListener, ReadOutcome, ReadView, Sendable,
 };
 pub use validate::BatchOrigin;

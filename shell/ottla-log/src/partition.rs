@@ -12,6 +12,7 @@ mod cold;
 mod flush;
 mod folder;
 mod gaps;
+mod hold;
 mod lookup;
 mod moving;
 mod remove;
@@ -22,6 +23,7 @@ mod state;
 mod store;
 mod take_in;
 mod truncate;
+mod view;
 mod warm;
 
 use std::path::PathBuf;
@@ -51,8 +53,11 @@ pub use cold::ColdRead;
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
 pub(crate) use folder::{mark_deleted, set_unknown_aside};
+pub use hold::CleaningHold;
 pub use moving::FormerRole;
+pub(crate) use moving::moved_at;
 pub(crate) use replay::EntryError;
+pub use view::ReadView;
 pub use warm::{FileRun, Sendable};
 
 /// The offset that a [`ProgressListener`] is told about.
@@ -253,7 +258,8 @@ impl<E: Env> PartitionLog<E> {
         (known.epoch == producer_epoch).then(|| known.last_sequence())
     }
 
-    /// The aborted transactions that a read-committed reader of `from..upper` must skip.
+    /// The aborted transactions that a read-committed reader of `from..upper` must skip, as the log is now. A reader of a
+    /// log that may change meanwhile gets them from [`PartitionLog::confirm`].
     pub fn aborted_transactions(&self, from: i64, upper: i64) -> Vec<AbortedTransaction> {
         let mut found = Vec::new();
         self.state.lock().derived.aborted.collect(from, upper, &mut found);
@@ -369,11 +375,13 @@ impl<E: Env> Staged for PartitionLog<E> {
     fn became_durable(&self, lsn: u64, is_stored: bool) {
         let (moved, replicated, listener, offsets) = {
             let mut state = self.state.lock();
-            if is_stored {
+            let appended_end = state.wal.take_durable(lsn);
+            // Only appends get a Stored entry. With `flush=none`, later records rely on that entry.
+            if is_stored && appended_end.is_some() {
                 state.wal.stored_lsn = lsn;
             }
             let before = state.offsets.durable_end;
-            let end = state.wal.take_durable(lsn).unwrap_or(before);
+            let end = appended_end.unwrap_or(before);
             state.offsets.durable_end = end;
             let replicated = state.role.replicated;
             let moved = if replicated { end > before } else { state.raise_high_watermark(end) };

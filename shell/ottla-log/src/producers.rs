@@ -3,7 +3,7 @@
 //! The state depends only on the log. [`Producers::check`] changes nothing, and [`Producers::apply`] only takes batches
 //! that are in the log. So the live state equals that of a follower, and one that is rebuilt from the log. Truncation
 //! rebuilds it from the remaining batches. Batches that retention has removed cannot be read again, so
-//! [`Producers::keep_older`] copies what the old state has about them.
+//! `rollback.rs` copies what the old state has about them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,11 +15,13 @@ use crate::validate::BatchOrigin;
 
 mod guards;
 mod marker;
+mod rollback;
 mod snapshot;
 
 pub use guards::{TransactionGuard, TransactionRule};
 pub(crate) use guards::{TransactionGuards, has_open_transaction};
 pub use marker::{EndMarker, end_marker};
+pub(crate) use rollback::RollbackFacts;
 
 /// Number of batches that are remembered for each producer. Kafka's clients have at most this many in flight.
 pub const BATCHES_REMEMBERED: usize = 5;
@@ -208,7 +210,8 @@ impl Producers {
         batch: &BatchHeader,
         marker: Option<EndMarker>,
     ) -> Option<CompletedTransaction> {
-        if !batch.has_producer_id() || (batch.is_control() && marker.is_none()) {
+        let is_emptied = batch.records_count == 0;
+        if !batch.has_producer_id() || (batch.is_control() && marker.is_none() && !is_emptied) {
             return None;
         }
         let state = self.states.entry(batch.producer_id).or_insert_with(ProducerState::unknown);
@@ -220,6 +223,8 @@ impl Producers {
                 let first_offset = state.transaction_start.take()?;
                 Some(self.complete(batch, marker, first_offset))
             }
+            // The cleaner keeps the header of a producer's last marker, for its epoch.
+            None if batch.is_control() => None,
             None => {
                 state.remember(batch);
                 if batch.is_transactional() && state.transaction_start.is_none() {
@@ -258,25 +263,6 @@ impl Producers {
                 || now_ms.saturating_sub(state.last_timestamp) < expiration_ms
         });
         before - self.states.len()
-    }
-
-    /// Copies the batches below `end` from `before`, after this state was rebuilt from a log that ends there. Retention
-    /// and DeleteRecords may have removed these batches from the log, but their retries must still be recognized. The
-    /// rebuilt state may have older ones from a checkpoint.
-    pub fn keep_older(&mut self, before: &Producers, end: i64) {
-        for (id, known) in &before.states {
-            let kept = || known.batches.iter().filter(|batch| batch.last_offset < end);
-            let Some(first) = kept().next() else { continue };
-            let last_timestamp = known.last_timestamp;
-            let state = self
-                .states
-                .entry(*id)
-                .or_insert_with(|| ProducerState { last_timestamp, ..ProducerState::unknown() });
-            state.update_epoch(known.epoch);
-            state.batches.retain(|batch| batch.last_offset < first.first_offset());
-            state.batches.extend(kept());
-            state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
-        }
     }
 
     /// Ends a transaction. The last stable offset then depends on the other open transactions.

@@ -202,7 +202,6 @@ impl Segment {
         config: &LogConfig,
         now_ms: i64,
     ) -> Option<RollReason> {
-        let relative_max = i64::from(i32::MAX);
         if self.size + incoming.size > u64::from(config.segment_bytes) && self.size > 0 {
             Some(RollReason::Size)
         } else if self.size > 0
@@ -215,7 +214,7 @@ impl Segment {
                 || self.time_index.is_full(config.segment_index_bytes))
         {
             Some(RollReason::IndexFull)
-        } else if incoming.last_offset - self.base_offset > relative_max {
+        } else if is_out_of_reach(self.base_offset, incoming.last_offset) {
             Some(RollReason::OffsetRange)
         } else {
             None
@@ -312,6 +311,11 @@ impl Incoming {
             now_ms.saturating_sub(created_ms)
         }
     }
+}
+
+/// Whether the indexes of a segment that begins at `base_offset` cannot hold `offset`. They count in 31 bits.
+pub(crate) fn is_out_of_reach(base_offset: i64, offset: i64) -> bool {
+    offset.saturating_sub(base_offset) > i64::from(i32::MAX)
 }
 
 #[cfg(test)]

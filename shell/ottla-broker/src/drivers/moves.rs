@@ -5,6 +5,9 @@
 //!
 //! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. After a restart it continues
 //! with the copies that it finds.
+//!
+//! The cleaner leaves a replica alone while it is copied. Nothing tells what it did before a restart, so the copy of a
+//! compacted log then begins anew.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +22,7 @@ use super::NodeHandles;
 use super::metadata::MetadataDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
-use crate::log::{self, DataDirs, LogError, Mark};
+use crate::log::{self, CleaningHold, DataDirs, Headway, LogError, Mark, Offsets};
 use crate::partition::office::PartitionKey;
 use crate::partition::registry::{HostedPartition, PartitionRegistry, Replaced};
 
@@ -46,6 +49,17 @@ pub(crate) struct MoveDriver<E: Env> {
     metadata: Arc<MetadataDriver<E>>,
     config: ConfigCell,
     begun: Notify,
+}
+
+/// A copy that is being made.
+struct CopyInProgress<E: Env> {
+    copy: Arc<HostedPartition<E>>,
+    /// Keeps the cleaner away from the original.
+    hold: Option<CleaningHold<E>>,
+    /// The copy has only records that were read under `hold`, or from a log that was never cleaned.
+    is_of_one_state: bool,
+    /// The original's leader epoch; the copy's offsets and last epoch.
+    headway: Headway<(i32, Offsets, Option<i32>)>,
 }
 
 impl<E: Env> MoveDriver<E> {
@@ -80,8 +94,8 @@ impl<E: Env> MoveDriver<E> {
                 continue;
             }
             let mut has_moved = false;
-            for (key, copy) in &copies_in_progress {
-                has_moved |= self.step(*key, copy, &mut throttle).await;
+            for (key, progress) in &mut copies_in_progress {
+                has_moved |= self.step(*key, progress, &mut throttle).await;
             }
             if !has_moved {
                 let _woken = self.env.timeout(RETRY_PAUSE, self.begun.notified()).await;
@@ -90,18 +104,20 @@ impl<E: Env> MoveDriver<E> {
     }
 
     /// Updates the list of copies from the data directories.
-    fn update_copies(
-        &self,
-        copies_in_progress: &mut BTreeMap<PartitionKey, Arc<HostedPartition<E>>>,
-    ) {
+    fn update_copies(&self, copies_in_progress: &mut BTreeMap<PartitionKey, CopyInProgress<E>>) {
         let copies = self.data_dirs.copies();
         let key = |log: &log::PartitionLog<E>| (log.id().topic_id, log.id().partition);
         let is_there =
             |known: &HostedPartition<E>| copies.iter().any(|copy| Arc::ptr_eq(copy, &known.log));
-        copies_in_progress.retain(|_, known| is_there(known));
+        copies_in_progress.retain(|_, known| is_there(&known.copy));
         for copy in &copies {
             let known = copies_in_progress.entry(key(copy));
-            known.or_insert_with(|| self.registry.host_copy(Arc::clone(copy)));
+            known.or_insert_with(|| CopyInProgress {
+                copy: self.registry.host_copy(Arc::clone(copy)),
+                hold: None,
+                is_of_one_state: false,
+                headway: Headway::new(),
+            });
         }
         for moving in self.registry.moving() {
             if !copies_in_progress.contains_key(&moving) {
@@ -114,14 +130,19 @@ impl<E: Env> MoveDriver<E> {
     async fn step(
         &self,
         key: PartitionKey,
-        copy: &Arc<HostedPartition<E>>,
+        progress: &mut CopyInProgress<E>,
         throttle: &mut Throttle,
     ) -> bool {
+        let copy = &Arc::clone(&progress.copy);
         let topic = self.registry.topic_by_id(key.0);
         let Some(original) = topic.as_ref().and_then(|topic| topic.partition(key.1)) else {
             return false;
         };
         if original.log.is_offline() || copy.log.is_offline() {
+            progress.hold = None;
+            return false;
+        }
+        if !self.hold_still(&original.log, progress).await {
             return false;
         }
         let now_ms = self.registry.office().now_ms();
@@ -133,14 +154,51 @@ impl<E: Env> MoveDriver<E> {
         match self.follow(original, copy, bytes.clamp(READ_MIN, READ_MAX)).await {
             CopyStep::Copied(bytes) => {
                 throttle.pass(bytes);
-                true
+                let position =
+                    (original.leader_epoch(), copy.log.offsets(), copy.log.leader_epoch());
+                progress
+                    .headway
+                    .note(&self.env, position, || format!("the move of {}", copy.log.id()))
             }
-            CopyStep::Waits => false,
+            CopyStep::Waits => {
+                progress.headway.excuse();
+                false
+            }
             CopyStep::HasAll => {
+                progress.headway.excuse();
                 self.registry.begin_swap(key, copy.log.directory_id());
                 self.is_in_metadata(key, copy) && self.swap(original, copy).await
             }
         }
+    }
+
+    /// Stops the cleaner for the original, and drops what the copy has of an earlier state. Returns whether the copy may
+    /// go on.
+    async fn hold_still(
+        &self,
+        original: &Arc<log::PartitionLog<E>>,
+        progress: &mut CopyInProgress<E>,
+    ) -> bool {
+        if !progress.hold.as_ref().is_some_and(|hold| hold.is_of(original)) {
+            (progress.hold, progress.is_of_one_state) = (Some(original.hold_cleaning()), false);
+        }
+        if progress.is_of_one_state {
+            return true;
+        }
+        let Some(hold) = progress.hold.as_ref().filter(|hold| hold.is_firm()) else { return false };
+        let (copy, at) = (Arc::clone(&progress.copy.log), original.offsets().log_start);
+        let offsets = copy.offsets();
+        if offsets.log_start < offsets.log_end && hold.may_follow_cleaning() {
+            if !matches!(self.env.run_blocking(move || copy.restart_at(at)).await, Ok(Ok(_))) {
+                return false;
+            }
+            tracing::info!(
+                partition = %original.id(),
+                "the copy to another data directory begins anew, because the replica may have been compacted meanwhile"
+            );
+        }
+        progress.is_of_one_state = true;
+        true
     }
 
     /// Whether the metadata says that the replica is in its new directory. Levels below 3.7 have no directories.

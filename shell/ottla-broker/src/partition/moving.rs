@@ -34,7 +34,7 @@ impl<E: Env> HostedPartition<E> {
         let mut role = replica.role.lock();
         let epoch = replica.standing().epoch;
         copy.advance_high_watermark(self.log.offsets().high_watermark);
-        let lsn = copy.become_replica()?;
+        let lsn = copy.become_replica(&self.log)?;
         copy.set_config(self.log.config());
         let moved =
             Arc::new(HostedPartition { log: Arc::clone(copy), replica: Arc::clone(replica) });

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_log::{DataDirOptions, DataDirs};
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
@@ -14,7 +15,7 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{
     AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, FetchRequest,
 };
-use ottla_protocol::records::BatchOptions;
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::replication::{Cluster, NODES, TOPIC, name, values};
@@ -276,6 +277,67 @@ fn a_copy_that_lacks_the_first_records_begins_again() {
         until_moved(&sim, &cluster, moving, to).await;
         assert!(cluster.values(moving, expected.len()).await == expected);
     });
+}
+
+/// Goal: a key that is deleted during a move stays deleted, also if the move takes longer than `delete.retention.ms`.
+/// Method: the copy gets the value, and is throttled while the cleaner has time to remove the tombstone.
+#[test]
+fn a_slow_move_revives_no_deleted_key() {
+    for cuts_power in [false, true] {
+        let sim = Sim::new(57);
+        sim.block_on(async {
+            let mut cluster = Cluster::start_in(&sim, "/a,/b").await;
+            let configs = [
+                ("cleanup.policy", "compact"),
+                ("segment.ms", "100"),
+                ("min.cleanable.dirty.ratio", "0"),
+                ("delete.retention.ms", "1000"),
+            ];
+            cluster.create_topic(1, &configs).await;
+            cluster.configure(RATE, "2000").await;
+            let moving = cluster.leader().await;
+            let put = async |cluster: &Cluster<'_>, key: u8, value: Option<&[u8]>| {
+                let mut builder = BatchBuilder::new(BatchOptions::default());
+                builder.push(sim.node(&name(moving)).wall_ms(), Some(&[key]), value, &[]);
+                let answer = cluster.client(moving).await.produce(9, TOPIC, builder.build()).await;
+                assert_eq!(answer.error_code, 0);
+            };
+            for key in 0..12 {
+                put(&cluster, key, Some(&[7; 40_000])).await;
+            }
+            let to = other(&place(&cluster, moving).await.0);
+            assert_eq!(alter(&cluster, moving, to, TOPIC).await, ErrorCode::None);
+            while place(&cluster, moving).await.1.is_none_or(|behind| behind == 12) {
+                sim.sleep(Duration::from_millis(10)).await;
+            }
+            put(&cluster, 0, None).await;
+            for _ in 0..24 {
+                put(&cluster, 1, Some(b"later")).await;
+                sim.sleep(Duration::from_secs(5)).await;
+            }
+            assert!(place(&cluster, moving).await.1.is_some(), "the move has not ended");
+            if cuts_power {
+                cluster.cut_power(moving);
+                cluster.restart(moving).await;
+            }
+            cluster.configure(RATE, "10000000").await;
+            until_moved(&sim, &cluster, moving, to).await;
+            let mut has_value = std::collections::BTreeMap::new();
+            let mut from = 0;
+            while from < 37 {
+                let bytes = cluster.fetch(moving, from).await.records.unwrap_or_default();
+                assert!(!bytes.is_empty(), "no records at offset {from}");
+                for (header, batch) in batches(&bytes).map(Result::unwrap) {
+                    for record in records(&header, &batch, 1 << 20).unwrap().map(Result::unwrap) {
+                        has_value.insert(record.key.unwrap()[0], record.value.is_some());
+                    }
+                    from = header.next_offset();
+                }
+            }
+            has_value.retain(|_, has_value| *has_value);
+            assert!(has_value.into_keys().eq(1..12));
+        });
+    }
 }
 
 /// Goal: a copy replaces its replica only after the controller knows about it (KIP-858). If its disk failed earlier,

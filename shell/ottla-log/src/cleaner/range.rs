@@ -2,6 +2,7 @@
 
 use crate::checkpoint::SegmentRecord;
 use crate::config::LogConfig;
+use crate::segment::is_out_of_reach;
 
 /// Facts about a log.
 #[derive(Debug, Clone, Copy)]
@@ -108,7 +109,7 @@ pub(crate) fn groups(segments: &[SegmentRecord], end: i64, config: &LogConfig) -
     for (at, one) in segments.iter().enumerate() {
         let next = segments.get(at + 1).map_or(end, |next| next.base_offset);
         let fits = bytes + one.size <= u64::from(config.segment_bytes)
-            && (one.size == 0 || next - 1 - base_offset <= i64::from(i32::MAX));
+            && (one.size == 0 || !is_out_of_reach(base_offset, next - 1));
         match groups.last_mut() {
             Some(count) if fits => *count += 1,
             _ => {

@@ -15,6 +15,7 @@ use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
 use crate::options::{AppendOptions, Appended, DirIndex, FlushMode};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
+use crate::segment::is_out_of_reach;
 use crate::tail::{BatchLocation, TailBytes};
 use crate::validate::{BatchOrigin, BatchRules, Depth, Validated, assign, validate};
 use crate::wal::{
@@ -244,6 +245,8 @@ fn apply_batches(
         if let Some(epoch) = epoch {
             header.base_offset = state.offsets.log_end;
             header.partition_leader_epoch = epoch;
+        } else if is_out_of_reach(state.offsets.log_end, header.last_offset()) {
+            state.wal.cut_lsn = lsn;
         }
         let end = at + header.size_in_bytes();
         state.apply(

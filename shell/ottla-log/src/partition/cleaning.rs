@@ -102,7 +102,15 @@ impl<E: Env> PartitionLog<E> {
     /// Whether the results of a round can still be used.
     pub(crate) fn is_round_valid(&self, number: u64) -> bool {
         let state = self.state.lock();
-        !state.deleted && state.cleaning.round == number && !state.role.copying.is_copy
+        let is_free = state.cleaning.holds == 0 && !state.role.copying.is_copy;
+        !state.deleted && state.cleaning.round == number && is_free
+    }
+
+    /// Notes that a round from `first_dirty` on has finished. The next one must begin later.
+    pub(crate) fn note_round(&self, first_dirty: i64) {
+        let task = || format!("the cleaner of {}", self.id);
+        // The round is over in either case.
+        let _goes_on = self.state.lock().cleaning.headway.note(self.env(), first_dirty, task);
     }
 
     /// Whether the disk has room for `bytes` of the cleaner, beyond the needs of the node and its clients.
@@ -356,7 +364,8 @@ impl<E: Env> PartitionLog<E> {
 
 fn is_cleanable(state: &LogState) -> bool {
     let is_here = !state.deleted && state.is_configured && state.file_work.has_folder;
-    is_here && state.config.cleanup_policy.compact && !state.role.copying.is_copy
+    let is_free = state.cleaning.holds == 0 && !state.role.copying.is_copy;
+    is_here && is_free && state.config.cleanup_policy.compact
 }
 
 fn facts(state: &LogState) -> LogFacts<'_> {

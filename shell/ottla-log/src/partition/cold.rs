@@ -35,8 +35,8 @@ pub(super) struct SegmentView {
     pub(super) is_last: bool,
     /// The offset after its last record.
     pub(super) end: i64,
-    /// See `SegmentList::swaps`.
-    swaps: u64,
+    /// See `SegmentList::rewrites`.
+    rewrites: u64,
 }
 
 impl<E: Env> ColdRead<E> {
@@ -60,7 +60,7 @@ impl<E: Env> ColdRead<E> {
                 },
             };
             let read = self.partition.read_segment(&view, from, &self.options);
-            if self.partition.has_swapped(&view) {
+            if self.partition.is_rewritten(&view) {
                 continue;
             }
             match read {
@@ -104,7 +104,9 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn read_tail(&self, from: i64, options: &ReadOptions) -> Option<Slices> {
         let state = self.state.lock();
         let upper = options.upper.min(state.offsets.log_end);
+        // Without segments, all flushed offsets are a gap.
         if from < state.offsets.flushed_end
+            && !state.segments.list.is_empty()
             && state.tail.start_offset().is_none_or(|start| start > from)
         {
             return None;
@@ -112,10 +114,10 @@ impl<E: Env> PartitionLog<E> {
         Some(state.tail.read(from, upper, options.max_bytes, options.min_one_batch))
     }
 
-    /// Whether cleaned segments have replaced older ones since the look-up. The files may then be others than those that
+    /// Whether the log was truncated, restarted or cleaned since the look-up. The files may then be others than those that
     /// the view describes, so the caller must look again.
-    pub(super) fn has_swapped(&self, view: &SegmentView) -> bool {
-        self.state.lock().segments.swaps != view.swaps
+    pub(super) fn is_rewritten(&self, view: &SegmentView) -> bool {
+        self.state.lock().segments.rewrites != view.rewrites
     }
 
     /// Opens a file of a segment.
@@ -282,7 +284,7 @@ impl<E: Env> PartitionLog<E> {
         path: &Path,
         error: &io::Error,
     ) -> ReadError {
-        if view.is_some_and(|view| self.has_swapped(view)) {
+        if view.is_some_and(|view| self.is_rewritten(view)) {
             // The caller looks again.
             return io_error(path, error);
         }
@@ -312,7 +314,7 @@ pub(super) fn view_in(state: &LogState, offset: i64) -> Option<SegmentView> {
         record,
         is_last: next.is_none(),
         end: next.unwrap_or(state.offsets.flushed_end),
-        swaps: state.segments.swaps,
+        rewrites: state.segments.rewrites,
     })
 }
 

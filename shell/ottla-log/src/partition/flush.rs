@@ -18,10 +18,11 @@ use smallvec::SmallVec;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::{Builder, PartitionRecord, SegmentRecord};
 use crate::error::DiskError;
+use crate::headway::Headway;
 use crate::index::FileView;
 use crate::lazy::Lazy;
 use crate::open_file::{OpenFile, OpenOf};
-use crate::segment::{Incoming, IndexFiles, Segment, recover};
+use crate::segment::{Incoming, IndexFiles, Segment, is_out_of_reach, recover};
 use crate::tail::TailBytes;
 use crate::unsynced::Unsynced;
 
@@ -136,6 +137,10 @@ impl<E: Env> PartitionLog<E> {
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
             self.name_replacements(written)?;
             let mut state = self.state.lock();
+            // A truncation may have left a gap at the end. A recovery looks for the next segment behind that gap.
+            if !state.deleted {
+                state.offsets.flushed_end = state.offsets.flushed_end.max(record.log_end);
+            }
             if !planted(Plant::SegmentSizeStale) {
                 record.segments = state.segments.list.to_vec();
             }
@@ -210,14 +215,21 @@ impl<E: Env> PartitionLog<E> {
         written: &mut Lazy<Unsynced>,
     ) -> Result<Option<Chunk>, FlushError> {
         let now_ms = self.volume.env.wall_ms();
+        let mut headway = Headway::new();
         loop {
             let mut guard = self.state.lock();
             let state = &mut *guard;
             let flushed_end = state.offsets.flushed_end;
             // Compaction and truncation leave gaps between offsets, so the next batch may begin at or after `end`.
-            let next = state.tail.from(flushed_end).next().map(|batch| batch.base_offset);
-            if flushed_end >= end || next.is_none_or(|next| next >= end) {
+            let next = state.tail.from(flushed_end).next();
+            let next = next.map(|batch| (batch.base_offset, batch.last_offset));
+            let Some((first, last)) = next.filter(|(first, _)| flushed_end < end && *first < end)
+            else {
                 return Ok(None);
+            };
+            if !headway.note(&self.volume.env, first, || format!("the flush of {}", self.id)) {
+                let error = io::Error::other("no segment takes the next batch");
+                return Err(DiskError::at("write", &self.folder())(error).into());
             }
             if !state.file_work.has_folder {
                 drop(guard);
@@ -231,7 +243,9 @@ impl<E: Env> PartitionLog<E> {
                 return Ok(Some(chunk));
             }
             drop(guard);
-            self.roll(now_ms, written)?;
+            // A recovery finds a segment by the end of the one before, unless its index could not span the gap.
+            let base_offset = if is_out_of_reach(flushed_end, last) { first } else { flushed_end };
+            self.roll(base_offset, now_ms, written)?;
         }
     }
 
@@ -301,15 +315,26 @@ impl<E: Env> PartitionLog<E> {
         state.segments.active = Some(Box::new(Segment::new(base_offset, now_ms, jitter_ms)));
     }
 
-    /// Ends the last segment, writes its indexes, and begins the next segment.
-    pub(super) fn roll(&self, now_ms: i64, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
-        let (active, record, config, flushed_end) = {
+    /// Ends the last segment, writes its indexes, and begins the next segment at `base_offset`. No batch lies between
+    /// the two.
+    pub(super) fn roll(
+        &self,
+        base_offset: i64,
+        now_ms: i64,
+        written: &mut Lazy<Unsynced>,
+    ) -> Result<(), FlushError> {
+        let (active, record, config) = {
             let state = self.state.lock();
             let record = *state.segments.list.last().expect("next_chunk made a segment");
-            (state.segments.active.clone(), record, state.config.clone(), state.offsets.flushed_end)
+            (state.segments.active.clone(), record, state.config.clone())
         };
         let path = self.log_path(record.base_offset);
         self.cut_file(written)?;
+        if record.size == 0 {
+            // No write has made its file, and readers open every sealed segment.
+            self.volume.handles.fresh(&path)?;
+            written.note_file(&path);
+        }
         let active = match active {
             Some(active) => *active,
             None if record.size == 0 => Segment::new(record.base_offset, record.created_ms, 0),
@@ -329,11 +354,12 @@ impl<E: Env> PartitionLog<E> {
             }
         };
         let (_, mut files) = active.seal(now_ms);
-        files.txn = self.txn_index(record.base_offset, flushed_end);
+        files.txn = self.txn_index(record.base_offset, base_offset);
         self.write_indexes(record.base_offset, &files, written)?;
         let mut state = self.state.lock();
         state.segments.index_saved = false;
-        self.begin_segment(&mut state, flushed_end, now_ms);
+        state.offsets.flushed_end = state.offsets.flushed_end.max(base_offset);
+        self.begin_segment(&mut state, base_offset, now_ms);
         self.note_changed(&state);
         Ok(())
     }
@@ -477,6 +503,6 @@ impl SegmentRecord {
     /// Whether a batch needs a new segment, as far as this can be decided without the indexes.
     fn must_roll(&self, incoming: &Incoming, segment_bytes: u32) -> bool {
         let full = self.size > 0 && self.size + incoming.size > u64::from(segment_bytes);
-        full || incoming.last_offset - self.base_offset > i64::from(i32::MAX)
+        full || is_out_of_reach(self.base_offset, incoming.last_offset)
     }
 }

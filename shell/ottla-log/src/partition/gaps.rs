@@ -145,10 +145,10 @@ impl<E: Env> PartitionLog<E> {
             state.tail.push(&header, BatchLocation::replayed(batch));
             state.offsets.log_end = offset + 1;
         }
-        self.roll(now_ms, &mut self.files.lock())?;
+        self.roll(offset, now_ms, &mut self.files.lock())?;
         self.flush(None)?;
         let mut written = self.files.lock();
-        self.roll(now_ms, &mut written)?;
+        self.roll(offset + 1, now_ms, &mut written)?;
         let path = self.log_path(offset + 1);
         self.volume.handles.fresh(&path)?;
         written.note_file(&path);

@@ -36,7 +36,7 @@ impl<E: Env> PartitionLog<E> {
         while let Some(view) = self.view(from)? {
             if view.record.max_timestamp >= timestamp {
                 let found = self.find_in_segment(&view, timestamp, from);
-                if self.has_swapped(&view) {
+                if self.is_rewritten(&view) {
                     continue;
                 }
                 if let Some(found) = found? {

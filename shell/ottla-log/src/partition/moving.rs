@@ -10,11 +10,13 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 
-use super::PartitionLog;
 use super::role::AppendSource;
+use super::{LogState, PartitionLog};
 use crate::checkpoint::CopyState;
+use crate::error::Corruption;
 use crate::fault::LogError;
-use crate::wal::EntryKind;
+use crate::producers::Producers;
+use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency, WalEntry};
 
 /// Role of a log before [`PartitionLog::freeze`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,18 +52,57 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// Makes the copy the replica. Returns the position that must become durable before the old log is deleted.
+    /// Makes the copy the replica. Returns the position that must become durable before `original` is deleted.
+    ///
+    /// The copy gets the producers of its original, which also knows those whose batches were deleted or cleaned.
     ///
     /// # Errors
     /// If the directory is offline.
-    pub fn become_replica(self: &Arc<Self>) -> Result<u64, LogError> {
+    pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
+        let (log_end, producers) = {
+            let theirs = original.state.lock();
+            (theirs.offsets.log_end, (*theirs.derived.producers).clone())
+        };
+        let mut payload = log_end.to_be_bytes().to_vec();
+        producers.encode(&mut payload);
         let mut state = self.state.lock();
         let copying = CopyState { is_copy: false, ..state.role.copying };
         let (offset, extra) = copying.to_entry();
-        let lsn = self.stage_control(&mut state, EntryKind::Move, offset, extra)?;
+        let head = EntryHead { kind: EntryKind::Move, number: self.number, offset, extra };
+        let entry =
+            EntryPayload::new(payload.len(), |room: &mut [u8]| room.copy_from_slice(&payload));
+        let lsn = match self.stage(&mut state, &head, entry, Urgency::MustGo) {
+            // The next checkpoint has the producers.
+            Err(StageError::TooLarge) => {
+                self.stage_control(&mut state, EntryKind::Move, offset, extra)?
+            }
+            placed => placed?.lsn,
+        };
         state.role.copying = copying;
+        take_producers(&mut state, log_end, producers);
         // The cleaner leaves copies alone.
         self.note_changed(&state);
         Ok(lsn)
+    }
+}
+
+/// The log end at which a Move entry was written. `None` for other entries, and for one without producers.
+pub(crate) fn moved_at(entry: &WalEntry) -> Option<i64> {
+    let bytes = entry.payload.first_chunk().filter(|_| entry.head.kind == EntryKind::Move)?;
+    Some(i64::from_be_bytes(*bytes))
+}
+
+/// Applies the producers of a Move entry.
+pub(super) fn replay_producers(state: &mut LogState, entry: &WalEntry) -> Result<(), Corruption> {
+    let Some(log_end) = moved_at(entry) else { return Ok(()) };
+    let producers = Producers::decode(&mut entry.payload.slice(size_of::<i64>()..))?;
+    take_producers(state, log_end, producers);
+    Ok(())
+}
+
+fn take_producers(state: &mut LogState, log_end: i64, mut producers: Producers) {
+    if state.offsets.log_end == log_end {
+        producers.on_high_watermark(state.offsets.high_watermark);
+        state.derived.set_producers(producers);
     }
 }

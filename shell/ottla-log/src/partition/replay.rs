@@ -7,6 +7,7 @@ use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::records::batches;
 
+use super::moving::replay_producers;
 use super::scan::LogPrefix;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::CopyState;
@@ -79,7 +80,10 @@ impl<E: Env> PartitionLog<E> {
                 return Err(EntryError::Contradiction(what));
             }
             EntryKind::Create | EntryKind::Move => {
-                self.state.lock().role.copying = CopyState::from_entry(offset, entry.head.extra);
+                let mut state = self.state.lock();
+                state.role.copying = CopyState::from_entry(offset, entry.head.extra);
+                replay_producers(&mut state, entry)
+                    .map_err(|error| EntryError::Contradiction(format!("{}: {error}", self.id)))?;
             }
         }
         self.state.lock().wal.applied_lsn = entry.lsn;

@@ -18,6 +18,8 @@ pub(super) struct LogPrefix {
     /// Without the batches in memory from `end` on.
     pub(super) producers: Producers,
     pub(super) end: i64,
+    /// The producers have seen every batch below `end`.
+    pub(super) is_whole: bool,
     /// The segment that is cut, with only the batches below the offset.
     pub(super) cut: Option<SegmentRecord>,
     /// Damage in the files.
@@ -28,9 +30,14 @@ pub(super) struct LogPrefix {
 pub(super) struct PrefixQuestion {
     pub(super) segments: Vec<SegmentRecord>,
     pub(super) offset: i64,
-    /// The producers of an earlier offset. Segments below it need not be read for them. `None` if the log has had no
-    /// producers.
-    pub(super) known: Option<KnownProducers>,
+    /// The producers of an earlier offset. Segments below it need not be read for them.
+    pub(super) known: KnownProducers,
+    /// No batch behind `known` was deleted or cleaned.
+    pub(super) is_whole: bool,
+    /// Gaps between segments are the cleaner's work, which keeps a marker as long as its records.
+    pub(super) is_compacted: bool,
+    /// The producers at the log end.
+    pub(super) before: Producers,
     /// Whether the segments reach the offset, so that one may have to be cut.
     pub(super) cuts_segments: bool,
 }
@@ -41,12 +48,18 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// If the segment that is cut cannot be read, or for a reason that passes. Nothing may be cut then.
     pub(super) fn read_segments(&self, question: PrefixQuestion) -> Result<LogPrefix, DiskError> {
-        let PrefixQuestion { segments, offset, known, cuts_segments } = question;
-        let read_all = known.is_some();
-        let known = known.unwrap_or(KnownProducers { at: offset, producers: Producers::new() });
-        let from = if read_all { known.at } else { offset };
+        let PrefixQuestion {
+            segments,
+            offset,
+            known,
+            is_whole,
+            is_compacted,
+            before,
+            cuts_segments,
+        } = question;
+        let KnownProducers { at: from, producers } = known;
         let mut prefix =
-            LogPrefix { offset, producers: known.producers, end: from, cut: None, damage: None };
+            LogPrefix { offset, producers, end: from, is_whole, cut: None, damage: None };
         let kept = segments.partition_point(|segment| segment.base_offset < offset);
         for (index, segment) in segments[..kept].iter().enumerate() {
             let is_cut = cuts_segments && index + 1 == kept;
@@ -54,28 +67,38 @@ impl<E: Env> PartitionLog<E> {
             if next_base <= from && !is_cut {
                 continue;
             }
-            match self.read_below(&mut prefix, segment, from, is_cut) {
+            // The file before this one may have been removed by hand.
+            if segment.base_offset > prefix.end && !is_compacted {
+                prefix.producers.pass_hole(&before);
+            }
+            let is_read = match self.read_below(&mut prefix, segment, from, is_cut) {
                 // Like damage: only producers of these records are forgotten.
                 Err(error) if !is_cut && !error.passes() => {
                     prefix.damage = Some(error.to_string());
+                    false
                 }
                 read => read?,
+            };
+            if !is_read {
+                prefix.producers.pass_hole(&before);
+                prefix.is_whole = false;
             }
         }
         Ok(prefix)
     }
 
+    /// Adds the batches of a segment to the prefix. Returns false if the prefix lacks some of them.
     fn read_below(
         &self,
         prefix: &mut LogPrefix,
         segment: &SegmentRecord,
         from: i64,
         is_cut: bool,
-    ) -> Result<(), DiskError> {
+    ) -> Result<bool, DiskError> {
         let path = self.log_path(segment.base_offset);
         let file = match self.volume.handles.existing(&path) {
             // A later entry moves the log start past this segment, and its file is gone already.
-            Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => return Ok(false),
             file => file?,
         };
         let mut cut = SegmentRecord::empty(segment.base_offset, segment.created_ms);
@@ -96,7 +119,8 @@ impl<E: Env> PartitionLog<E> {
             Ok(())
         });
         let ended = scanned.map_err(DiskError::at("read", &path))?;
-        if let Some(damage) = ended.filter(|ended| ended.what != REACHED) {
+        let damage = ended.filter(|ended| ended.what != REACHED);
+        if let Some(damage) = &damage {
             prefix.damage = Some(format!("{}: {damage}", path.display()));
             if is_cut {
                 prefix.offset = end;
@@ -105,7 +129,8 @@ impl<E: Env> PartitionLog<E> {
         if is_cut {
             prefix.cut = Some(cut);
         }
-        Ok(())
+        // The log ends before damage in the segment that is cut.
+        Ok(is_cut || damage.is_none())
     }
 }
 

@@ -233,6 +233,7 @@ impl LogState {
         if let Some(tail) = self.tail.existing() {
             tail.truncate(offset);
         }
+        self.segments.rewrites += 1;
         self.derived.truncate(offset);
         self.wal.truncate(offset);
         let cuts_segments = self.offsets.flushed_end > offset;
@@ -250,6 +251,7 @@ impl LogState {
 
     /// Drops all records. The next one gets `offset`. Returns all segments, which are removed from the list.
     pub(crate) fn restart(&mut self, offset: i64) -> Vec<SegmentRecord> {
+        self.segments.rewrites += 1;
         self.tail.clear();
         self.derived.clear();
         self.wal.clear();

@@ -158,7 +158,7 @@ impl<E: Env> PartitionLog<E> {
         written.note_folder(&self.folder());
         written.note_folder(self.volume.path());
         if has_segment {
-            return match self.roll(now_ms, written) {
+            return match self.roll(log_end, now_ms, written) {
                 Err(FlushError::Disk(error)) => Err(error),
                 _ => Ok(true),
             };

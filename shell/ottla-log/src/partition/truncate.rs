@@ -21,7 +21,7 @@ use crate::error::DiskError;
 use crate::fault::{AppendError, LogError};
 use crate::ledger::RemovalReason;
 use crate::options::{DeletedRecords, TopicIdPartition};
-use crate::producers::end_marker;
+use crate::producers::{KnownProducers, Producers, RollbackFacts, end_marker};
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
 use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
@@ -291,6 +291,9 @@ impl<E: Env> PartitionLog<E> {
                  batches may not be recognized as duplicates"
             );
         }
+        let aborted = state.derived.aborted.entries().iter();
+        let reopened = aborted.filter(|one| one.first_offset < offset && offset <= one.last_offset);
+        let reopened: Vec<_> = reopened.map(|one| (one.producer_id, one.first_offset)).collect();
         let removed = state.truncate(offset);
         if let Some(cut) = prefix.cut {
             match state.segments.list.last_mut() {
@@ -309,7 +312,10 @@ impl<E: Env> PartitionLog<E> {
             state.derived.producers.apply(&header, marker);
         }
         if !before.is_empty() {
-            state.derived.producers.keep_older(&before, offset);
+            let is_whole = prefix.is_whole;
+            let facts =
+                RollbackFacts { before: &before, end: offset, reopened: &reopened, is_whole };
+            state.derived.producers.complete_rollback(&facts);
         }
         let high_watermark = state.offsets.high_watermark;
         if let Some(producers) = state.derived.producers.existing() {
@@ -326,10 +332,21 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn read_prefix(&self, offset: i64) -> Result<LogPrefix, DiskError> {
         let question = {
             let state = self.state.lock();
+            let before = (*state.derived.producers).clone();
+            let first = state.segments.list.first().map(|first| first.base_offset);
+            let first = first.unwrap_or(state.offsets.flushed_end);
+            let known = state.derived.known_producers(first..=offset);
+            let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
+            // A log without producers need not be read for them.
+            let at = if before.is_empty() { offset } else { 0 };
+            let known = known.filter(|_| !before.is_empty());
             PrefixQuestion {
                 segments: state.segments.list.to_vec(),
                 offset,
-                known: state.derived.known_producers(offset),
+                known: known.unwrap_or(KnownProducers { at, producers: Producers::new() }),
+                is_whole,
+                is_compacted: state.config.cleanup_policy.compact || state.cleaning.has_cleaned(),
+                before,
                 cuts_segments: state.offsets.flushed_end > offset,
             }
         };

@@ -12,7 +12,7 @@ use ottla_env::Env;
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::partition::{EntryError, PartitionLog};
+use crate::partition::{EntryError, PartitionLog, moved_at};
 use crate::recovery::survey::StoredRecords;
 use crate::registry::LogRegistry;
 use crate::wal::{EntryKind, WalEntry, end_offset};
@@ -180,7 +180,7 @@ impl Progress {
         partition: &Arc<PartitionLog<E>>,
         entry: &WalEntry,
     ) -> Result<(), EntryReplayError> {
-        let offset = entry.head.offset;
+        let offset = moved_at(entry).unwrap_or(entry.head.offset);
         let removed = if self.records.is_open {
             let log_end = partition.take_in(offset.min(self.records.end), false)?;
             // The truncation has removed a batch that reached the offset.

@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchError, BatchHeader, verify_crc};
 
-use super::Segment;
+use super::{Segment, is_out_of_reach};
 use crate::config::LogConfig;
 use crate::error::Corruption;
 use crate::index::ReadAt;
@@ -32,8 +32,8 @@ pub fn recover(
 ) -> io::Result<RecoveredSegment> {
     let mut segment = empty;
     let corruption = scan(source, 0, |position, header, batch| {
-        let relative = header.last_offset() - segment.base_offset();
-        if header.base_offset < segment.next_offset() || relative > i64::from(i32::MAX) {
+        let is_beyond = is_out_of_reach(segment.base_offset(), header.last_offset());
+        if header.base_offset < segment.next_offset() || is_beyond {
             let what = format!(
                 "a batch has offset {}, but {} or more is expected",
                 header.base_offset,

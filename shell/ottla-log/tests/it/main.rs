@@ -15,6 +15,7 @@ mod model;
 mod moves;
 mod pace;
 mod passing;
+mod rebuilt;
 mod replica;
 mod retention;
 mod starts;

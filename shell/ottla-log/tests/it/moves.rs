@@ -79,7 +79,7 @@ async fn relocate(script: &mut Script, dirs: &Dirs, log: &Log) -> Log {
     copy(dirs, log, &target, usize::MAX).await;
     let _before = log.freeze();
     copy(dirs, log, &target, usize::MAX).await;
-    let lsn = target.become_replica().unwrap();
+    let lsn = target.become_replica(log).unwrap();
     target.lead(0).unwrap();
     script.append(dirs, &target).await;
     other.wait_durable(lsn).await.unwrap();
@@ -189,7 +189,7 @@ fn retention_leaves_a_copy_alone() {
         target.set_config(LogConfig { retention_ms: 1000, ..config() });
         sim.sleep(Duration::from_secs(10)).await;
         assert_eq!(target.offsets().log_start, 0);
-        target.become_replica().unwrap();
+        target.become_replica(&log).unwrap();
         sim.sleep(Duration::from_secs(10)).await;
         assert_eq!(target.offsets().log_start, 1);
     });

@@ -13,7 +13,7 @@ use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
-use crate::log::{FileRun, Offsets, ReadOptions, Sendable, Slices};
+use crate::log::{FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices};
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
@@ -167,7 +167,7 @@ async fn read_one<E: Env>(
     let outcome = match look(node, reader, key, interest, &mut fetched) {
         Ok(None) => return fetched,
         Err(error) => Err(error),
-        Ok(Some(Visible { partition, upper })) => {
+        Ok(Some(Visible { partition, view, upper })) => {
             let own = usize::try_from(interest.max_bytes).unwrap_or(0);
             let options = ReadOptions { max_bytes: own.min(left), min_one_batch, upper };
             let run = match partition.log.read_for_sending(interest.fetch_offset, &options) {
@@ -181,19 +181,19 @@ async fn read_one<E: Env>(
                 },
                 Err(error) => Err(error.kafka_code()),
             };
-            run.map(|run| {
+            run.and_then(|run| {
                 // If no records were read, they may not have fitted into the rest of the answer.
                 fetched.has_backlog = run.next_offset < upper && (run.bytes > 0 || !min_one_batch);
-                (partition, run)
+                fill(&mut fetched, reader, &partition, (&view, interest.fetch_offset), run)?;
+                Ok(partition)
             })
         }
     };
     match outcome {
-        Ok((partition, run)) => {
-            if run.bytes > 0 && reader.sight() == Sight::All && partition.sends_throttled() {
-                node.partitions.office().sends(run.bytes);
+        Ok(partition) => {
+            if fetched.bytes > 0 && reader.sight() == Sight::All && partition.sends_throttled() {
+                node.partitions.office().sends(fetched.bytes);
             }
-            fill(&mut fetched, reader, &partition, interest, run);
             fetched
         }
         Err(error) => {
@@ -242,6 +242,8 @@ impl<F: File> PartitionRead<F> {
 /// A partition with records that the client may read.
 struct Visible<E: Env> {
     partition: Arc<HostedPartition<E>>,
+    /// The log before the checks of the request.
+    view: ReadView,
     /// End of the records that the client may read.
     upper: i64,
 }
@@ -276,7 +278,8 @@ fn look<E: Env>(
         FetchingClient::Consumer { may_read_followers: true, .. } => partition.check_replica()?,
         FetchingClient::Consumer { may_read_followers: false, .. } => partition.check_leader()?,
     }
-    let mut offsets = partition.log.offsets();
+    let view = partition.log.begin_read();
+    let mut offsets = view.offsets;
     note_offsets(fetched, offsets);
     if reader.reads_committed {
         fetched.aborted = Some(Vec::new());
@@ -315,7 +318,7 @@ fn look<E: Env>(
     if interest.fetch_offset >= upper {
         return Ok(None);
     }
-    Ok(Some(Visible { partition, upper }))
+    Ok(Some(Visible { partition, view, upper }))
 }
 
 /// Compares the client's log with this one, if the client sent the epoch of its last record (KIP-595). If they diverge,
@@ -405,19 +408,26 @@ fn note_offsets<F>(fetched: &mut FetchedPartition<F>, offsets: Offsets) {
     fetched.log_start_offset = offsets.log_start;
 }
 
+/// Adds the records from offset `from` on, if they belong to the same view of the log as the rest of the answer.
 fn fill<E: Env>(
     fetched: &mut FetchedPartition<FileOf<E>>,
     reader: &FetchTerms,
     partition: &HostedPartition<E>,
-    interest: &Interest,
+    (view, from): (&ReadView, i64),
     run: PartitionRead<FileOf<E>>,
-) {
-    if reader.reads_committed && run.bytes > 0 {
-        let aborted = partition.log.aborted_transactions(interest.fetch_offset, run.next_offset);
+) -> Result<(), ErrorCode> {
+    if run.bytes > 0 {
+        let confirmed = partition.log.confirm(view, from..run.next_offset, reader.reads_committed);
+        let Some(aborted) = confirmed.map_err(|error| error.kafka_code())? else {
+            // The answer goes out at once, and the client asks again.
+            fetched.has_backlog = true;
+            return Ok(());
+        };
         let skipped = aborted.iter().map(|one| (one.producer_id, one.first_offset));
-        fetched.aborted = Some(skipped.collect());
+        fetched.aborted = reader.reads_committed.then(|| skipped.collect());
     }
     fetched.bytes = run.bytes;
     fetched.next_offset = run.next_offset;
     fetched.records = run.records;
+    Ok(())
 }

@@ -40,7 +40,7 @@ pub(super) async fn absorb<E: Env>(
     }
     let mut lag = 0;
     let mut mark = Mark::default();
-    let mut appended = Vec::new();
+    let (mut appended, mut cut_back) = (Vec::new(), Vec::new());
     for topic in response.responses {
         for answer in topic.partitions {
             let index = answer.partition_index;
@@ -64,9 +64,16 @@ pub(super) async fn absorb<E: Env>(
                 mark.raise(place, position);
                 appended.push(due);
             }
-            mark.raise(place, truncate_if_asked(fetchers, leader, line, due, &taken).await);
+            if let Some((done, lsn)) = truncate_if_asked(fetchers, leader, line, due, &taken).await
+            {
+                mark.raise(place, lsn);
+                if !matches!(done, Cut::LogStart(_)) {
+                    cut_back.push((due.partition.log.id().to_string(), due.point));
+                }
+            }
         }
     }
+    line.note_cuts(&fetchers.env, leader, cut_back);
     line.trouble.response_applied(fetchers.office.now_ms());
     fetchers.data_dirs.commit().await;
     // If a log has failed, its records are not durable, and nothing more is fetched for it.
@@ -140,14 +147,15 @@ async fn take_in<E: Env>(
     }
 }
 
-/// Does the slow part: truncates the log, or asks the leader for its bounds first. Returns the position to wait for.
+/// Does the slow part: truncates the log, or asks the leader for its bounds first. Returns the change that it has made,
+/// and the position to wait for.
 async fn truncate_if_asked<E: Env>(
     fetchers: &Fetchers<E>,
     leader: i32,
     line: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     taken: &AppliedFetch,
-) -> u64 {
+) -> Option<(Cut, u64)> {
     let (partition, epoch) = (&due.partition, due.point.leader_epoch);
     let mut cut_now = taken.cut;
     if taken.asks_for_bounds {
@@ -164,8 +172,8 @@ async fn truncate_if_asked<E: Env>(
             }
         }
     }
-    let Some(cut_now) = cut_now else { return 0 };
-    cut(fetchers, line, partition, epoch, cut_now).await.unwrap_or(0)
+    let cut_now = cut_now?;
+    Some((cut_now, cut(fetchers, line, partition, epoch, cut_now).await?))
 }
 
 async fn cut<E: Env>(

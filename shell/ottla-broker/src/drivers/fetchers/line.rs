@@ -11,11 +11,13 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
+use ottla_replica::FetchPoint;
 
 use super::Fetchers;
 use super::members::FetchSchedule;
 use super::session::{FetcherTerms, FollowerSession};
 use super::trouble::FetchTrouble;
+use crate::log::Headway;
 use crate::partition::registry::HostedPartition;
 use crate::security::keyring::PeerRole;
 
@@ -32,6 +34,8 @@ pub(super) struct LeaderConnection<E: Env> {
     connection: Option<Arc<Connection<E>>>,
     pub(super) session: FollowerSession,
     pub(super) trouble: FetchTrouble,
+    /// The partitions that the last response has cut back, and the points from which they were fetched.
+    headway: Headway<Vec<(String, FetchPoint)>>,
 }
 
 impl<E: Env> LeaderConnection<E> {
@@ -40,7 +44,18 @@ impl<E: Env> LeaderConnection<E> {
             connection: None,
             session: FollowerSession::default(),
             trouble: FetchTrouble::default(),
+            headway: Headway::new(),
         }
+    }
+
+    /// Notes the partitions that a response has cut back. Only after a cut does the next fetch follow without a pause and
+    /// without new records, so it must ask for another point.
+    pub(super) fn note_cuts(&mut self, env: &E, leader: i32, cuts: Vec<(String, FetchPoint)>) {
+        if cuts.is_empty() {
+            return self.headway.excuse();
+        }
+        // The end of the node also ends this task.
+        let _goes_on = self.headway.note(env, cuts, || format!("the fetcher from broker {leader}"));
     }
 
     pub(super) fn close(&mut self) {

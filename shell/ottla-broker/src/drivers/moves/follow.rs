@@ -142,12 +142,14 @@ fn restart_if_ahead<E: Env>(
     (copy.offsets().log_start > at).then_some(restart)
 }
 
-/// The response that a leader with this log would give to a fetch from `point`. `None` if the log cannot be read.
+/// The response that a leader with this log would give to a fetch from `point`. `None` if the log cannot be read,
+/// or has changed meanwhile.
 fn answer<E: Env>(
     log: &Arc<log::PartitionLog<E>>,
     point: FetchPoint,
     max_bytes: usize,
 ) -> Option<PartitionFetchResponse> {
+    let view = log.begin_read();
     let by_offset = planted(Plant::CopyKeepsWhatWasCut);
     if point.last_fetched_epoch >= 0 && !by_offset {
         let (epoch, end_offset) = log.end_offset_for_epoch(point.last_fetched_epoch);
@@ -155,7 +157,7 @@ fn answer<E: Env>(
             return Some(PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset }));
         }
     }
-    let offsets = log.offsets();
+    let offsets = view.offsets;
     if by_offset && point.offset > offsets.log_end {
         return None;
     }
@@ -165,6 +167,7 @@ fn answer<E: Env>(
     let upper = offsets.log_end;
     let options = ReadOptions { max_bytes, min_one_batch: true, upper };
     let slices = log.read_blocking(point.offset, &options).ok()?;
+    log.confirm(&view, point.offset..slices.next_offset, false).ok()??;
     Some(PartitionFetchResponse::Records {
         records: slices.into_bytes(),
         high_watermark: offsets.high_watermark,

@@ -5,6 +5,7 @@
 
 use super::LogState;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
+use crate::headway::Headway;
 use crate::index::AbortedTransaction;
 use crate::lazy::Empty;
 
@@ -57,6 +58,10 @@ pub(crate) struct CleaningState {
     pub(crate) dropped: Vec<DroppedFiles>,
     /// An older checkpoint may list a segment by a name that the next round would use again.
     pub(crate) free_after: u64,
+    /// Number of copies that need the log as it is; see `CleaningHold`.
+    pub(crate) holds: u32,
+    /// The offset at which finished rounds began.
+    pub(crate) headway: Headway<i64>,
 }
 
 impl Empty for CleaningState {
@@ -67,6 +72,8 @@ impl Empty for CleaningState {
         replacements: Vec::new(),
         dropped: Vec::new(),
         free_after: 0,
+        holds: 0,
+        headway: Headway::new(),
     };
 }
 
@@ -77,10 +84,16 @@ impl CleaningState {
         self.is_running || !self.replacements.is_empty()
     }
 
+    /// Whether a cleaned segment has replaced older ones.
+    pub(crate) fn has_cleaned(&self) -> bool {
+        self.cleaned_end > 0 || self.free_after > 0
+    }
+
     /// Ends the running round and drops all results. One of them alone would not be enough: a later segment may lack a
     /// tombstone because an earlier one lacks the record that it has deleted.
     fn cancel(&mut self) {
         self.round += 1;
+        self.headway.excuse();
         let dropped = self.replacements.drain(..);
         let files =
             dropped.map(|one| DroppedFiles { base_offset: one.new.base_offset, until: None });
@@ -126,7 +139,8 @@ impl LogState {
             self.derived.set_aborted(&aborted);
             cleaning.cleaned_end = one.cleaned_end.unwrap_or(cleaning.cleaned_end);
             cleaning.free_after = begun + 1;
-            self.segments.swaps += 1;
+            self.derived.forget_producers_below(one.end);
+            self.segments.rewrites += 1;
             // Readers must not get the removed records from memory.
             if let Some(tail) = self.tail.existing() {
                 tail.evict(u64::MAX, one.end);

@@ -1,5 +1,7 @@
 //! State that follows from the batches of a log alone: leader epochs, producers and aborted transactions.
 
+use std::ops::RangeInclusive;
+
 use ottla_protocol::records::BatchHeader;
 
 use crate::epochs::{EpochCache, EpochEntry};
@@ -65,13 +67,23 @@ impl DerivedState {
         self.earlier.push(KnownProducers { at: log_end, producers });
     }
 
-    /// The newest known producers of an offset up to `offset`. `None` if the log has had no producers.
-    pub(crate) fn known_producers(&self, offset: i64) -> Option<KnownProducers> {
-        if self.producers.is_empty() {
-            return None;
+    /// The newest known producers of an offset in `readable`, the offsets whose batches can be read. Older ones are of
+    /// no use: a batch that is gone may have ended one of their transactions.
+    pub(crate) fn known_producers(&self, readable: RangeInclusive<i64>) -> Option<KnownProducers> {
+        self.earlier.iter().rev().find(|known| readable.contains(&known.at)).cloned()
+    }
+
+    /// Drops the earlier producers of offsets below `offset`, because the cleaner has removed batches there.
+    pub(super) fn forget_producers_below(&mut self, offset: i64) {
+        if let Some(earlier) = self.earlier.existing() {
+            earlier.retain(|known| known.at >= offset);
         }
-        let known = self.earlier.iter().rev().find(|known| known.at <= offset).cloned();
-        Some(known.unwrap_or(KnownProducers { at: 0, producers: Producers::new() }))
+    }
+
+    /// Takes the producers of another log with the same end.
+    pub(crate) fn set_producers(&mut self, producers: Producers) {
+        self.producers = producers.into();
+        self.earlier.clear();
     }
 
     /// Adds a batch. `marker` is the content of a transaction marker.

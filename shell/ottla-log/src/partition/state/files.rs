@@ -12,13 +12,14 @@ pub(crate) struct SegmentList {
     pub(crate) active: Option<Box<Segment>>,
     /// The index files of the last segment match its log.
     pub(crate) index_saved: bool,
-    /// Number of times that the cleaner's segments have replaced older ones. Their files may get the names of those.
-    pub(crate) swaps: u64,
+    /// Number of truncations, restarts and swaps of cleaned segments. After each, an offset may have other records than
+    /// before, and a file's name other bytes.
+    pub(crate) rewrites: u64,
 }
 
 impl SegmentList {
     pub(super) fn new() -> SegmentList {
-        SegmentList { list: Lazy::new(), active: None, index_saved: false, swaps: 0 }
+        SegmentList { list: Lazy::new(), active: None, index_saved: false, rewrites: 0 }
     }
 
     /// Removes and returns the segments that lie wholly below `offset`. The last segment stays.

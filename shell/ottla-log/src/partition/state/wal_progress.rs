@@ -13,8 +13,9 @@ pub(crate) struct WalProgress {
     pub(crate) run_mark: RunMark,
     /// The position after the last entry for records that lie in a segment alone.
     pub(crate) stored_lsn: u64,
-    /// The position after the last entry that removed records at the end of the log. Until a checkpoint covers it, the
-    /// write-ahead log gets all records: recovery could not tell those in the segments from removed ones.
+    /// The position after the last entry that removed records at the end of the log, or that left a gap which no segment
+    /// can span. Until a checkpoint covers it, the write-ahead log gets all records: recovery could not tell those in the
+    /// segments from removed ones, nor find the segment behind the gap.
     pub(crate) cut_lsn: u64,
     /// For each append that is not durable yet: the position after it, and the log end after it.
     appends: Lazy<VecDeque<(u64, i64)>>,

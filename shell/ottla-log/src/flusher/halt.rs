@@ -1,0 +1,42 @@
+//! Decides when the flusher stops: after an error of the disk, or if one of its loops makes no progress.
+
+use std::fmt::Debug;
+
+use ottla_env::Env;
+
+use super::{Flusher, Halt};
+use crate::error::DiskError;
+use crate::headway::Headway;
+use crate::trouble::DiskTask;
+
+impl<E: Env> Flusher<E> {
+    /// Decides whether an error of the disk stops the pass or takes the directory offline.
+    pub(super) fn or_halt(&self, result: Result<(), DiskError>) -> Result<(), Halt> {
+        result.map_err(|error| self.halt(&error))?;
+        Ok(self.volume.wal.check()?)
+    }
+
+    pub(super) fn halt(&self, error: &DiskError) -> Halt {
+        if error.passes() {
+            return Halt::Later(self.volume.wal.note_error(DiskTask::Segments, error));
+        }
+        self.volume.wal.fail(error);
+        Halt::Offline
+    }
+
+    /// Notes a round of one of the flusher's loops. A loop without progress takes the directory offline too, so that
+    /// nobody waits for it while the node ends.
+    pub(super) fn goes_on<P: PartialEq + Debug>(
+        &self,
+        headway: &mut Headway<P>,
+        position: P,
+    ) -> bool {
+        let (volume, path) = (&self.volume, self.volume.path());
+        let goes_on =
+            headway.note(&volume.env, position, || format!("the flusher of {}", path.display()));
+        if !goes_on {
+            volume.wal.fail(&DiskError::at("flush", path)(std::io::Error::other("no progress")));
+        }
+        goes_on
+    }
+}
