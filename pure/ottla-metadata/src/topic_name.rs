@@ -8,8 +8,11 @@ pub const LENGTH_MAX: usize = 249;
 /// Topic of the metadata log. Clients may not create or delete it.
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
+/// Topic of Kafka's share coordinator.
+pub(crate) const SHARE_GROUP_STATE: &str = "__share_group_state";
+
 /// Topics in which the cluster keeps its own state.
-const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", SHARE_GROUP_STATE];
 
 /// Returns Kafka's error message if the name is invalid.
 pub fn validate(name: &str) -> Result<(), String> {
@@ -36,6 +39,11 @@ pub fn validate(name: &str) -> Result<(), String> {
 
 pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
+}
+
+/// Whether the last record of each key must stay. Kafka's share coordinator trims its topic itself.
+pub(crate) fn has_compacted_state(name: &str) -> bool {
+    is_internal(name) && name != SHARE_GROUP_STATE
 }
 
 /// The name with `_` for every `.`, as metrics show it. Two topics must not have the same. `None` if the

@@ -13,7 +13,9 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::config_changes;
 use super::refusal::Refusal;
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, cordon, min_isr};
+use super::{
+    ControllerDecision, ControllerReply, ControllerSoftState, cordon, internal_topics, min_isr,
+};
 use crate::image::{ConfigResource, MetadataImage, Overrides, ResourceType};
 use crate::record::MetadataRecord;
 
@@ -154,6 +156,9 @@ fn decide(
     config_changes::validate(soft, &resource, current, &next)?;
     min_isr::check(image, &resource, current, &next)?;
     exists(image, &resource)?;
+    if resource.resource_type == ResourceType::Topic {
+        internal_topics::check_cleanup(&resource.name, current, &next)?;
+    }
     Ok(difference(&resource, current, &next, asked))
 }
 

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::config_changes;
 use super::refusal::Refusal;
-use super::{ControllerSoftState, assignment};
+use super::{ControllerSoftState, assignment, internal_topics};
 use crate::image::{ConfigResource, MetadataImage, Overrides, ResourceType};
 use crate::record::MetadataRecord;
 use crate::topic_name;
@@ -92,8 +92,10 @@ fn validate_configs(
         let message = format!("Null value not supported for topic configs: {names}");
         return Err(Refusal::invalid_config(message));
     }
+    internal_topics::compact_by_default(&topic.name, &mut overrides);
     let overrides = config_changes::stored(&ConfigResource::topic(&topic.name), overrides);
     config_changes::validate_topic(soft, &overrides)?;
+    internal_topics::check_cleanup(&topic.name, &Overrides::new(), &overrides)?;
     Ok(overrides)
 }
 

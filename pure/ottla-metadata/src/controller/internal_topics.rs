@@ -1,14 +1,18 @@
 //! Creates topics for a broker: auto-created ones and those of the coordinators. It succeeds if the topic
-//! exists.
+//! exists. Rejects the changes of the coordinators' topics that would lose groups, offsets or transactions.
 
-use ottla_protocol::Str;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::{ErrorCode, Str};
 
+use super::refusal::Refusal;
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, create_topic, topics};
-use crate::image::MetadataImage;
+use crate::image::{MetadataImage, Overrides, TopicImage};
+use crate::topic_name;
 
 /// Assumed replication factor of internal topics.
 const REPLICAS_EXPECTED_MAX: usize = 3;
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const COMPACT: &str = "compact";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct NewInternalTopic {
@@ -78,4 +82,62 @@ fn creatable(
         configs: configs.collect(),
         ..Default::default()
     }
+}
+
+/// The number of partitions decides which partition has a group or a transactional id, so it must never change.
+pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
+    if !topic.is_internal() {
+        return Ok(());
+    }
+    let message = format!(
+        "The number of partitions of the internal topic {} cannot be changed: coordinators would look \
+         for their state in the wrong partitions. To spread the load, reassign its partitions.",
+        topic.name
+    );
+    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
+}
+
+/// A topic is in use while a coordinator can run on it. One that has lost all replicas can be deleted, so that the
+/// coordinators start anew.
+pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
+    let is_off =
+        topic.name == topic_name::SHARE_GROUP_STATE && image.features.level("share.version") < 1;
+    if !topic.is_internal()
+        || is_off
+        || topic.partitions.values().all(|partition| partition.leader < 0)
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "The internal topic {} is in use and cannot be deleted: it holds the state of groups or \
+         transactions. Delete single groups or offsets instead.",
+        topic.name
+    );
+    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
+}
+
+/// Gives a new internal topic its cleanup policy. The broker's default would delete its records.
+pub(super) fn compact_by_default(name: &str, overrides: &mut Overrides) {
+    if topic_name::has_compacted_state(name) && !overrides.contains_key(CLEANUP_POLICY) {
+        overrides.insert(CLEANUP_POLICY.to_owned(), COMPACT.to_owned());
+    }
+}
+
+/// Retention must not delete the records of a coordinator. A topic from Kafka may have another policy already; its
+/// other settings can still be changed.
+pub(super) fn check_cleanup(
+    name: &str,
+    current: &Overrides,
+    next: &Overrides,
+) -> Result<(), Refusal> {
+    let policy = next.get(CLEANUP_POLICY);
+    let is_safe = policy.is_some_and(|policy| policy.split(',').all(|word| word.trim() == COMPACT));
+    if !topic_name::has_compacted_state(name) || is_safe || policy == current.get(CLEANUP_POLICY) {
+        return Ok(());
+    }
+    Err(Refusal::invalid_config(format!(
+        "The internal topic {name} needs cleanup.policy=compact: retention would delete offsets and \
+         transactions that are in use. To keep less, lower offsets.retention.minutes or \
+         transactional.id.expiration.ms."
+    )))
 }

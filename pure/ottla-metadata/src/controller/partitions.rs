@@ -10,7 +10,10 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::refusal::Refusal;
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, assignment};
+use super::{
+    ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, assignment,
+    internal_topics,
+};
 use crate::image::MetadataImage;
 
 pub(super) fn create(
@@ -75,6 +78,7 @@ fn grow(
             asked.name, asked.count
         ));
     }
+    internal_topics::check_growth(topic)?;
     let additional = asked.count - current;
     if let Some(assignments) = &asked.assignments
         && assignments.len() != additional as usize

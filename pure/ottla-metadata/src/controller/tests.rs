@@ -20,6 +20,7 @@ mod create_topics;
 mod delete_topics;
 mod elect_leaders;
 mod failover;
+mod internal_topics;
 mod kafkas_decisions;
 mod lessons;
 mod lifecycle;

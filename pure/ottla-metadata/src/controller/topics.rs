@@ -16,7 +16,9 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::create_topic::{self, Created};
 use super::refusal::Refusal;
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
+use super::{
+    ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, internal_topics,
+};
 use crate::image::{MetadataImage, Overrides, TopicImage};
 use crate::record::MetadataRecord;
 use crate::topic_name;
@@ -231,6 +233,7 @@ fn deletable<'a>(
         let message = "The metadata log cannot be deleted.";
         return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
     }
+    internal_topics::check_deletion(image, topic)?;
     Ok(topic)
 }
 
