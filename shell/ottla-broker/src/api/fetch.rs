@@ -34,7 +34,7 @@ use super::fetch_response::{self, FetchedPartition};
 use super::named_topic::NamedTopic;
 use super::throttle::RequestThrottle;
 use crate::node::Node;
-use crate::partition::session::{NO_SESSION, SentOffsets, Turn};
+use crate::partition::session::{NO_SESSION, SentOffsets, Turn, UnreadablePartitions};
 use crate::partition::watchers::{Registration, Sight, Waiter};
 use crate::phase::{NodePhase, PhaseWatch, reached};
 
@@ -83,14 +83,21 @@ pub(crate) async fn serve<E: Env>(
         let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
         return Ok(fetch_response::encode(context, None, session_id, (Vec::new(), Vec::new()))?);
     }
-    remember_in_session(&mut turn, &pass);
+    let keeps_session = remember_in_session(&mut turn, &pass);
     let session_id = match turn {
         Turn::Alone(_) => NO_SESSION,
+        Turn::First(..) if !keeps_session => NO_SESSION,
         Turn::First(interests, uses_topic_ids) => {
             let random = || node.env.random_u64();
             node.sessions.create(interests, uses_topic_ids, now, random)
         }
-        Turn::Next(lease) => lease.id(),
+        Turn::Next(lease) => {
+            if !keeps_session {
+                // The client learns it with its next request, as it does after an eviction.
+                node.sessions.close(lease.id());
+            }
+            lease.id()
+        }
     };
     measure::count(node, context, reader.sight(), &pass.fetched);
     let leaders = leaders::nodes(node, context, &pass.fetched);
@@ -225,14 +232,19 @@ fn register<E: Env>(
     found.map(|partition| partition.watchers().watch(waiter, sight)).collect()
 }
 
-/// Stores in the session which offsets this answer contains, and with which partition the next answer begins.
-fn remember_in_session<F: File>(turn: &mut Turn, pass: &FetchPass<F>) {
+/// Stores in the session which offsets this answer contains, and with which partition the next answer begins. Returns
+/// whether the session is worth keeping.
+fn remember_in_session<F: File>(turn: &mut Turn, pass: &FetchPass<F>) -> bool {
     if let Turn::Alone(_) = turn {
-        return;
+        return false;
     }
+    let mut unreadable = UnreadablePartitions::default();
     let interests = turn.interests();
     for fetched in &pass.fetched {
-        let (_, interest) = interests.get_index_mut(fetched.place).expect("it was requested");
+        let (key, interest) = interests.get_index_mut(fetched.place).expect("it was requested");
+        if let Some(error) = fetched.error {
+            unreadable.count(key, error);
+        }
         interest.sent = sent_offsets(fetched);
         if fetched.bytes > 0 {
             interest.next_offset = fetched.next_offset;
@@ -241,6 +253,7 @@ fn remember_in_session<F: File>(turn: &mut Turn, pass: &FetchPass<F>) {
     if let Turn::Next(lease) = turn {
         lease.start = pass.next_start;
     }
+    unreadable.allow_session(turn.interests().len())
 }
 
 /// The offsets of a partition in the answer. `None` after an error, so that the next answer contains them again.

@@ -120,6 +120,8 @@ impl Refusals {
                     known.remove(&oldest);
                 }
                 let (epoch, sequence) = (batch.producer_epoch, batch.base_sequence);
+                // A name that shares the request's memory would keep all of its records.
+                let place = ProducerPartition { topic: place.topic.detach(), ..place };
                 known.insert(place, Refused { epoch, sequence, end, code, at: now });
             }
         }

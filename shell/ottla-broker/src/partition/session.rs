@@ -1,5 +1,5 @@
 //! Fetch sessions (KIP-227): the leader remembers which partitions a client reads, so that requests and responses
-//! only list changes. The number of sessions is limited. A client without one lists all partitions in each request.
+//! only list changes. The number of sessions and their memory are limited. A client without one lists all partitions in each request.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use ottla_env::MonoTime;
+use ottla_metadata::topic_name;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
 
@@ -18,6 +19,13 @@ pub(crate) use left_out::{LeftOut, LeftOutPartitions};
 /// A session that was used within this time is not evicted from a full cache. Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.
 const KEPT_MIN: Duration = Duration::from_secs(120);
+/// Limit for the memory of all sessions of a node. It has room for about 700,000 partitions.
+const SESSIONS_BYTES_MAX: usize = 128 << 20;
+/// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
+const ENTRY_BYTES: usize = size_of::<(InterestKey, Interest, [usize; 3])>();
+/// A session may have this many partitions that its client cannot read, or as many as it can read. Topics come and go
+/// while a client runs.
+const UNREADABLE_MAX: usize = 100;
 /// The id that means no session.
 pub(crate) const NO_SESSION: i32 = 0;
 /// The epoch in a request that closes its session or wants none.
@@ -59,6 +67,35 @@ pub(crate) struct SentOffsets {
 
 /// All partitions that a client reads, in the order of its request.
 pub(crate) type Interests = IndexMap<InterestKey, Interest>;
+
+/// Counts the partitions of an answer that do not exist, or that the client may not read. A session cannot drop single
+/// ones, because its client would wait for them for ever. So the node keeps no session that mostly has such partitions.
+#[derive(Debug, Default)]
+pub(crate) struct UnreadablePartitions {
+    unknown: usize,
+    denied: usize,
+    has_impossible_name: bool,
+}
+
+impl UnreadablePartitions {
+    pub(crate) fn count(&mut self, key: &InterestKey, error: ErrorCode) {
+        match error {
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => self.unknown += 1,
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+                self.denied += 1;
+            }
+            _ => {}
+        }
+        self.has_impossible_name |= key.topic.len() > topic_name::LENGTH_MAX;
+    }
+
+    /// Whether a session with `all` partitions is worth its memory.
+    pub(crate) fn allow_session(&self, all: usize) -> bool {
+        let unreadable = self.unknown + self.denied;
+        let limit = UNREADABLE_MAX.max(all.saturating_sub(unreadable));
+        !self.has_impossible_name && self.denied < all && unreadable <= limit
+    }
+}
 
 /// The part of a request that concerns its session.
 pub(crate) struct SessionRequest {
@@ -118,6 +155,8 @@ pub(crate) struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     pub(crate) interests: Interests,
+    /// Length of the names in `interests`.
+    names_bytes: usize,
     left_out: LeftOutPartitions,
     /// Index of the partition with which the next response begins.
     pub(crate) start: usize,
@@ -126,6 +165,31 @@ pub(crate) struct FetchSession {
 impl FetchSession {
     pub(crate) fn id(&self) -> i32 {
         self.id
+    }
+
+    /// Upper bound of the session's memory.
+    fn bytes(&self) -> usize {
+        self.interests.capacity() * ENTRY_BYTES + self.names_bytes + self.left_out.bytes()
+    }
+
+    /// Removes partitions in one pass, however many they are.
+    fn forget(&mut self, keys: &[InterestKey], now: MonoTime) {
+        let mut places: Vec<usize> =
+            keys.iter().filter_map(|key| self.interests.get_index_of(key)).collect();
+        if places.is_empty() {
+            return;
+        }
+        places.sort_unstable();
+        let mut next = 0;
+        self.interests.retain(|key, interest| {
+            let stays = places.binary_search(&next).is_err();
+            next += 1;
+            if !stays {
+                self.names_bytes -= key.topic.len();
+                self.left_out.add(key.clone(), interest.next_offset, now);
+            }
+            stays
+        });
     }
 }
 
@@ -154,9 +218,15 @@ impl Drop for Lease {
         let Some(session) = self.session.take() else { return };
         let mut slots = self.sessions.slots.lock();
         // The session may have been closed or evicted in the meantime.
-        if let Some(slot) = slots.by_id.get_mut(&session.id) {
-            slot.size = session.interests.len();
-            slot.session = Some(session);
+        let Some(slot) = slots.by_id.get_mut(&session.id) else { return };
+        let (id, bytes) = (session.id, session.bytes());
+        let before = std::mem::replace(&mut slot.bytes, bytes);
+        slot.size = session.interests.len();
+        slot.session = Some(session);
+        slots.bytes = slots.bytes - before + bytes;
+        // A session that outgrows the limit evicts no other. Its client asks for a new one.
+        if slots.bytes > slots.bytes_max {
+            slots.evict(id);
         }
     }
 }
@@ -169,6 +239,9 @@ pub(crate) struct FetchSessions {
 struct SessionSlots {
     /// `max.incremental.fetch.session.cache.slots`
     capacity: usize,
+    /// Memory of all sessions: `bytes` <= `bytes_max`.
+    bytes: usize,
+    bytes_max: usize,
     evictions: u64,
     by_id: HashMap<i32, SessionSlot>,
 }
@@ -177,6 +250,7 @@ struct SessionSlot {
     /// `None` while a request uses it.
     session: Option<Box<FetchSession>>,
     size: usize,
+    bytes: usize,
     created_at: MonoTime,
     used_at: MonoTime,
 }
@@ -184,7 +258,13 @@ struct SessionSlot {
 impl FetchSessions {
     pub(crate) fn new(capacity: usize) -> Arc<FetchSessions> {
         Arc::new(FetchSessions {
-            slots: Mutex::new(SessionSlots { capacity, evictions: 0, by_id: HashMap::new() }),
+            slots: Mutex::new(SessionSlots {
+                capacity,
+                bytes: 0,
+                bytes_max: SESSIONS_BYTES_MAX,
+                evictions: 0,
+                by_id: HashMap::new(),
+            }),
         })
     }
 
@@ -210,15 +290,12 @@ impl FetchSessions {
             match session.interests.get_mut(&key) {
                 Some(known) => *known = Interest { sent: known.sent, ..interest },
                 None => {
+                    session.names_bytes += key.topic.len();
                     session.interests.insert(key, interest);
                 }
             }
         }
-        for key in &request.forgotten {
-            if let Some((key, interest)) = session.interests.shift_remove_entry(key) {
-                session.left_out.add(key, interest.next_offset, now);
-            }
-        }
+        session.forget(&request.forgotten, now);
         if session.interests.is_empty() {
             self.close(session.id);
             return Ok(Turn::Alone(Interests::new()));
@@ -234,22 +311,32 @@ impl FetchSessions {
         now: MonoTime,
         random: impl Fn() -> u64,
     ) -> i32 {
-        let mut slots = self.slots.lock();
         let size = interests.len();
-        if size == 0 || !slots.make_room(size, now) {
+        let mut session = Box::new(FetchSession {
+            id: NO_SESSION,
+            epoch: 1,
+            uses_topic_ids,
+            names_bytes: interests.keys().map(|key| key.topic.len()).sum(),
+            interests,
+            left_out: LeftOutPartitions::default(),
+            start: 0,
+        });
+        let bytes = session.bytes();
+        let mut slots = self.slots.lock();
+        if size == 0 || !slots.make_room(size, bytes, now) {
             return NO_SESSION;
         }
         let id = slots.free_id(random);
-        let left_out = LeftOutPartitions::default();
-        let session = FetchSession { id, epoch: 1, uses_topic_ids, interests, left_out, start: 0 };
-        let session = Some(Box::new(session));
-        slots.by_id.insert(id, SessionSlot { session, size, created_at: now, used_at: now });
+        session.id = id;
+        let session = Some(session);
+        slots.bytes += bytes;
+        slots.by_id.insert(id, SessionSlot { session, size, bytes, created_at: now, used_at: now });
         id
     }
 
     /// Closes a session if it exists.
     pub(crate) fn close(&self, id: i32) {
-        self.slots.lock().by_id.remove(&id);
+        self.slots.lock().remove(id);
     }
 
     /// Changes the limit for sessions. If there are too many, they are evicted as new ones are created.
@@ -288,10 +375,14 @@ impl FetchSessions {
 }
 
 impl SessionSlots {
-    /// Evicts one session if the cache is full: one that is unused, or an old one that is smaller than the new one.
-    fn make_room(&mut self, size: usize, now: MonoTime) -> bool {
-        if self.by_id.len() < self.capacity {
-            return true;
+    /// Evicts one session if the cache is full: one that is unused, or an old one that is smaller than the new one. If
+    /// that is not enough, the client's next request evicts the next one.
+    fn make_room(&mut self, size: usize, bytes: usize, now: MonoTime) -> bool {
+        let has_room = |slots: &Self| {
+            slots.by_id.len() < slots.capacity && slots.bytes + bytes <= slots.bytes_max
+        };
+        if has_room(self) || bytes > self.bytes_max {
+            return has_room(self);
         }
         let unused = self.by_id.iter().min_by_key(|(_, slot)| slot.used_at);
         let unused = unused.filter(|(_, slot)| now.since(slot.used_at) > KEPT_MIN);
@@ -299,14 +390,19 @@ impl SessionSlots {
             let old = self.by_id.iter().filter(|(_, slot)| now.since(slot.created_at) > KEPT_MIN);
             old.min_by_key(|(_, slot)| slot.size).filter(|(_, slot)| slot.size < size)
         };
-        match unused.or_else(smaller).map(|(id, _)| *id) {
-            Some(id) => {
-                self.by_id.remove(&id);
-                self.evictions += 1;
-                self.by_id.len() < self.capacity
-            }
-            None => false,
+        if let Some(id) = unused.or_else(smaller).map(|(id, _)| *id) {
+            self.evict(id);
         }
+        has_room(self)
+    }
+
+    fn evict(&mut self, id: i32) {
+        self.remove(id);
+        self.evictions += 1;
+    }
+
+    fn remove(&mut self, id: i32) {
+        self.bytes -= self.by_id.remove(&id).map_or(0, |slot| slot.bytes);
     }
 
     fn free_id(&self, random: impl Fn() -> u64) -> i32 {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_env::sim::SimEnv;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -11,7 +12,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, 
 use ottla_protocol::records::{BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use crate::world::{Client, Node, Place, batch, produce_request};
+use crate::world::{Client, Node, Place, batch, on_sim, produce_request};
 
 /// A request for partition 0 from an offset on. It has no session and does not wait.
 fn request(topic: &str, offset: i64) -> FetchRequest {
@@ -394,4 +395,28 @@ async fn pipelined_behind_a_large_answer<E: Env>(place: Place<E>) {
 #[test]
 fn requests_behind_a_large_answer_are_served() {
     everywhere!(pipelined_behind_a_large_answer);
+}
+
+/// Goal: the node keeps no session that mostly has partitions that do not exist, whether it is new or has grown.
+#[test]
+fn a_session_of_unknown_partitions_is_not_kept() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[]).await;
+        node.create_topic("t", &[]).await;
+        let mut client = node.connect().await;
+        let mut unknown = FetchRequest { session_epoch: 0, ..request("none", 0) };
+        let first = unknown.topics[0].partitions[0].clone();
+        let partitions = (0..200).map(|partition| FetchPartition { partition, ..first.clone() });
+        unknown.topics[0].partitions = partitions.collect();
+        assert_eq!(client.call(12, &unknown).await.session_id, 0);
+
+        let known = FetchRequest { session_epoch: 0, ..request("t", 0) };
+        let session_id = client.call(12, &known).await.session_id;
+        let grown =
+            client.call(12, &FetchRequest { session_id, session_epoch: 1, ..unknown }).await;
+        assert_eq!((grown.error_code, grown.responses[0].partitions.len()), (0, 200));
+        let next = client.call(12, &FetchRequest { session_id, session_epoch: 2, ..known }).await;
+        assert_eq!(next.error_code, ErrorCode::FetchSessionIdNotFound.code());
+        node.broker.shutdown().await;
+    });
 }

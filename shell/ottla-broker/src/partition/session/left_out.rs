@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use ottla_env::MonoTime;
+use ottla_metadata::topic_name;
 
 use super::{InterestKey, Interests};
 
@@ -46,8 +47,13 @@ impl LeftOutPartitions {
         &self.0
     }
 
+    /// Upper bound of their memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.capacity() * (size_of::<LeftOut>() + topic_name::LENGTH_MAX)
+    }
+
     pub(super) fn add(&mut self, key: InterestKey, next_offset: i64, now: MonoTime) {
-        if self.0.len() < PARTITIONS_MAX {
+        if self.0.len() < PARTITIONS_MAX && key.topic.len() <= topic_name::LENGTH_MAX {
             self.0.push(LeftOut { key, next_offset, since: now });
         }
     }

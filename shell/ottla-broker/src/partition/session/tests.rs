@@ -4,7 +4,10 @@ use std::time::Duration;
 use ottla_env::MonoTime;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::{FetchSessions, Interest, InterestKey, Interests, NO_SESSION, SessionRequest, Turn};
+use super::{
+    FetchSessions, Interest, InterestKey, Interests, NO_SESSION, SessionRequest, Turn,
+    UnreadablePartitions,
+};
 
 const START: MonoTime = MonoTime(0);
 
@@ -151,4 +154,50 @@ fn a_partition_that_was_given_up_ends_few_fetches() {
         now = now + waits;
     }
     assert_eq!(early_answers, 10);
+}
+
+/// Goal: sessions stay within the node's memory for them, whether they are new or grow, and give it back.
+#[test]
+fn the_memory_of_all_sessions_is_bounded() {
+    let sessions = FetchSessions::new(10);
+    let first = create(&sessions, 100, START);
+    let one = sessions.slots.lock().bytes;
+    sessions.slots.lock().bytes_max = 2 * one;
+    let second = create(&sessions, 100, START);
+    assert_eq!((sessions.len(), create(&sessions, 1, START)), (2, NO_SESSION));
+
+    let grows = SessionRequest { added: interests(100..1_000), ..request(second, 1) };
+    drop(sessions.turn(grows, START).unwrap());
+    let gone = sessions.turn(request(second, 2), START).err();
+    assert_eq!(gone, Some(ErrorCode::FetchSessionIdNotFound));
+    assert_eq!(sessions.slots.lock().bytes, one);
+
+    let later = START + Duration::from_secs(121);
+    assert_eq!(create(&sessions, 1_000, later), NO_SESSION);
+    assert!(sessions.turn(request(first, 1), later).is_ok(), "one that never fits evicts no other");
+    sessions.close(first);
+    assert_eq!(sessions.slots.lock().bytes, 0);
+}
+
+#[test]
+fn a_session_is_for_partitions_that_its_client_can_read() {
+    use ErrorCode::{NotLeaderOrFollower, TopicAuthorizationFailed, UnknownTopicId};
+    let rows = [
+        (TopicAuthorizationFailed, 1, 1, false),
+        (TopicAuthorizationFailed, 100, 101, true),
+        (TopicAuthorizationFailed, 101, 102, false),
+        (UnknownTopicId, 100, 100, true),
+        (UnknownTopicId, 500, 1_000, true),
+        (UnknownTopicId, 501, 1_000, false),
+        (NotLeaderOrFollower, 1_000, 1_000, true),
+    ];
+    for (error, failed, all, expected) in rows {
+        let mut unreadable = UnreadablePartitions::default();
+        (0..failed).for_each(|partition| unreadable.count(&key(partition), error));
+        assert_eq!(unreadable.allow_session(all), expected, "{error:?} for {failed} of {all}");
+    }
+    let mut unreadable = UnreadablePartitions::default();
+    let long = InterestKey { topic: Str::from("t".repeat(250)), ..key(0) };
+    unreadable.count(&long, ErrorCode::UnknownTopicOrPartition);
+    assert!(!unreadable.allow_session(1_000));
 }
