@@ -1,6 +1,5 @@
-//! Commands that a shard takes, and its decisions. Neither is ever stored.
+//! Commands that a shard takes, and its replies. Neither is ever stored.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use ottla_metadata::authorizer::Requester;
@@ -12,10 +11,10 @@ use ottla_protocol::messages::{
     SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response, delete_groups_response,
     describe_groups_response, list_groups_response, offset_fetch_request, offset_fetch_response,
 };
-use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_protocol::{Str, Uuid};
 
 pub use crate::machine::RequestToken as GroupToken;
-use crate::machine::{Decision, TransactionalProducer};
+use crate::machine::TransactionalProducer;
 use crate::settings::ConsumerGroupTimes;
 
 /// Client of a JoinGroup request, as DescribeGroups shows it.
@@ -39,8 +38,8 @@ pub struct MemberHeartbeat {
     pub request: ConsumerGroupHeartbeatRequest,
 }
 
-/// One step of a shard. Each client request has a token and is answered exactly once. Requests that may need an
-/// assignment bring the current image of the cluster.
+/// One step of a shard. Each client request has a token and is answered exactly once. Each command that depends on
+/// topics brings the current image of the cluster.
 #[derive(Debug, Clone)]
 pub enum ShardCommand {
     JoinGroup {
@@ -94,6 +93,7 @@ pub enum ShardCommand {
     /// The topics are resolved: each has its name and, if known, its id.
     OffsetFetch {
         token: GroupToken,
+        image: Arc<MetadataImage>,
         require_stable: bool,
         group: offset_fetch_request::OffsetFetchRequestGroup,
     },
@@ -122,12 +122,8 @@ pub enum ShardCommand {
         topics: Vec<(Str, Uuid)>,
     },
     /// Handles the earliest timer that is due, if there is one.
-    Timeout,
-    /// The records of an earlier decision could not be appended. The groups return to their replicated state, and
-    /// waiting requests get `error`.
-    Revert {
-        groups: Vec<Str>,
-        error: ErrorCode,
+    Timeout {
+        image: Arc<MetadataImage>,
     },
     /// This node does not lead the shard: waiting requests get NOT_COORDINATOR, and the groups leave memory.
     Unload,
@@ -140,6 +136,7 @@ impl ShardCommand {
             | ShardCommand::SyncGroup { image, .. }
             | ShardCommand::LeaveGroup { image, .. }
             | ShardCommand::ConsumerGroupHeartbeat { image, .. }
+            | ShardCommand::Timeout { image }
             | ShardCommand::ConsumerGroupDescribe { image, .. } => Some(image),
             _ => None,
         }
@@ -162,6 +159,3 @@ pub enum GroupReply {
     ListGroups(Vec<list_groups_response::ListedGroup>),
     DescribeGroups(Vec<describe_groups_response::DescribedGroup>),
 }
-
-/// A shard's decision. Its replies are its only effects.
-pub type GroupDecision = Decision<GroupReply, Infallible>;

@@ -9,6 +9,8 @@ pub mod records;
 
 pub mod hard;
 
+pub mod undo;
+
 pub(crate) mod step;
 
 pub mod classic;

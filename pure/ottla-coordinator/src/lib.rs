@@ -12,6 +12,8 @@
 //! `Shard` is the replicated state: it depends on the records alone. `GroupSoftState` holds the rebalances in progress
 //! and the timers. It is lost with the process, and clients then start the rebalance again. Nothing here reads a clock,
 //! a random number, a socket or a disk.
+//!
+//! If the records of a decision cannot be appended, `revert` restores the soft state from the decision's `undo` (ADR 29).
 
 pub mod now;
 
@@ -35,11 +37,12 @@ pub mod shard;
 
 pub mod txn;
 
-pub use command::{
-    GroupClient, GroupDecision, GroupReply, GroupToken, MemberHeartbeat, ShardCommand,
-};
+pub use command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 pub use group::soft::GroupSoftState;
-pub use machine::{Completion, CoordinatorMachine, Decision, RequestToken, TransactionalProducer};
+pub use group::undo::{GroupDecision, GroupUndo};
+pub use machine::{
+    Completion, CoordinatorMachine, Decision, DecisionOf, RequestToken, TransactionalProducer,
+};
 pub use now::Now;
 pub use pattern::NamePattern;
 pub use record::{CoordinatorRecord, GroupRecordError};

@@ -1,8 +1,10 @@
 //! The shape that all coordinator machines share. One driver loads them, writes their records and sends their replies.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
-use ottla_protocol::{ErrorCode, Str};
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ErrorCode;
 
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
@@ -28,7 +30,7 @@ pub struct TransactionalProducer {
 /// The driver appends `records`, replays them, and waits until everything appended so far is committed. Then it sends
 /// `completions` and carries out `effects`.
 #[derive(Debug)]
-pub struct Decision<R, F> {
+pub struct Decision<R, F, U> {
     pub records: Vec<CoordinatorRecord>,
     pub completions: Vec<Completion<R>>,
     /// If true, the records may be split into several batches, because each is valid without those after it. If false,
@@ -38,12 +40,11 @@ pub struct Decision<R, F> {
     pub producer: Option<TransactionalProducer>,
     /// Work outside of the shard that must not begin before the records are committed.
     pub effects: Vec<F>,
-    /// Groups or transactional ids whose state in memory depends on `records`. If the append fails, the machine reverts
-    /// them.
-    pub groups: Vec<Str>,
+    /// The state in memory as it was before the command, for [`CoordinatorMachine::revert`].
+    pub undo: U,
 }
 
-impl<R, F> Default for Decision<R, F> {
+impl<R, F, U: Default> Default for Decision<R, F, U> {
     fn default() -> Self {
         Self {
             records: Vec::new(),
@@ -51,16 +52,23 @@ impl<R, F> Default for Decision<R, F> {
             separable: false,
             producer: None,
             effects: Vec::new(),
-            groups: Vec::new(),
+            undo: U::default(),
         }
     }
 }
 
-impl<R, F> Decision<R, F> {
+impl<R, F, U> Decision<R, F, U> {
     pub fn is_empty(&self) -> bool {
         self.records.is_empty() && self.completions.is_empty() && self.effects.is_empty()
     }
 }
+
+/// A decision of the machine `M`.
+pub type DecisionOf<M> = Decision<
+    <M as CoordinatorMachine>::Reply,
+    <M as CoordinatorMachine>::Effect,
+    <M as CoordinatorMachine>::Undo,
+>;
 
 /// A replicated machine: the state of one partition of a coordinator's topic.
 pub trait CoordinatorMachine: Sized + Send + 'static {
@@ -71,6 +79,8 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     type Reply: Send;
     /// Work that follows a commit.
     type Effect: Send;
+    /// The changes of one command to the state that is not replicated.
+    type Undo: Default + Send;
     type RecordError: Display;
 
     fn create(settings: Self::Settings) -> Self;
@@ -91,25 +101,28 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     fn end_transaction(&mut self, producer_id: i64, commit: bool);
 
     /// Begins to work after the log has been applied.
-    fn begin(&self, soft: &mut Self::Soft, now: Now) -> Decision<Self::Reply, Self::Effect>;
+    fn begin(&self, soft: &mut Self::Soft, now: Now) -> DecisionOf<Self>;
 
     /// Decides on a command. Leaves the replicated state unchanged.
-    fn decide(
+    fn decide(&self, soft: &mut Self::Soft, now: Now, command: Self::Command) -> DecisionOf<Self>;
+
+    /// Takes back the last decision, because its records could not be appended. Its completions and effects are void:
+    /// requests that waited before it go on waiting. The driver answers the command's own request with `error`, unless
+    /// the returned decision answers it. That decision may have records, and is reverted in the same way. The one after
+    /// it has none.
+    fn revert(
         &self,
         soft: &mut Self::Soft,
         now: Now,
-        command: Self::Command,
-    ) -> Decision<Self::Reply, Self::Effect>;
+        undo: Self::Undo,
+        error: ErrorCode,
+    ) -> DecisionOf<Self>;
 
     /// Time of the next timer, in milliseconds of the monotonic clock.
     fn deadline(soft: &Self::Soft) -> Option<i64>;
 
     /// The command that handles the earliest timer that is due.
-    fn timeout() -> Self::Command;
-
-    /// The command that restores the replicated state of these groups or transactional ids, because records of theirs
-    /// could not be appended.
-    fn revert(groups: Vec<Str>, error: ErrorCode) -> Self::Command;
+    fn timeout(image: Arc<MetadataImage>) -> Self::Command;
 
     /// The command that ends the work, because this node does not lead the shard.
     fn unload() -> Self::Command;

@@ -1,5 +1,9 @@
 //! Limits and delays of group coordination. The caller reads them from the configuration.
 
+use std::collections::BTreeMap;
+
+use ottla_protocol::Str;
+
 use crate::assignor::ServerAssignor;
 
 /// Kafka's `group.*` and `offset*` settings that a shard uses.
@@ -33,6 +37,9 @@ pub struct GroupSettings {
     pub may_downgrade: bool,
     /// For groups without settings of their own.
     pub consumer_times: ConsumerGroupTimes,
+    /// `consumer.session.timeout.ms` of the groups that have settings of their own, for the sessions that begin when the
+    /// shard is loaded. Heartbeats bring the current value.
+    pub own_session_timeouts_ms: BTreeMap<Str, i32>,
 }
 
 /// Intervals and timeouts of one consumer group of KIP-848.
@@ -73,6 +80,7 @@ impl Default for GroupSettings {
             may_upgrade: true,
             may_downgrade: true,
             consumer_times: ConsumerGroupTimes::default(),
+            own_session_timeouts_ms: BTreeMap::new(),
         }
     }
 }

@@ -2,7 +2,9 @@
 //! replicated state. Neither waits.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::leave_group_response::MemberResponse;
@@ -12,22 +14,26 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::command::{GroupDecision, GroupReply, GroupToken, ShardCommand};
-use crate::group::classic::ClassicGroup;
+use crate::command::{GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 use crate::group::classic::join::{self, Join};
 use crate::group::classic::sync;
-use crate::group::consumer::{self, GroupDraft, classic_requests};
+use crate::group::classic::{ClassicGroup, GroupState};
+use crate::group::consumer::{self, Advance, GroupDraft, classic_requests};
 use crate::group::hard::Hard;
 use crate::group::metadata::GroupMetadata;
 use crate::group::offsets;
 use crate::group::soft::{GroupSoftState, LiveGroups};
 use crate::group::step::GroupStep;
+use crate::group::undo::{GroupDecision, GroupUndo, Sequel};
 use crate::group::{delete, describe, list};
 use crate::machine::CoordinatorMachine;
 use crate::now::Now;
 use crate::record::{CoordinatorRecord, GroupRecordError};
 use crate::settings::GroupSettings;
 use crate::timers::Timer;
+
+/// Pause before a timer fires again whose records could not be appended.
+const RETRY_PAUSE_MS: i32 = 1_000;
 
 /// The replicated state of one shard, and the rules for changing it.
 #[derive(Debug, Clone)]
@@ -72,22 +78,19 @@ impl Shard {
     /// Starts the shard after its log has been replayed. Each member has a full session timeout to send its next
     /// heartbeat.
     pub fn start(&self, soft: &mut GroupSoftState, now: Now) -> GroupDecision {
-        let mut decision = GroupDecision::default();
-        let GroupSoftState { groups, timers } = soft;
-        let step =
-            &mut GroupStep { now, settings: &self.settings, timers, decision: &mut decision };
-        let ids = self.hard.groups().iter().filter(|(_, metadata)| !metadata.members.is_empty());
-        for (id, _) in ids {
-            self.load(groups, step, id);
-        }
-        let is_expected = |_: &&Str| !planted(Plant::DeadConsumerStays);
-        for id in self.hard.consumer_groups().keys().filter(is_expected) {
-            consumer::heartbeat::expect_all(&self.hard, step, id);
-        }
-        groups.expiry_checked = now;
-        let check_ms = self.settings.offsets_retention_check_interval_ms;
-        step.timers.schedule(now, Timer::ExpireOffsets, check_ms);
-        decision
+        self.step(soft, now, |groups, step| {
+            for (id, _) in self.hard.groups().iter().filter(|(_, known)| !known.members.is_empty())
+            {
+                self.load(groups, step, id);
+            }
+            let is_expected = |_: &&Str| !planted(Plant::DeadConsumerStays);
+            for id in self.hard.consumer_groups().keys().filter(is_expected) {
+                consumer::heartbeat::expect_all(&self.hard, step, id);
+            }
+            groups.expiry_checked = now;
+            let check_ms = self.settings.offsets_retention_check_interval_ms;
+            step.timers.schedule(now, Timer::ExpireOffsets, check_ms);
+        })
     }
 
     /// Decides on a command and leaves the replicated state unchanged. The caller appends the records, replays them,
@@ -99,11 +102,27 @@ impl Shard {
         command: ShardCommand,
     ) -> GroupDecision {
         soft.groups.learn(command.image());
+        self.step(soft, now, |groups, step| self.carry_out(groups, step, command))
+    }
+
+    /// Runs one step. Its decision gets the state from before it.
+    fn step(
+        &self,
+        soft: &mut GroupSoftState,
+        now: Now,
+        act: impl FnOnce(&mut LiveGroups, &mut GroupStep),
+    ) -> GroupDecision {
         let mut decision = GroupDecision::default();
         let GroupSoftState { groups, timers } = soft;
-        let step =
-            &mut GroupStep { now, settings: &self.settings, timers, decision: &mut decision };
-        self.carry_out(groups, step, command);
+        act(
+            groups,
+            &mut GroupStep { now, settings: &self.settings, timers, decision: &mut decision },
+        );
+        decision.undo.groups = std::mem::take(&mut groups.saved);
+        match decision.records.is_empty() {
+            true => timers.keep_changes(),
+            false => decision.undo.timers = timers.take_changes(),
+        }
         decision
     }
 
@@ -130,9 +149,10 @@ impl Shard {
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::ConsumerGroupHeartbeat { token, beat, .. } => {
-                let image = groups.image.clone(); // A later request may have brought newer metadata.
-                let beat = consumer::heartbeat::heartbeat(groups, &self.hard, step, &image, &beat);
-                step.complete(token, GroupReply::ConsumerGroupHeartbeat(beat));
+                self.beat(groups, step, token, &beat, Advance::Group);
+                if !step.decision.records.is_empty() && beat.request.member_epoch >= 0 {
+                    step.decision.undo.sequel = Some(Sequel::Heartbeat(token, Box::new(beat)));
+                }
             }
             ShardCommand::ConsumerGroupDescribe { token, image, groups: ids } => {
                 let found = consumer::describe::describe(&self.hard, &self.settings, &image, &ids);
@@ -148,8 +168,8 @@ impl Shard {
                 offsets::commit::commit_in_transaction(groups, &self.hard, step, asked, &request);
                 groups.forget_idle(&request.group_id);
             }
-            ShardCommand::OffsetFetch { token, require_stable, group } => {
-                let response = offsets::fetch::fetch(&self.hard, require_stable, &group);
+            ShardCommand::OffsetFetch { token, image, require_stable, group } => {
+                let response = offsets::fetch::fetch(&self.hard, &image, require_stable, &group);
                 step.complete(token, GroupReply::OffsetFetch(response));
             }
             ShardCommand::OffsetDelete { token, request } => {
@@ -172,10 +192,22 @@ impl Shard {
             ShardCommand::TopicsDeleted { topics } => {
                 offsets::delete::topics_deleted(&self.hard, step, &topics);
             }
-            ShardCommand::Timeout => self.timeout(groups, step),
-            ShardCommand::Revert { groups: ids, error } => self.revert(groups, step, &ids, error),
+            ShardCommand::Timeout { .. } => self.timeout(groups, step),
             ShardCommand::Unload => Self::unload(groups, step),
         }
+    }
+
+    fn beat(
+        &self,
+        groups: &mut LiveGroups,
+        step: &mut GroupStep,
+        token: GroupToken,
+        beat: &MemberHeartbeat,
+        advance: Advance,
+    ) {
+        let image = groups.image.clone(); // A later request may have brought newer metadata.
+        let beat = consumer::heartbeat::heartbeat(groups, &self.hard, step, &image, beat, advance);
+        step.complete(token, GroupReply::ConsumerGroupHeartbeat(beat));
     }
 
     fn sync(
@@ -191,6 +223,13 @@ impl Shard {
         if let Some(draft) = GroupDraft::open(&self.hard, &request.group_id) {
             let synced = classic_requests::sync(&draft, groups, step, request);
             return step.complete(token, synced.map_or_else(sync::failed, GroupReply::SyncGroup));
+        }
+        let assigns = |group: &ClassicGroup| {
+            group.state() == GroupState::CompletingRebalance && group.is_leader(&request.member_id)
+        };
+        if groups.live.get(&request.group_id).is_some_and(assigns) {
+            groups.save(&request.group_id);
+            step.decision.undo.sequel = Some(Sequel::Rebalance(request.group_id.clone()));
         }
         match groups.live.get_mut(&request.group_id) {
             Some(group) => group.sync(step, token, request),
@@ -228,6 +267,7 @@ impl Shard {
         }
         let one = [MemberIdentity { member_id: request.member_id.clone(), ..Default::default() }];
         let identities = if version < 3 { &one[..] } else { &request.members[..] };
+        groups.save_before_leaving(&request.group_id, identities.len());
         let results = if let Some(draft) = GroupDraft::open(&self.hard, &request.group_id) {
             classic_requests::leave(draft, groups, step, identities)
         } else if let Some(group) = groups.live.get_mut(&request.group_id) {
@@ -246,13 +286,18 @@ impl Shard {
 
     fn timeout(&self, groups: &mut LiveGroups, step: &mut GroupStep) {
         let Some(timer) = step.timers.take_due(step.now) else { return };
+        step.decision.undo.sequel = Some(Sequel::Timer(timer.clone()));
         let group_id = match timer {
             Timer::ExpireOffsets => {
                 let check_ms = self.settings.offsets_retention_check_interval_ms;
                 step.timers.schedule(step.now, Timer::ExpireOffsets, check_ms);
+                // After a failure the next check is soon enough.
+                step.timers.keep_changes();
+                step.decision.undo.sequel = None;
                 return offsets::expire::expire(groups, &self.hard, step);
             }
             Timer::Heartbeat { group: id, member } => {
+                groups.save_before_leaving(&id, 1);
                 with_group(groups, &id, |group| group.session_timeout(step, &member));
                 id
             }
@@ -261,29 +306,21 @@ impl Shard {
                 return consumer::leave::timeout(groups, &self.hard, step, member, wait);
             }
             Timer::Join { group: id } => {
+                groups.save(&id);
                 with_group(groups, &id, |group| group.join_timeout(step));
                 id
             }
+            Timer::StaticIds { group: id } => {
+                with_group(groups, &id, |group| group.store_static_ids(&self.hard, step));
+                id
+            }
             Timer::Sync { group: id } => {
+                groups.save(&id);
                 with_group(groups, &id, |group| group.sync_timeout(step));
                 id
             }
         };
         groups.forget_idle(&group_id);
-    }
-
-    /// Drops the state of groups whose records could not be appended, and restores the replicated state.
-    fn revert(&self, groups: &mut LiveGroups, step: &mut GroupStep, ids: &[Str], error: ErrorCode) {
-        for id in ids {
-            if let Some(mut group) = groups.live.remove(id) {
-                group.fail_all(step, error);
-            }
-            if self.hard.groups().get(id).is_some_and(|known| !known.members.is_empty()) {
-                self.load(groups, step, id);
-            }
-            groups.forget_topic_check(id);
-            consumer::heartbeat::expect_all(&self.hard, step, id);
-        }
     }
 
     fn unload(groups: &mut LiveGroups, step: &mut GroupStep) {
@@ -315,6 +352,7 @@ impl CoordinatorMachine for Shard {
     type Command = ShardCommand;
     type Reply = GroupReply;
     type Effect = Infallible;
+    type Undo = GroupUndo;
     type RecordError = GroupRecordError;
 
     fn create(settings: GroupSettings) -> Self {
@@ -342,16 +380,33 @@ impl CoordinatorMachine for Shard {
         self.handle(soft, now, command)
     }
 
+    fn revert(
+        &self,
+        soft: &mut GroupSoftState,
+        now: Now,
+        undo: GroupUndo,
+        error: ErrorCode,
+    ) -> GroupDecision {
+        soft.groups.restore(undo.groups);
+        soft.timers.restore(undo.timers);
+        self.step(soft, now, |groups, step| match undo.sequel {
+            None => {}
+            Some(Sequel::Timer(timer)) => step.schedule(timer, RETRY_PAUSE_MS),
+            Some(Sequel::Rebalance(id)) => {
+                with_group(groups, &id, |group| group.lose_assignment(step, error));
+            }
+            Some(Sequel::Heartbeat(token, beat)) => {
+                self.beat(groups, step, token, &beat, Advance::Member);
+            }
+        })
+    }
+
     fn deadline(soft: &GroupSoftState) -> Option<i64> {
         soft.deadline()
     }
 
-    fn timeout() -> ShardCommand {
-        ShardCommand::Timeout
-    }
-
-    fn revert(groups: Vec<Str>, error: ErrorCode) -> ShardCommand {
-        ShardCommand::Revert { groups, error }
+    fn timeout(image: Arc<MetadataImage>) -> ShardCommand {
+        ShardCommand::Timeout { image }
     }
 
     fn unload() -> ShardCommand {

@@ -15,6 +15,8 @@ pub enum Timer {
     Join { group: Str },
     /// Members that joined must have sent SyncGroup.
     Sync { group: Str },
+    /// The group's record must get the new ids of static members.
+    StaticIds { group: Str },
     /// A member of a consumer group of KIP-848 must have done something.
     Member { group: Str, member: Str, wait: MemberWait },
     /// Next check for expired offsets.
@@ -39,30 +41,65 @@ impl MemberWait {
 }
 
 /// Each timer has at most one deadline.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct GroupTimers {
     deadlines: BTreeMap<Timer, i64>,
     /// The same pairs, ordered by deadline.
     queue: BTreeSet<(i64, Timer)>,
+    /// The changes of the current command.
+    changes: TimerChanges,
 }
+
+/// Timers with the deadline that they had before a change, in the order of the changes.
+pub(crate) type TimerChanges = Vec<(Timer, Option<i64>)>;
 
 impl GroupTimers {
     /// Sets the deadline of `timer` to `after_ms` from now. An earlier deadline is replaced.
     pub fn schedule(&mut self, now: Now, timer: Timer, after_ms: i64) {
         let deadline = now.mono_ms.saturating_add(after_ms.max(0));
-        if let Some(earlier) = self.deadlines.insert(timer.clone(), deadline) {
-            if earlier == deadline {
-                return;
-            }
-            self.queue.remove(&(earlier, timer.clone()));
-        }
-        self.queue.insert((deadline, timer));
+        let earlier = self.set(&timer, Some(deadline));
+        self.changes.push((timer, earlier));
     }
 
     pub fn cancel(&mut self, timer: &Timer) {
-        if let Some((timer, deadline)) = self.deadlines.remove_entry(timer) {
-            self.queue.remove(&(deadline, timer));
+        if let Some(earlier) = self.set(timer, None) {
+            self.changes.push((timer.clone(), Some(earlier)));
         }
+    }
+
+    /// Returns the earlier deadline.
+    fn set(&mut self, timer: &Timer, deadline: Option<i64>) -> Option<i64> {
+        let earlier = match deadline {
+            Some(deadline) => self.deadlines.insert(timer.clone(), deadline),
+            None => self.deadlines.remove(timer),
+        };
+        if earlier != deadline {
+            if let Some(earlier) = earlier {
+                self.queue.remove(&(earlier, timer.clone()));
+            }
+            self.queue.extend(deadline.map(|deadline| (deadline, timer.clone())));
+        }
+        earlier
+    }
+
+    /// The changes so far stay, even if the records of the command cannot be written.
+    pub(crate) fn keep_changes(&mut self) {
+        self.changes.clear();
+    }
+
+    pub(crate) fn take_changes(&mut self) -> TimerChanges {
+        std::mem::take(&mut self.changes)
+    }
+
+    pub(crate) fn restore(&mut self, changes: TimerChanges) {
+        for (timer, deadline) in changes.into_iter().rev() {
+            self.set(&timer, deadline);
+        }
+    }
+
+    /// All timers with their deadlines.
+    pub fn deadlines(&self) -> &BTreeMap<Timer, i64> {
+        &self.deadlines
     }
 
     /// Earliest deadline, in milliseconds of the monotonic clock.

@@ -1,7 +1,7 @@
 //! Keys of the group coordinator and committed offsets.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{GROUP_COMMIT, INLINE, MEMORY, ON_NEW_TOPICS, OWN_THREADS, UNCOMPRESSED};
+use crate::keys::reason::{GROUP_COMMIT, INLINE, MEMORY, ON_NEW_TOPICS, OWN_THREADS};
 
 keys! {
     /// The group coordinator and committed offsets.
@@ -79,6 +79,10 @@ keys! {
         /// cluster the topic is created once there are enough brokers.
         offsets_topic_replication_factor: i16 = "3", at_least(1),
             "offsets.topic.replication.factor", ReadOnly, High;
+        /// Codec of the offsets topic: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd. It lets the records of a large group fit into
+        /// `max.message.bytes`.
+        offsets_topic_compression_codec: i32 = "0", Check::Any,
+            "offsets.topic.compression.codec", ReadOnly, High;
         /// Segment size of the offsets topic.
         offsets_topic_segment_bytes: i32 = "104857600", at_least(1),
             "offsets.topic.segment.bytes", ReadOnly, High;
@@ -105,7 +109,5 @@ keys! {
         Int "group.coordinator.threads" = "4", at_least(1), ReadOnly, High => OWN_THREADS;
         /// Bytes read at a time when committed offsets are loaded.
         Int "offsets.load.buffer.size" = "5242880", at_least(1), ReadOnly, High => MEMORY;
-        /// Codec of the offsets topic, by number.
-        Int "offsets.topic.compression.codec" = "0", Check::Any, ReadOnly, High => UNCOMPRESSED;
     }
 }

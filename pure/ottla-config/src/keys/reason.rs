@@ -38,4 +38,3 @@ pub(crate) const RECOVERY: &str =
 pub(crate) const STABLE: &str = "unstable versions are never served";
 pub(crate) const TWO_SNAPSHOTS: &str =
     "the node keeps the last two snapshots, and the metadata log from the older one on";
-pub(crate) const UNCOMPRESSED: &str = "committed offsets are small and stored uncompressed";

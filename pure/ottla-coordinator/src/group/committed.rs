@@ -92,9 +92,13 @@ impl ShardOffsets {
         &self.committed
     }
 
-    /// Topics that have committed offsets. The id is zero if the record has none.
-    pub fn topics(&self) -> impl Iterator<Item = &(Str, Uuid)> {
-        self.topics.keys()
+    /// Topics that have offsets, committed or in open transactions. The id is zero if the record has none.
+    pub fn topics(&self) -> impl Iterator<Item = (Str, Uuid)> {
+        let mut topics: BTreeSet<(Str, Uuid)> = self.topics.keys().cloned().collect();
+        for (name, offsets) in self.pending().flat_map(|open| open.groups.values().flatten()) {
+            topics.extend(offsets.values().map(|offset| (name.clone(), offset.topic_id)));
+        }
+        topics.into_iter()
     }
 
     pub fn pending(&self) -> impl Iterator<Item = &GroupOffsets> {

@@ -29,6 +29,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod leave;
 pub(crate) mod records;
 
+pub(crate) use advance::Advance;
 pub(crate) use draft::GroupDraft;
 pub use group::{ConsumerGroup, ConsumerGroupState};
 pub use member::{ConsumerMember, MemberState, OwnedPartitions};

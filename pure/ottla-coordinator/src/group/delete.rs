@@ -1,5 +1,7 @@
 //! DeleteGroups: deletes groups without members, and all of their offsets.
 
+use std::collections::BTreeMap;
+
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::{ErrorCode, Str};
 
@@ -19,14 +21,18 @@ pub(crate) fn delete(
 ) -> Vec<DeletableGroupResult> {
     // If only some of the records are written, the group has fewer offsets, and can be deleted again.
     step.decision.separable = true;
+    // A group that is named many times gets its tombstones once.
+    let mut outcomes = BTreeMap::new();
     let delete_one = |group_id: &Str| {
-        let (error, message) = match delete_one(groups, hard, step, group_id) {
-            Ok(()) => (ErrorCode::None, None),
-            Err(error @ ErrorCode::GroupIdNotFound) => {
-                (error, Some(Str::from(format!("Group {group_id} not found."))))
-            }
-            Err(error) => (error, Some(Str::from("The group is not empty."))),
-        };
+        let outcome = outcomes.entry(group_id.clone());
+        let (error, message) =
+            match *outcome.or_insert_with(|| delete_one(groups, hard, step, group_id)) {
+                Ok(()) => (ErrorCode::None, None),
+                Err(error @ ErrorCode::GroupIdNotFound) => {
+                    (error, Some(Str::from(format!("Group {group_id} not found."))))
+                }
+                Err(error) => (error, Some(Str::from("The group is not empty."))),
+            };
         DeletableGroupResult {
             group_id: group_id.clone(),
             error_code: error.code(),
@@ -57,8 +63,11 @@ fn delete_one(
         return Err(ErrorCode::NonEmptyGroup);
     }
     // Pending members are removed with the group.
-    group.fail_all(step, ErrorCode::UnknownMemberId);
-    groups.live.remove(group_id);
+    groups.forget_idle(group_id);
+    groups.save(group_id);
+    if let Some(mut group) = groups.live.remove(group_id) {
+        group.fail_all(step, ErrorCode::UnknownMemberId);
+    }
     offsets::delete::delete_all(hard, step, group_id);
     step.append(records::group_tombstone(group_id));
     Ok(())

@@ -1,4 +1,5 @@
-//! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them.
+//! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them. The one
+//! exception is an offset with a retention time of its own ([`EXPIRY_TAG`]).
 //!
 //! A key is the record type (i16) and the key message in version 0. A value is its version (i16) and the message in
 //! that version.
@@ -8,7 +9,7 @@ use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
 };
-use ottla_protocol::{Decoder, Encoder, Message, Str};
+use ottla_protocol::{Decoder, Encoder, Message, RawTaggedField, Str};
 
 use crate::group::committed::CommittedOffset;
 use crate::group::consumer::{ConsumerRecord, records as consumer};
@@ -22,8 +23,9 @@ const GROUP_METADATA: i16 = 2;
 /// Versions that Kafka 4.x writes. All known versions can be read.
 const GROUP_METADATA_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
-/// The only version that has an expiry time.
-const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
+/// Tag of an offset's expiry time (i64). Kafka writes version 1 for such an offset, which has no topic id, so a new topic
+/// of the same name would inherit it. Kafka skips the tag, and applies `offsets.retention.minutes`.
+const EXPIRY_TAG: u32 = 10_000;
 
 /// A decoded record. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,7 +43,7 @@ pub fn decode(record: &CoordinatorRecord) -> Result<GroupRecord, GroupRecordErro
         LEGACY_OFFSET_COMMIT | OFFSET_COMMIT => {
             let key: OffsetCommitKey = decode_body("OffsetCommitKey", &mut key, 0)?;
             let value = match &record.value {
-                Some(value) => Some(decode_value("OffsetCommitValue", value)?),
+                Some(value) => Some(with_expiry(decode_value("OffsetCommitValue", value)?)),
                 None => None,
             };
             let OffsetCommitKey { group, topic, partition } = key;
@@ -100,21 +102,30 @@ pub(crate) fn offset_commit(
     partition: i32,
     offset: &CommittedOffset,
 ) -> CoordinatorRecord {
-    let version = match offset.expire_timestamp_ms {
-        Some(_) => OFFSET_COMMIT_VERSION_WITH_EXPIRY,
-        None => OFFSET_COMMIT_VERSION,
-    };
+    let expiry = offset.expire_timestamp_ms.map(|time_ms| RawTaggedField {
+        tag: EXPIRY_TAG,
+        data: Bytes::copy_from_slice(&time_ms.to_be_bytes()),
+    });
     let value = OffsetCommitValue {
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
         metadata: offset.metadata.clone(),
         commit_timestamp: offset.commit_timestamp_ms,
-        expire_timestamp: offset.expire_timestamp_ms.unwrap_or(-1),
         topic_id: offset.topic_id,
+        unknown_tagged_fields: expiry.into_iter().collect(),
         ..Default::default()
     };
-    let value = encode(version, &value, version);
+    let value = encode(OFFSET_COMMIT_VERSION, &value, OFFSET_COMMIT_VERSION);
     CoordinatorRecord { key: offset_key(group, topic, partition), value: Some(value) }
+}
+
+/// Moves the expiry time from its tag to the field that version 1 has for it.
+fn with_expiry(mut value: OffsetCommitValue) -> OffsetCommitValue {
+    let tagged = value.unknown_tagged_fields.iter().find(|field| field.tag == EXPIRY_TAG);
+    if let Some(bytes) = tagged.and_then(|field| field.data[..].try_into().ok()) {
+        value.expire_timestamp = i64::from_be_bytes(bytes);
+    }
+    value
 }
 
 /// Tombstone of a committed offset.

@@ -12,7 +12,7 @@ use crate::now::Now;
 use crate::timers::GroupTimers;
 
 /// Starts empty. `Shard::start` fills it, and `Shard::handle` updates it.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct GroupSoftState {
     pub(crate) groups: LiveGroups,
     pub(crate) timers: GroupTimers,
@@ -22,6 +22,10 @@ impl GroupSoftState {
     /// Time for the next [`Timeout`](crate::ShardCommand::Timeout), in milliseconds of the monotonic clock.
     pub fn deadline(&self) -> Option<i64> {
         self.timers.deadline()
+    }
+
+    pub fn timers(&self) -> &GroupTimers {
+        &self.timers
     }
 
     /// Groups that have state in memory.
@@ -36,15 +40,24 @@ impl GroupSoftState {
 }
 
 /// Classic groups that have members or pending members. The other groups exist only in [`Hard`].
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct LiveGroups {
     pub(crate) live: BTreeMap<Str, ClassicGroup>,
-    /// The newest image that a request brought.
+    /// The newest image that a command brought.
     pub(crate) image: Arc<MetadataImage>,
     /// Time of the last check for expired offsets, or of the start.
     pub(crate) expiry_checked: Now,
     /// Last check of the topics of each consumer group of KIP-848.
     checks: BTreeMap<Str, TopicCheck>,
+    /// The entries of `live` and `checks` before the current command.
+    pub(crate) saved: SavedGroups,
+}
+
+/// Earlier states of groups, in the order of the changes. `None` if the group had no such state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SavedGroups {
+    live: Vec<(Str, Option<ClassicGroup>)>,
+    checks: Vec<(Str, Option<TopicCheck>)>,
 }
 
 /// When the topics of a group were last compared with the metadata.
@@ -67,6 +80,25 @@ impl LiveGroups {
         }
     }
 
+    /// Saves a classic group before a change that may need a record. This copies all members, so requests that cannot
+    /// write leave it out.
+    pub(crate) fn save(&mut self, group: &Str) {
+        self.saved.live.push((group.detach(), self.live.get(group).cloned()));
+    }
+
+    /// Saves a classic group if it writes a record when `count` members leave: it does when none is left.
+    pub(crate) fn save_before_leaving(&mut self, group: &Str, count: usize) {
+        let size = |live: &ClassicGroup| live.members.len() + live.pending_members.len();
+        if self.live.get(group).is_some_and(|live| size(live) <= count) {
+            self.save(group);
+        }
+    }
+
+    pub(crate) fn restore(&mut self, saved: SavedGroups) {
+        restore(&mut self.live, saved.live);
+        restore(&mut self.checks, saved.checks);
+    }
+
     /// Says whether the topics of the group must be compared with the image, and whether also those of its regular
     /// expressions. The caller then does so.
     pub(crate) fn begin_topic_check(
@@ -79,8 +111,8 @@ impl LiveGroups {
         let is_due = |(offset, at_ms): (i64, i64), pause_ms: i64| {
             offset != image.next_offset && now.mono_ms.saturating_sub(at_ms) >= pause_ms
         };
-        let Some(check) = self.checks.get_mut(group) else {
-            self.checks.insert(group.detach(), TopicCheck { names: seen, patterns: seen });
+        let Some(mut check) = self.checks.get(group).copied() else {
+            self.set_check(group, Some(TopicCheck { names: seen, patterns: seen }));
             return (true, true);
         };
         let names = is_due(check.names, TOPIC_CHECK_PAUSE_MS);
@@ -91,12 +123,30 @@ impl LiveGroups {
         if patterns {
             check.patterns = seen;
         }
+        if names || patterns {
+            self.set_check(group, Some(check));
+        }
         (names || patterns, patterns)
     }
 
     /// The next heartbeat checks the topics of the group again.
     pub(crate) fn forget_topic_check(&mut self, group: &str) {
-        self.checks.remove(group);
+        self.set_check(group, None);
+    }
+
+    /// The topics of the group are checked again after the usual pause, even if the image stays the same.
+    pub(crate) fn postpone_topic_check(&mut self, group: &str, now: Now) {
+        let unseen = (-1, now.mono_ms);
+        self.set_check(group, Some(TopicCheck { names: unseen, patterns: unseen }));
+    }
+
+    fn set_check(&mut self, group: &str, check: Option<TopicCheck>) {
+        let group = Str::copy_from(group);
+        let earlier = match check {
+            Some(check) => self.checks.insert(group.clone(), check),
+            None => self.checks.remove(&group),
+        };
+        self.saved.checks.push((group, earlier));
     }
 
     /// Returns the group. Loads it from its record if it is not in memory.
@@ -113,5 +163,14 @@ impl LiveGroups {
         if self.live.get(group).is_some_and(ClassicGroup::is_idle) {
             self.live.remove(group);
         }
+    }
+}
+
+fn restore<T>(entries: &mut BTreeMap<Str, T>, saved: Vec<(Str, Option<T>)>) {
+    for (group, entry) in saved.into_iter().rev() {
+        match entry {
+            Some(entry) => entries.insert(group, entry),
+            None => entries.remove(&group),
+        };
     }
 }

@@ -1,8 +1,7 @@
 //! Context of the transitions during one command.
 
-use ottla_protocol::Str;
-
-use crate::command::{GroupDecision, GroupReply, GroupToken};
+use crate::command::{GroupReply, GroupToken};
+use crate::group::undo::GroupDecision;
 use crate::machine::Completion;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
@@ -22,18 +21,9 @@ impl GroupStep<'_> {
         self.decision.completions.push(Completion { token, reply });
     }
 
-    /// Appends a record that no state in memory depends on. If it cannot be written, only the request that caused it
-    /// fails.
+    /// If state in memory depends on the record, `LiveGroups::save` must have saved it before it changed.
     pub(crate) fn append(&mut self, record: CoordinatorRecord) {
         self.decision.records.push(record);
-    }
-
-    /// Appends the new state of a group. If it cannot be written, the group returns to its replicated state.
-    pub(crate) fn append_state(&mut self, group: &Str, record: CoordinatorRecord) {
-        self.decision.records.push(record);
-        if self.decision.groups.last() != Some(group) {
-            self.decision.groups.push(group.clone());
-        }
     }
 
     pub(crate) fn schedule(&mut self, timer: Timer, after_ms: i32) {

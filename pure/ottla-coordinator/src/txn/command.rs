@@ -58,10 +58,6 @@ pub enum TransactionCommand {
     },
     /// Handles the timers that are due.
     Timeout,
-    /// The records of an earlier decision could not be appended.
-    Revert {
-        ids: Vec<Str>,
-    },
     /// This node does not lead the shard.
     Unload,
 }
@@ -92,4 +88,12 @@ pub struct DueMarkers {
 }
 
 /// A decision of a shard of transactions.
-pub type TransactionDecision = Decision<TransactionReply, DueMarkers>;
+pub type TransactionDecision = Decision<TransactionReply, DueMarkers, Option<TransactionUndo>>;
+
+/// The state in memory before a command changed a transactional id. A command changes at most one.
+#[derive(Debug)]
+pub struct TransactionUndo {
+    pub(crate) id: Str,
+    pub(crate) replaced_epoch: Option<i16>,
+    pub(crate) timeout_check: Option<i64>,
+}

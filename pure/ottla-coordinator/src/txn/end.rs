@@ -95,7 +95,7 @@ fn end_and_bump(
 }
 
 /// Whether a producer repeats the request that has raised its epoch.
-fn is_retry(known: &Transaction, producer: TransactionalProducer) -> bool {
+pub(crate) fn is_retry(known: &Transaction, producer: TransactionalProducer) -> bool {
     let has_followed = known.producer_id == producer.id
         && producer.epoch.checked_add(1) == Some(known.producer_epoch);
     let has_new_id = known.previous_producer_id == producer.id
@@ -118,8 +118,8 @@ fn bump(
         next.next_producer_id = fresh;
         producer = TransactionalProducer { id: fresh, epoch: 0 };
     }
-    step.soft.replaced_epochs.insert(ending.id.clone(), ending.producer.epoch);
     step.update(&ending.id, &next);
+    step.soft.set_replaced_epoch(&ending.id, Some(ending.producer.epoch));
     Ok(Some(producer))
 }
 

@@ -1,6 +1,7 @@
 //! Aborts transactions that take too long, and forgets ids that nobody uses.
 
 use ottla_plant::{Plant, planted};
+use ottla_protocol::Str;
 
 use crate::now::Now;
 use crate::txn::records;
@@ -8,13 +9,15 @@ use crate::txn::soft::WatchedTransaction;
 use crate::txn::step::TransactionStep;
 use crate::txn::transaction::{Transaction, TransactionState};
 
-/// Runs the checks that are due.
+/// Aborts one overdue transaction, or runs the checks that are due.
 pub(crate) fn timeout(step: &mut TransactionStep) {
+    if let Some(id) = step.soft.overdue.pop() {
+        return abort_overdue(step, &id);
+    }
     let now_ms = step.now.mono_ms;
     let is_due = |check: Option<i64>| check.is_some_and(|at| at <= now_ms);
     if is_due(step.soft.timeout_check) {
-        step.soft.timeout_check = None;
-        abort_overdue(step);
+        find_overdue(step);
     }
     if is_due(step.soft.expiry_check) {
         step.soft.expiry_check = Some(now_ms + step.settings.expiry_check_ms);
@@ -26,24 +29,33 @@ pub(crate) fn timeout(step: &mut TransactionStep) {
     }
 }
 
-/// Fences the producers of overdue transactions, so that their late records are rejected.
-fn abort_overdue(step: &mut TransactionStep) {
-    step.decision.separable = true;
+/// An overdue transaction stays watched, so that the next check repeats an abort that could not be written.
+fn find_overdue(step: &mut TransactionStep) {
     let transactions = step.transactions;
     let watched = std::mem::take(&mut step.soft.watched);
     for (id, open) in transactions.iter().filter(|(_, t)| t.state == TransactionState::Ongoing) {
         let known = watched.get(id).copied().filter(|known| known.start_ms == open.start_ms);
         let known = known.unwrap_or_else(|| watch(step.now, open));
-        if step.now.mono_ms <= known.due_ms {
-            step.soft.watched.insert(id.clone(), known);
-        } else if planted(Plant::OverdueProducerContinues) {
-            step.update(id, &open.prepared(false, open.producer_epoch, step.now.wall_ms));
-        } else {
-            step.fence(id, open);
+        step.soft.watched.insert(id.clone(), known);
+        if step.now.mono_ms > known.due_ms {
+            step.soft.overdue.push(id.clone());
         }
     }
-    if !step.soft.watched.is_empty() {
-        step.soft.timeout_check = Some(step.now.mono_ms + step.settings.timeout_check_ms);
+    let next_check = step.now.mono_ms + step.settings.timeout_check_ms;
+    step.soft.timeout_check = (!step.soft.watched.is_empty()).then_some(next_check);
+}
+
+/// Fences the producer, so that its late records are rejected. It may have ended the transaction since the check.
+fn abort_overdue(step: &mut TransactionStep, id: &Str) {
+    let start_ms = step.soft.watched.get(id).map(|watched| watched.start_ms);
+    let is_same = |open: &&Transaction| {
+        open.state == TransactionState::Ongoing && Some(open.start_ms) == start_ms
+    };
+    let Some(open) = step.transactions.get(id).filter(is_same) else { return };
+    if planted(Plant::OverdueProducerContinues) {
+        step.update(id, &open.prepared(false, open.producer_epoch, step.now.wall_ms));
+    } else {
+        step.fence(id, open, false);
     }
 }
 
@@ -58,12 +70,14 @@ fn watch(now: Now, open: &Transaction) -> WatchedTransaction {
 fn remove_unused(step: &mut TransactionStep) {
     step.decision.separable = true;
     let (now_ms, expiration_ms) = (step.now.wall_ms, step.settings.id_expiration_ms);
-    for (id, transaction) in step.transactions {
+    // The tombstones of the last check are written by now, or their ids still exist.
+    let transactions = step.transactions;
+    step.soft.replaced_epochs.retain(|id, _| transactions.contains_key(id));
+    for (id, transaction) in transactions {
         let is_idle = !transaction.state.is_prepared()
             && transaction.state != TransactionState::Ongoing
             && now_ms.saturating_sub(transaction.last_update_ms) >= expiration_ms;
         if is_idle {
-            step.soft.replaced_epochs.remove(id);
             step.decision.records.push(records::tombstone(id));
         }
     }

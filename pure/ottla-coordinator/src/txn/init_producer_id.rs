@@ -7,8 +7,11 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::machine::{RequestToken, TransactionalProducer};
 use crate::txn::command::TransactionReply;
+use crate::txn::end;
 use crate::txn::step::{TransactionStep, check_completed};
-use crate::txn::transaction::{NO_PRODUCER_ID, Transaction, TransactionState, is_exhausted};
+use crate::txn::transaction::{
+    EPOCH_MAX, NO_PRODUCER_ID, Transaction, TransactionState, is_exhausted,
+};
 
 /// A request for a producer.
 pub(crate) struct NewProducer {
@@ -45,6 +48,7 @@ fn try_init(
         let Some(producer_id) = *fresh_producer_id else { return Ok(None) };
         let first = Transaction::new(producer_id, *timeout_ms, now_ms);
         step.update(id, &first);
+        step.soft.set_replaced_epoch(id, None);
         return Ok(Some(first.producer()));
     };
     check_completed(step.transactions, id)?;
@@ -54,7 +58,7 @@ fn try_init(
     }
     if known.state == TransactionState::Ongoing {
         // The client retries, and gets the epoch after that of the markers.
-        step.fence(id, known);
+        step.fence(id, known, current.is_none());
         return Err(ErrorCode::ConcurrentTransactions);
     }
     let is_retry = current.is_some_and(|producer| producer != known.producer());
@@ -66,8 +70,8 @@ fn try_init(
         start_ms: -1,
         ..known.clone()
     };
-    if is_retry {
-        // The answer to the first attempt was lost. The producer has its new epoch already.
+    if is_retry && known.producer_epoch != EPOCH_MAX {
+        // The answer to the first attempt was lost, or an abort has raised the epoch. No other producer has it.
     } else if known.is_epoch_exhausted() {
         let Some(producer_id) = *fresh_producer_id else { return Ok(None) };
         next.previous_producer_id = known.producer_id;
@@ -76,11 +80,8 @@ fn try_init(
     } else if !planted(Plant::SuccessorSharesEpoch) {
         next.producer_epoch += 1;
     }
-    match current {
-        Some(producer) => step.soft.replaced_epochs.insert(id.clone(), producer.epoch),
-        None => step.soft.replaced_epochs.remove(id),
-    };
     step.update(id, &next);
+    step.soft.set_replaced_epoch(id, current.map(|producer| producer.epoch));
     Ok(Some(next.producer()))
 }
 
@@ -94,7 +95,11 @@ fn may_continue(
     let had_previous_id = known.previous_producer_id != NO_PRODUCER_ID
         && producer.id == known.previous_producer_id
         && is_exhausted(producer.epoch);
+    // With the newer protocol the record shows which epoch the last end has replaced, also to the next coordinator.
+    let has_ended =
+        matches!(known.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort);
     producer == known.producer()
+        || has_ended && end::is_retry(known, producer)
         || (producer.id == known.producer_id || had_previous_id)
             && Some(producer.epoch) == replaced_epoch
 }

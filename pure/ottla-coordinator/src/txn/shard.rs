@@ -1,7 +1,9 @@
 //! One partition of `__transaction_state` as a machine.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Str};
 
@@ -10,7 +12,9 @@ use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::settings::TransactionSettings;
 use crate::txn::add_partitions::{self, PartitionsAsked};
-use crate::txn::command::{DueMarkers, TransactionCommand, TransactionDecision, TransactionReply};
+use crate::txn::command::{
+    DueMarkers, TransactionCommand, TransactionDecision, TransactionReply, TransactionUndo,
+};
 use crate::txn::end::{self, Ending};
 use crate::txn::expire;
 use crate::txn::init_producer_id::{NewProducer, init_producer_id};
@@ -43,23 +47,13 @@ impl TransactionShard {
     }
 }
 
-/// Repeats the work that the lost records would have caused: a check of open transactions, and the markers of ended ones.
-fn revert(step: &mut TransactionStep, ids: &[Str]) {
-    let next_check = step.now.mono_ms + step.settings.timeout_check_ms;
-    step.soft.timeout_check.get_or_insert(next_check);
-    for id in ids {
-        if let Some(known) = step.transactions.get(id).filter(|known| known.state.is_prepared()) {
-            step.decision.effects.push(due_markers(id, known));
-        }
-    }
-}
-
 impl CoordinatorMachine for TransactionShard {
     type Settings = TransactionSettings;
     type Soft = TransactionSoftState;
     type Command = TransactionCommand;
     type Reply = TransactionReply;
     type Effect = DueMarkers;
+    type Undo = Option<TransactionUndo>;
     type RecordError = TransactionRecordError;
 
     fn create(settings: TransactionSettings) -> Self {
@@ -164,22 +158,35 @@ impl CoordinatorMachine for TransactionShard {
                 step.complete(token, TransactionReply::Transaction(known));
             }
             TransactionCommand::Timeout => expire::timeout(&mut step),
-            TransactionCommand::Revert { ids } => revert(&mut step, &ids),
             TransactionCommand::Unload => *step.soft = TransactionSoftState::default(),
         }
         step.decision
+    }
+
+    /// A transaction whose completion was not written gets its markers again, which then complete it.
+    fn revert(
+        &self,
+        soft: &mut TransactionSoftState,
+        _now: Now,
+        undo: Option<TransactionUndo>,
+        _error: ErrorCode,
+    ) -> TransactionDecision {
+        let mut decision = TransactionDecision::default();
+        if let Some(TransactionUndo { id, replaced_epoch, timeout_check }) = undo {
+            soft.set_replaced_epoch(&id, replaced_epoch);
+            soft.timeout_check = timeout_check;
+            let prepared = self.transactions.get(&id).filter(|known| known.state.is_prepared());
+            decision.effects.extend(prepared.map(|known| due_markers(&id, known)));
+        }
+        decision
     }
 
     fn deadline(soft: &TransactionSoftState) -> Option<i64> {
         soft.deadline()
     }
 
-    fn timeout() -> TransactionCommand {
+    fn timeout(_image: Arc<MetadataImage>) -> TransactionCommand {
         TransactionCommand::Timeout
-    }
-
-    fn revert(ids: Vec<Str>, _error: ErrorCode) -> TransactionCommand {
-        TransactionCommand::Revert { ids }
     }
 
     fn unload() -> TransactionCommand {

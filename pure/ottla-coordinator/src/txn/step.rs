@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::machine::{Completion, RequestToken, TransactionalProducer};
 use crate::now::Now;
 use crate::settings::TransactionSettings;
-use crate::txn::command::{DueMarkers, TransactionDecision, TransactionReply};
+use crate::txn::command::{DueMarkers, TransactionDecision, TransactionReply, TransactionUndo};
 use crate::txn::records;
 use crate::txn::soft::TransactionSoftState;
 use crate::txn::transaction::{Transaction, TransactionState};
@@ -27,10 +27,15 @@ impl TransactionStep<'_> {
         self.decision.completions.push(Completion { token, reply });
     }
 
-    /// Appends the new state of an id. An ended transaction needs its markers then.
+    /// Appends the new state of an id. An ended transaction needs its markers then. Call it before any change of the
+    /// id's state in memory.
     pub(crate) fn update(&mut self, id: &Str, next: &Transaction) {
         self.decision.records.push(records::encode(id, next));
-        self.decision.groups.push(id.clone());
+        self.decision.undo = Some(TransactionUndo {
+            id: id.clone(),
+            replaced_epoch: self.soft.replaced_epochs.get(id).copied(),
+            timeout_check: self.soft.timeout_check,
+        });
         if next.state.is_prepared() {
             self.decision.effects.push(due_markers(id, next));
         }
@@ -39,11 +44,12 @@ impl TransactionStep<'_> {
         }
     }
 
-    /// Aborts an open transaction, and fences its producer with the next epoch.
-    pub(crate) fn fence(&mut self, id: &Str, open: &Transaction) {
-        self.soft.replaced_epochs.remove(id);
+    /// Aborts an open transaction, and fences its producer with the next epoch. Unless another producer `replaces` it, it
+    /// may continue with InitProducerId.
+    pub(crate) fn fence(&mut self, id: &Str, open: &Transaction, replaces: bool) {
         let epoch = open.producer_epoch.saturating_add(1);
         self.update(id, &open.prepared(false, epoch, self.now.wall_ms));
+        self.soft.set_replaced_epoch(id, (!replaces).then_some(open.producer_epoch));
     }
 }
 

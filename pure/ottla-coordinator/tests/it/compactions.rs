@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use ottla_coordinator::group::consumer::ConsumerMember;
 use ottla_coordinator::group::hard::Hard;
 use ottla_coordinator::group::metadata::GroupMetadata;
-use ottla_coordinator::{GroupSettings, ShardCommand};
+use ottla_coordinator::{GroupSettings, Shard, ShardCommand};
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::offset_delete_request::{
@@ -30,17 +30,18 @@ const COMPACTIONS: usize = 20;
 const GROUPS: [&str; 2] = ["one", "two"];
 const DAY_MS: i64 = 86_400_000;
 
-struct Schedule {
-    world: World,
-    random: Random,
+pub(crate) struct Schedule {
+    pub(crate) world: World,
+    pub(crate) random: Random,
     next_id: usize,
 }
 
 impl Schedule {
-    fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut settings = GroupSettings {
             offsets_retention_ms: DAY_MS,
             offsets_retention_check_interval_ms: DAY_MS / 2,
+            own_session_timeouts_ms: [(Str::from(GROUPS[1]), 20_000)].into(),
             ..settings()
         };
         settings.consumer_times.assignment_interval_ms = 0;
@@ -49,7 +50,7 @@ impl Schedule {
         Self { world, random: Random(seed), next_id: 0 }
     }
 
-    fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         let group = Str::from(GROUPS[self.random.below(GROUPS.len())]);
         match self.random.below(20) {
             0..=2 => self.join_classic(group),
@@ -91,6 +92,10 @@ impl Schedule {
         let member_id = known.get(self.random.below(known.len() + 1)).cloned().unwrap_or_default();
         let mut request = classic_join(&member_id);
         request.group_id = group;
+        if member_id.is_empty() {
+            request.group_instance_id =
+                ["i", "k"].get(self.random.below(4)).map(|id| Str::from(*id));
+        }
         self.world.join(3, request);
     }
 
@@ -198,7 +203,7 @@ impl Schedule {
     }
 
     /// Compacts the log up to a random record, as Kafka does. The coordinator has read some of the records before that.
-    fn check_compaction(&mut self) {
+    pub(crate) fn load_compacted(&mut self) -> Shard {
         let log = &self.world.log;
         let outcomes: Vec<Option<bool>> = (0..log.len()).map(|at| self.is_committed(at)).collect();
         // Records of open transactions, and all after them, stay as they are.
@@ -225,11 +230,12 @@ impl Schedule {
         );
         assert_eq!(loaded.hard().consumer_groups(), self.world.shard.hard().consumer_groups());
         assert_eq!(loaded.hard().offsets(), self.world.shard.hard().offsets());
+        loaded
     }
 }
 
 /// Classic groups. One that has neither a record nor offsets is only a trace of deleted offsets.
-fn visible(hard: &Hard) -> BTreeMap<&Str, &GroupMetadata> {
+pub(crate) fn visible(hard: &Hard) -> BTreeMap<&Str, &GroupMetadata> {
     let has_offsets = |group: &Str| {
         hard.offsets().committed().of_group(group).is_some()
             || hard.offsets().has_open_transactions(group)
@@ -247,7 +253,7 @@ fn every_compaction_of_a_log_gives_the_same_state() {
             schedule.step();
         }
         for _ in 0..COMPACTIONS {
-            schedule.check_compaction();
+            schedule.load_compacted();
         }
     }
 }

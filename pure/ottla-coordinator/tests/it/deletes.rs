@@ -1,7 +1,7 @@
 //! OffsetDelete, DeleteGroups, deleted topics, ListGroups and DescribeGroups.
 
 use ottla_coordinator::group::classic::GroupState;
-use ottla_coordinator::{GroupReply, ShardCommand};
+use ottla_coordinator::{CoordinatorMachine, GroupReply, ShardCommand};
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -207,7 +207,7 @@ fn a_failed_clean_up_does_not_disturb_members() {
     let decision = world.shard.handle(&mut world.soft, world.now, command);
     assert_eq!((decision.records.len(), decision.separable), (1, true));
     let error = ErrorCode::UnknownServerError;
-    world.handle(ShardCommand::Revert { groups: decision.groups, error });
+    world.shard.revert(&mut world.soft, world.now, decision.undo, error);
     assert!(world.answer(waiting).is_none(), "the JoinGroup still waits");
     let first = world.join(3, join_request(&ids[0], None));
     assert_eq!(world.joined(first).unwrap().generation_id, generation + 1);
@@ -228,7 +228,7 @@ fn a_partly_deleted_group_can_be_deleted_again() {
     assert_eq!((decision.records.len(), decision.separable), (3, true));
     world.shard.replay(9, -1, &decision.records[0]).unwrap();
     let error = ErrorCode::UnknownServerError;
-    world.handle(ShardCommand::Revert { groups: decision.groups, error });
+    world.shard.revert(&mut world.soft, world.now, decision.undo, error);
     assert_eq!(world.state(), Some(GroupState::Empty));
     assert_eq!(delete_group(&mut world), ErrorCode::None);
     assert_eq!(world.state(), None);

@@ -2,7 +2,7 @@
 //! list of such bugs.
 
 use ottla_coordinator::group::classic::GroupState;
-use ottla_coordinator::{GroupSettings, Shard, ShardCommand};
+use ottla_coordinator::{CoordinatorMachine, GroupSettings, Shard, ShardCommand};
 use ottla_protocol::messages::LeaveGroupRequest;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::{ErrorCode, Str};
@@ -70,8 +70,7 @@ fn fail_append(world: &mut World, command: ShardCommand) {
     let before = world.shard.hard().clone();
     let decision = world.shard.handle(&mut world.soft, world.now, command);
     assert!(!decision.records.is_empty(), "the command writes records");
-    let revert = ShardCommand::Revert { groups: decision.groups, error: ErrorCode::NotCoordinator };
-    world.handle(revert);
+    world.shard.revert(&mut world.soft, world.now, decision.undo, ErrorCode::NotCoordinator);
     assert_eq!(*world.shard.hard(), before);
     let mut replayed = Shard::new(settings());
     for (offset, record) in world.log.iter().enumerate() {

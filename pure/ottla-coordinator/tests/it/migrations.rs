@@ -5,6 +5,7 @@ use ottla_coordinator::group::classic::GroupState;
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use ottla_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, JoinGroupRequest,
+    consumer_protocol_subscription,
 };
 use ottla_protocol::{Encoder, ErrorCode, Message, Str};
 
@@ -26,6 +27,19 @@ pub(crate) fn classic_join(member_id: &str) -> JoinGroupRequest {
     request
 }
 
+/// The subscription of a member that has these partitions of topic `t`.
+pub(crate) fn owning(partitions: &[i32]) -> Bytes {
+    let (topic, partitions) = (Str::from("t"), partitions.to_vec());
+    embedded(&ConsumerProtocolSubscription {
+        topics: vec![topic.clone()],
+        owned_partitions: vec![consumer_protocol_subscription::TopicPartition {
+            topic,
+            partitions,
+        }],
+        ..Default::default()
+    })
+}
+
 /// An assignment of partitions of topic `t`.
 pub(crate) fn share(partitions: &[i32]) -> Bytes {
     let topic = TopicPartition { topic: Str::from("t"), partitions: partitions.to_vec() };
@@ -34,7 +48,7 @@ pub(crate) fn share(partitions: &[i32]) -> Bytes {
 }
 
 /// A stable classic group with one member for each share. Returns its generation and the ids.
-fn classic_group(world: &mut World, shares: &[&[i32]]) -> (i32, Vec<Str>) {
+pub(crate) fn classic_group(world: &mut World, shares: &[&[i32]]) -> (i32, Vec<Str>) {
     let mut joins: Vec<_> = shares.iter().map(|_| world.join(3, classic_join(""))).collect();
     if shares.len() > 1 {
         // The second member makes the first one join again.

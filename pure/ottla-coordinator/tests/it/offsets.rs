@@ -90,7 +90,8 @@ pub(crate) fn fetch(
     });
     let group =
         OffsetFetchRequestGroup { group_id: Str::from(GROUP), topics, ..Default::default() };
-    world.handle(ShardCommand::OffsetFetch { token, require_stable: true, group });
+    let image = world.image.clone();
+    world.handle(ShardCommand::OffsetFetch { token, image, require_stable: true, group });
     let Some(GroupReply::OffsetFetch(response)) = world.answer(token) else { panic!() };
     let topics = response.topics.iter();
     topics
@@ -241,7 +242,7 @@ fn offsets_outlive_members_by_the_retention() {
 #[test]
 fn offsets_of_consumer_groups_outlive_members_by_the_retention() {
     let mut world = short_retention();
-    world.create_topic(1, "t", 4);
+    world.create_topic(u128::from_be_bytes(TOPIC_ID.0), "t", 4);
     let joined = world.beat(consumer_groups::join("a"));
     commit(&mut world, 9, commit_request("a", joined.member_epoch, 1));
     for _ in 0..(2 * DAY_MS / 40_000) {
@@ -279,11 +280,34 @@ fn a_client_can_set_the_retention() {
     let mut request = commit_request("", -1, 1);
     request.retention_time_ms = 3 * DAY_MS;
     commit(&mut world, 2, request);
-    assert_eq!(world.log[0].value.as_ref().unwrap()[..2], [0, 1], "version 1 has the expiry time");
     world.restart();
     world.advance(3 * DAY_MS - 600_000);
     assert_eq!(fetch(&mut world, None).len(), 1);
     world.advance(1_200_000);
+    assert_eq!(fetch(&mut world, None), []);
+}
+
+/// Goal: a new topic inherits no offset of the deleted topic of its name, even before the tombstones are written: not
+/// one with a retention time, and not one of a transaction that was open.
+#[test]
+fn a_new_topic_inherits_no_offsets() {
+    let mut world = World::new(settings());
+    commit(
+        &mut world,
+        2,
+        OffsetCommitRequest { retention_time_ms: DAY_MS, ..commit_request("", -1, 7) },
+    );
+    let mut open = commit_request("", -1, 7);
+    open.topics[0].name = Str::from("u");
+    commit_in_transaction(&mut world, 1, open);
+    world.restart();
+    let topics: Vec<_> = world.shard.hard().offsets().topics().collect();
+    assert_eq!(topics, [(Str::from("t"), TOPIC_ID), (Str::from("u"), TOPIC_ID)]);
+
+    world.end_transaction(1, true);
+    assert_eq!(fetch(&mut world, None).len(), 2);
+    world.create_topic(1, "t", 1);
+    world.create_topic(2, "u", 1);
     assert_eq!(fetch(&mut world, None), []);
 }
 

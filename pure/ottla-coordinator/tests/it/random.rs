@@ -1,6 +1,7 @@
 //! Random numbers for schedules.
 
 /// A small random number generator. The same seed gives the same schedule.
+#[derive(Clone)]
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {

@@ -8,7 +8,7 @@ use crate::world::{
 };
 
 /// A stable group of static members `a` (the leader) and `b`.
-fn group(world: &mut World) -> (i32, Str, Str) {
+pub(crate) fn group(world: &mut World) -> (i32, Str, Str) {
     let token = world.join(5, join_request("", Some("a")));
     let a = world.joined(token).unwrap().member_id;
     let second = world.join(5, join_request("", Some("b")));

@@ -2,7 +2,7 @@
 
 use ottla_coordinator::machine::CoordinatorMachine;
 use ottla_coordinator::{
-    CoordinatorRecord, Decision, DueMarkers, Now, RequestToken, Transaction, TransactionCommand,
+    CoordinatorRecord, DecisionOf, DueMarkers, Now, RequestToken, Transaction, TransactionCommand,
     TransactionPartitions, TransactionReply, TransactionSettings, TransactionShard,
     TransactionState, TransactionalProducer,
 };
@@ -24,6 +24,8 @@ pub(crate) struct TransactionWorld {
     log: Vec<CoordinatorRecord>,
     pub(crate) due: Vec<DueMarkers>,
     next_producer_id: i64,
+    /// Records with this key cannot be written.
+    rejected_key: Option<bytes::Bytes>,
 }
 
 impl TransactionWorld {
@@ -35,6 +37,7 @@ impl TransactionWorld {
             log: Vec::new(),
             due: Vec::new(),
             next_producer_id: 100,
+            rejected_key: None,
         };
         let decision = world.shard.begin(&mut world.soft, world.now);
         world.apply(decision);
@@ -73,10 +76,7 @@ impl TransactionWorld {
         self.apply(decision);
     }
 
-    fn apply(
-        &mut self,
-        decision: Decision<TransactionReply, DueMarkers>,
-    ) -> Option<TransactionReply> {
+    fn apply(&mut self, decision: DecisionOf<TransactionShard>) -> Option<TransactionReply> {
         for record in decision.records {
             self.shard.apply(self.log.len() as i64, -1, &record).unwrap();
             self.log.push(record);
@@ -87,8 +87,26 @@ impl TransactionWorld {
     }
 
     pub(crate) fn run(&mut self, command: TransactionCommand) -> Option<TransactionReply> {
-        let decision = self.shard.decide(&mut self.soft, self.now, command);
+        self.check_failed_write(&command);
+        let mut decision = self.shard.decide(&mut self.soft, self.now, command);
+        if decision.records.iter().any(|record| Some(&record.key) == self.rejected_key.as_ref()) {
+            let error = ErrorCode::UnknownServerError;
+            decision = self.shard.revert(&mut self.soft, self.now, decision.undo, error);
+        }
         self.apply(decision)
+    }
+
+    /// Every request of every test also shows that a failure of its write would leave no trace.
+    fn check_failed_write(&self, command: &TransactionCommand) {
+        let mut soft = self.soft.clone();
+        let decision = self.shard.decide(&mut soft, self.now, command.clone());
+        if !decision.records.is_empty() && !matches!(command, TransactionCommand::Timeout) {
+            let error = ErrorCode::CoordinatorNotAvailable;
+            let reverted = self.shard.revert(&mut soft, self.now, decision.undo, error);
+            assert_eq!(soft, self.soft, "{command:?}");
+            let repeats_markers = matches!(command, TransactionCommand::MarkersWritten { .. });
+            assert_eq!(reverted.effects.len(), usize::from(repeats_markers));
+        }
     }
 
     /// Repeats the command with a new producer id if the shard needs one.
@@ -167,7 +185,7 @@ impl TransactionWorld {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms;
         while TransactionShard::deadline(&self.soft).is_some_and(|at| at <= self.now.mono_ms) {
-            self.run(TransactionShard::timeout());
+            self.run(TransactionShard::timeout(Default::default()));
         }
     }
 
@@ -347,6 +365,73 @@ fn an_overdue_transaction_is_aborted() {
         assert_eq!(late, Err(expected));
         assert_eq!(world.add(producer, version), ErrorCode::ProducerFenced);
     }
+}
+
+/// Goal: after a timeout, or an abort that its own InitProducerId has caused, a producer continues with a new epoch. It
+/// never gets the last one.
+#[test]
+fn a_producer_continues_after_its_transaction_was_aborted() {
+    for (version, times_out, is_last) in [
+        (KEEPS, true, false),
+        (KEEPS, false, false),
+        (BUMPS, true, false),
+        (BUMPS, false, false),
+        (KEEPS, true, true),
+    ] {
+        let mut world = TransactionWorld::new();
+        let mut producer = world.init(None).unwrap();
+        if is_last {
+            (world, producer) = with_last_epoch();
+        }
+        assert_eq!(world.add(producer, version), ErrorCode::None);
+        match times_out {
+            true => world.advance(2 * i64::from(TIMEOUT_MS)),
+            false => assert_eq!(world.init(Some(producer)), Err(ErrorCode::ConcurrentTransactions)),
+        }
+        world.write_markers();
+        if version == BUMPS {
+            world.restart();
+        }
+        let continued = world.init(Some(producer)).unwrap();
+        let new_id = TransactionalProducer { id: producer.id + 1, epoch: 0 };
+        assert_eq!(continued, if is_last { new_id } else { next(producer) });
+        assert_eq!(world.init(Some(producer)), Ok(continued), "the answer was lost");
+        assert_eq!(world.add(continued, version), ErrorCode::None);
+    }
+}
+
+/// Goal: an abort that cannot be written holds up no other, and is repeated.
+#[test]
+fn an_abort_that_fails_holds_up_no_other() {
+    let mut world = TransactionWorld::new();
+    for (producer_id, id) in (1..).zip(["a", "b", "c"].map(Str::from)) {
+        let (token, producer) =
+            (RequestToken(0), TransactionalProducer { id: producer_id, epoch: 0 });
+        world.run(TransactionCommand::InitProducerId {
+            token,
+            id: id.clone(),
+            timeout_ms: TIMEOUT_MS,
+            current: None,
+            fresh_producer_id: Some(producer_id),
+        });
+        let partitions = TransactionPartitions::from([(Str::from("topic"), vec![0])]);
+        world.run(TransactionCommand::AddPartitions {
+            token,
+            id,
+            producer,
+            partitions,
+            client_version: KEEPS,
+        });
+    }
+    let aborted = |world: &TransactionWorld| {
+        world.due.iter().map(|due| due.id.to_string()).collect::<Vec<_>>()
+    };
+    world.rejected_key = Some(world.log[2].key.clone());
+    world.advance(2 * i64::from(TIMEOUT_MS));
+    assert_eq!(aborted(&world), ["c", "a"]);
+    world.rejected_key = None;
+    world.advance(10_000);
+    assert_eq!(aborted(&world), ["c", "a", "b"]);
 }
 
 /// Goal: a wall clock that was ahead when the transaction began does not keep it open, and one that jumps does not end

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::{
-    CoordinatorRecord, GroupClient, GroupDecision, GroupReply, GroupSettings, GroupSoftState,
-    GroupToken, MemberHeartbeat, Now, Shard, ShardCommand,
+    CoordinatorMachine, CoordinatorRecord, GroupClient, GroupDecision, GroupReply, GroupSettings,
+    GroupSoftState, GroupToken, MemberHeartbeat, Now, Shard, ShardCommand,
 };
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::MetadataImage;
@@ -20,10 +20,13 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use crate::failed_writes;
+
 pub(crate) const GROUP: &str = "g";
 pub(crate) const SESSION_MS: i32 = 10_000;
 pub(crate) const REBALANCE_MS: i32 = 30_000;
 
+#[derive(Clone)]
 pub(crate) struct World {
     pub(crate) shard: Shard,
     pub(crate) soft: GroupSoftState,
@@ -33,7 +36,9 @@ pub(crate) struct World {
     pub(crate) producers: Vec<i64>,
     pub(crate) markers: Vec<Marker>,
     pub(crate) image: Arc<MetadataImage>,
-    settings: GroupSettings,
+    /// A decision with more bytes cannot be written.
+    pub(crate) batch_bytes_max: usize,
+    pub(crate) settings: GroupSettings,
     answers: BTreeMap<GroupToken, GroupReply>,
     next_token: u64,
 }
@@ -61,6 +66,7 @@ impl World {
             producers: Vec::new(),
             markers: Vec::new(),
             image: Arc::default(),
+            batch_bytes_max: usize::MAX,
             settings,
             answers: BTreeMap::new(),
             next_token: 0,
@@ -76,7 +82,11 @@ impl World {
 
     /// Restores the shard from its log.
     pub(crate) fn restart(&mut self) {
-        self.shard = self.replayed(|_| true);
+        self.restart_with(self.replayed(|_| true));
+    }
+
+    pub(crate) fn restart_with(&mut self, loaded: Shard) {
+        self.shard = loaded;
         self.soft = GroupSoftState::default();
         self.start();
     }
@@ -109,9 +119,20 @@ impl World {
 
     /// Handles one command, then all timers that are due.
     pub(crate) fn handle(&mut self, command: ShardCommand) {
-        let decision = self.shard.handle(&mut self.soft, self.now, command);
-        self.apply(decision);
+        self.run(command);
         self.fire_due();
+    }
+
+    /// Every command of every test also shows that a failure of its write would leave no trace.
+    fn run(&mut self, command: ShardCommand) {
+        failed_writes::check(&self.shard, &self.soft, self.now, &command);
+        let mut decision = self.shard.handle(&mut self.soft, self.now, command);
+        let size = |r: &CoordinatorRecord| r.key.len() + r.value.as_ref().map_or(0, Bytes::len);
+        while decision.records.iter().map(size).sum::<usize>() > self.batch_bytes_max {
+            let error = ErrorCode::UnknownServerError;
+            decision = self.shard.revert(&mut self.soft, self.now, decision.undo, error);
+        }
+        self.apply(decision);
     }
 
     fn apply(&mut self, decision: GroupDecision) {
@@ -149,8 +170,7 @@ impl World {
 
     fn fire_due(&mut self) {
         while self.soft.deadline().is_some_and(|deadline| deadline <= self.now.mono_ms) {
-            let decision = self.shard.handle(&mut self.soft, self.now, ShardCommand::Timeout);
-            self.apply(decision);
+            self.run(ShardCommand::Timeout { image: Arc::clone(&self.image) });
         }
     }
 
@@ -190,6 +210,10 @@ impl World {
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
         let token = self.token();
+        let mut times = self.settings.consumer_times;
+        if let Some(own_ms) = self.settings.own_session_timeouts_ms.get(&request.group_id) {
+            times.session_timeout_ms = *own_ms;
+        }
         self.handle(ShardCommand::ConsumerGroupHeartbeat {
             token,
             image: Arc::clone(&self.image),
@@ -197,7 +221,7 @@ impl World {
                 version: 1,
                 client: client(),
                 new_member_id: Str::from(format!("new-{}", token.0)),
-                times: self.settings.consumer_times,
+                times,
                 requester: None,
                 request,
             },

@@ -11,6 +11,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
 use super::operations;
+use super::repeats::RepeatedNames;
 use crate::node::Node;
 
 pub(crate) async fn handle<E: Env>(
@@ -19,7 +20,13 @@ pub(crate) async fn handle<E: Env>(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
+    let mut names = RepeatedNames::default();
     for group in request.group_ids {
+        if let Err(error) = names.admit(&group) {
+            let error_code = error.code();
+            groups.push(DescribedGroup { group_id: group, error_code, ..Default::default() });
+            continue;
+        }
         let mut described = describe(node, group).await;
         if request.include_authorized_operations && described.error_code == ErrorCode::None.code() {
             described.authorized_operations = operations::GROUP;

@@ -12,6 +12,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
 use super::operations;
+use super::repeats::RepeatedNames;
 use crate::node::Node;
 
 pub(crate) async fn handle<E: Env>(
@@ -20,7 +21,13 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
+    let mut names = RepeatedNames::default();
     for group in request.groups {
+        if let Err(error) = names.admit(&group) {
+            let error_code = error.code();
+            groups.push(DescribedGroup { group_id: group, error_code, ..Default::default() });
+            continue;
+        }
         let mut described = describe(node, context.version, group).await;
         if request.include_authorized_operations && described.error_code == ErrorCode::None.code() {
             described.authorized_operations = operations::GROUP;

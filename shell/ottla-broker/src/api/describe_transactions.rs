@@ -9,6 +9,7 @@ use ottla_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
+use super::repeats::RepeatedNames;
 use crate::node::Node;
 
 pub(crate) async fn handle<E: Env>(
@@ -17,8 +18,12 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
+    let mut names = RepeatedNames::default();
     for id in request.transactional_ids {
-        let described = describe(node, &id).await;
+        let described = match names.admit(&id) {
+            Ok(()) => describe(node, &id).await,
+            Err(error) => Err(error),
+        };
         transaction_states.push(described.unwrap_or_else(|error| TransactionState {
             error_code: error.code(),
             transactional_id: id,

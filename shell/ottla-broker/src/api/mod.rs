@@ -9,6 +9,7 @@ pub(crate) mod nodes;
 mod operations;
 mod view;
 mod named_topic;
+mod repeats;
 mod audited;
 mod access;
 mod mutations;

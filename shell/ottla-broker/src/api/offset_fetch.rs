@@ -23,6 +23,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
 use super::access::RequestAccess;
 use super::context::RequestContext;
+use super::repeats::RepeatedNames;
 use crate::node::Node;
 
 /// First version whose answers have an error for the whole request.
@@ -42,8 +43,12 @@ pub(crate) async fn handle<E: Env>(
     let require_stable = request.require_stable;
     if context.version >= BATCHED_VERSION {
         let mut groups = Vec::with_capacity(request.groups.len());
+        let mut names = RepeatedNames::default();
         for group in request.groups {
-            groups.push(fetch(node, access, context.version, require_stable, group).await);
+            groups.push(match names.admit(&group.group_id) {
+                Ok(()) => fetch(node, access, context.version, require_stable, group).await,
+                Err(error) => failed(group.group_id, error),
+            });
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }
@@ -82,7 +87,12 @@ async fn fetch<E: Env>(
         Some(topics) => complete(&image, by_id, topics),
         None => Vec::new(),
     };
-    let command = |token| ShardCommand::OffsetFetch { token, require_stable, group };
+    let command = |token| ShardCommand::OffsetFetch {
+        token,
+        image: Arc::clone(&image),
+        require_stable,
+        group,
+    };
     let mut answer = match node.groups.ask(&group_id, command).await {
         Ok(GroupReply::OffsetFetch(answer)) => answer,
         Ok(_) => return failed(group_id, ErrorCode::UnknownServerError),

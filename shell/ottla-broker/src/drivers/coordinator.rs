@@ -11,6 +11,8 @@ use ottla_config::BrokerConfig;
 use ottla_coordinator::{CoordinatorMachine, RequestToken};
 use ottla_env::{Env, Task};
 use ottla_metadata::controller::NewInternalTopic;
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Str};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -74,8 +76,13 @@ pub(crate) trait CoordinatedTopic: Send + Sync + Sized + 'static {
 
     fn settings(
         config: &BrokerConfig,
-        live_brokers: usize,
+        image: &MetadataImage,
     ) -> <Self::Machine as CoordinatorMachine>::Settings;
+
+    /// Codec of the batches.
+    fn compression(_config: &BrokerConfig) -> Compression {
+        Compression::None
+    }
 
     /// Time limit for a reply's records to be committed.
     fn commit_limit(config: &BrokerConfig) -> Duration;
@@ -117,7 +124,7 @@ pub(crate) struct CoordinatorDriver<E: Env, K: CoordinatedTopic> {
     timer: Notify,
     /// Time at which the timer task wakes, in monotonic milliseconds.
     sleeps_until: AtomicI64,
-    /// For the warning that the topic cannot be created.
+    /// For warnings about the topic: it cannot be created, or has a harmful setting.
     topic_warning: WarningPause,
     /// Takes the work that follows a commit.
     effects: mpsc::UnboundedSender<EffectOf<E, K>>,

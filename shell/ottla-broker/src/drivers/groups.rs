@@ -8,8 +8,10 @@ use ottla_config::BrokerConfig;
 use ottla_coordinator::{GroupSettings, Shard};
 use ottla_env::{Env, Task};
 use ottla_metadata::controller::NewInternalTopic;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::messages::DescribeGroupsRequest;
+use ottla_protocol::records::Compression;
 
 use crate::drivers::coordinator::{CoordinatedTopic, CoordinatorDriver, LiveShard};
 
@@ -43,8 +45,14 @@ impl CoordinatedTopic for Groups {
         }
     }
 
-    fn settings(config: &BrokerConfig, live_brokers: usize) -> GroupSettings {
-        settings::group_settings(config, live_brokers)
+    fn settings(config: &BrokerConfig, image: &MetadataImage) -> GroupSettings {
+        settings::group_settings(config, image)
+    }
+
+    /// A number that is no codec's stands for none.
+    fn compression(config: &BrokerConfig) -> Compression {
+        let code = u8::try_from(config.group.offsets_topic_compression_codec).ok();
+        code.and_then(|code| Compression::from_code(code).ok()).unwrap_or(Compression::None)
     }
 
     fn commit_limit(config: &BrokerConfig) -> Duration {
@@ -59,7 +67,7 @@ impl CoordinatedTopic for Groups {
     }
 
     async fn loaded<E: Env>(driver: &GroupCoordinator<E>, live: &Arc<LiveShard<E, Shard>>) {
-        deleted_topics::forget_deleted(driver, live).await;
+        deleted_topics::forget_deleted(driver, live, &driver.metadata.image()).await;
     }
 }
 

@@ -7,6 +7,7 @@ use ottla_config::BrokerConfig;
 use ottla_coordinator::{TransactionSettings, TransactionShard};
 use ottla_env::Env;
 use ottla_metadata::controller::NewInternalTopic;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::messages::DescribeTransactionsRequest;
 
@@ -48,7 +49,7 @@ impl CoordinatedTopic for Transactions {
         }
     }
 
-    fn settings(config: &BrokerConfig, _live_brokers: usize) -> TransactionSettings {
+    fn settings(config: &BrokerConfig, _image: &MetadataImage) -> TransactionSettings {
         let transaction = &config.transaction;
         TransactionSettings {
             timeout_max_ms: transaction.max_timeout_ms,

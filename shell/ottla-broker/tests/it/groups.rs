@@ -5,20 +5,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
+use ottla_metadata::image::ResourceType;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::messages::{
-    AlterReplicaLogDirsRequest, DeleteTopicsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-    FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
-    SyncGroupRequest, leave_group_request,
+    AlterReplicaLogDirsRequest, ConsumerGroupHeartbeatRequest, DeleteTopicsRequest,
+    DescribeGroupsRequest, DescribeLogDirsRequest, FindCoordinatorRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+    leave_group_request,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -341,4 +346,95 @@ async fn moved_offsets(place: Place<SimEnv>) {
 #[test]
 fn a_group_survives_a_move_to_another_directory() {
     on_sim(moved_offsets);
+}
+
+/// Goal: a group whose record exceeds `max.message.bytes` gets an error, unless `offsets.topic.compression.codec` makes
+/// it fit. The next coordinator reads the compressed record.
+#[test]
+fn a_codec_makes_a_large_group_fit() {
+    for (codec, expected) in
+        [("0", ErrorCode::UnknownServerError), ("1", ErrorCode::None), ("4", ErrorCode::None)]
+    {
+        on_sim(async |place: Place<SimEnv>| {
+            let settings =
+                [("offsets.topic.compression.codec", codec), ("message.max.bytes", "8000")];
+            let node = place.start(&settings).await;
+            find(&node, 3).await;
+            let mut client = node.connect().await;
+            let mut request = join_request("", None);
+            request.protocols[0].metadata = Bytes::from(vec![0; 20_000]);
+            let joined = client.call(3, &request).await;
+            assert_eq!(
+                client.call(5, &sync_request(&joined, &[])).await.error_code,
+                expected.code()
+            );
+            let is_stored = expected == ErrorCode::None;
+            let live = if is_stored { expected } else { ErrorCode::RebalanceInProgress };
+            assert_eq!(heartbeat(&mut client, &joined).await, live);
+            node.broker.shutdown().await;
+
+            let node = place.start(&settings).await;
+            let loaded = if is_stored { expected } else { ErrorCode::UnknownMemberId };
+            assert_eq!(heartbeat(&mut node.connect().await, &joined).await, loaded);
+            node.broker.shutdown().await;
+        });
+    }
+}
+
+fn consumer_beat(member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group_id: Str::from(GROUP),
+        member_id: Str::from("m"),
+        member_epoch,
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_regex: Some(Str::from("t.*")),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    }
+}
+
+/// Goal: a member gets no error while the topics of its regular expression do not fit into a batch.
+#[test]
+fn a_write_that_a_heartbeat_does_not_need_may_fail() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[("message.max.bytes", "2000")]).await;
+        find(&node, 3).await;
+        let mut client = node.connect().await;
+        let epoch = client.call(1, &consumer_beat(0)).await.member_epoch;
+        for number in 0..10 {
+            node.create_topic(&format!("t{number:0240}"), &[]).await;
+        }
+        for _ in 0..3 {
+            node.env.sleep(Duration::from_secs(11)).await;
+            let answer = client.call(1, &consumer_beat(epoch)).await;
+            assert_eq!((answer.error_code, answer.member_epoch), (0, epoch));
+        }
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_group_keeps_its_own_session_timeout_in_a_restart() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[]).await;
+        find(&node, 3).await;
+        let mut client = node.connect().await;
+        let (name, value) = (Str::from("consumer.session.timeout.ms"), Some(Str::from("60000")));
+        let resource = AlterConfigsResource {
+            resource_type: ResourceType::Group.code(),
+            resource_name: Str::from(GROUP),
+            configs: vec![AlterableConfig { name, value, ..Default::default() }],
+            ..Default::default()
+        };
+        let alter =
+            IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        assert_eq!(client.call(1, &alter).await.responses[0].error_code, 0);
+        let epoch = client.call(1, &consumer_beat(0)).await.member_epoch;
+        node.broker.shutdown().await;
+
+        let node = place.start(&[]).await;
+        node.env.sleep(Duration::from_secs(55)).await;
+        assert_eq!(node.connect().await.call(1, &consumer_beat(epoch)).await.error_code, 0);
+        node.broker.shutdown().await;
+    });
 }

@@ -281,6 +281,7 @@ impl GroupLifeRun {
             OffsetFetchRequestGroup { group_id: GROUP.into(), topics: None, ..Default::default() };
         let token = self.world.ask(|token| ShardCommand::OffsetFetch {
             token,
+            image: Default::default(),
             require_stable: false,
             group,
         });

@@ -32,7 +32,7 @@ impl ClassicGroup {
         self.next_generation(step);
         if self.members.is_empty() {
             let metadata = self.to_metadata();
-            step.append_state(&self.group_id, records::group_metadata(&self.group_id, &metadata));
+            step.append(records::group_metadata(&self.group_id, &metadata));
         } else {
             self.answer_joins(step);
         }

@@ -8,6 +8,7 @@ use super::join;
 use super::state::GroupState;
 use super::sync;
 use crate::group::step::GroupStep;
+use crate::timers::Timer;
 
 impl ClassicGroup {
     /// Removes a member whose session has ended, or a pending member that did not join in time.
@@ -62,6 +63,7 @@ impl ClassicGroup {
             step.timers.cancel(&self.heartbeat_timer(member_id));
         }
         step.timers.cancel(&self.join_timer());
-        step.timers.cancel(&crate::timers::Timer::Sync { group: self.group_id.clone() });
+        step.timers.cancel(&Timer::Sync { group: self.group_id.clone() });
+        step.timers.cancel(&Timer::StaticIds { group: self.group_id.clone() });
     }
 }

@@ -20,6 +20,9 @@ pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// From this version on the response can tell a restarted static leader to keep the assignment (KIP-814).
 pub(super) const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
+/// Limit for the protocols of one member. Clients have a few, and each is compared with all others.
+const PROTOCOLS_MAX: usize = 100;
+
 /// One JoinGroup request.
 pub(crate) struct Join {
     pub(crate) token: GroupToken,
@@ -85,6 +88,9 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
     if !allowed.contains(&request.session_timeout_ms) {
         return join.fail(step, &request.member_id, ErrorCode::InvalidSessionTimeout);
     }
+    if request.protocols.len() > PROTOCOLS_MAX {
+        return join.fail(step, &request.member_id, ErrorCode::InconsistentGroupProtocol);
+    }
     if let Some(mut draft) = GroupDraft::open(hard, &request.group_id) {
         if !draft.is_empty() {
             match classic_requests::join(draft, groups, step, join) {
@@ -101,6 +107,12 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
     }
     let is_new_group = !groups.live.contains_key(&request.group_id)
         && !hard.groups().contains_key(&request.group_id);
+    let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();
+    // Only a new group and a replaced member of a stable one need a record.
+    let writes = |live: &ClassicGroup| is_new_instance && live.state == GroupState::Stable;
+    if groups.live.get(&request.group_id).is_none_or(writes) {
+        groups.save(&request.group_id);
+    }
     if is_new_group {
         if !request.member_id.is_empty() {
             return join.fail(step, &request.member_id, ErrorCode::UnknownMemberId);
@@ -115,8 +127,17 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
         let mut metadata = group.to_metadata();
         (metadata.protocol_type, metadata.protocol, metadata.leader) = (None, None, None);
         metadata.members.clear();
-        step.append_state(&group.group_id, records::group_metadata(&group.group_id, &metadata));
+        step.append(records::group_metadata(&group.group_id, &metadata));
+    } else if is_new_instance && group.state != GroupState::Stable && is_stored(hard, request) {
+        // A step of its own, because the rebalance goes on even if this record cannot be written.
+        step.schedule(Timer::StaticIds { group: group.group_id.clone() }, 0);
     }
+}
+
+/// Whether the group's record has a member with the instance id of the request.
+fn is_stored(hard: &Hard, request: &JoinGroupRequest) -> bool {
+    let mut members = hard.groups().get(&request.group_id).into_iter().flat_map(|g| &g.members);
+    members.any(|member| member.instance_id == request.group_instance_id)
 }
 
 impl ClassicGroup {

@@ -8,6 +8,7 @@ use super::group::ClassicGroup;
 use super::join::{self, Join};
 use super::state::GroupState;
 use crate::command::GroupReply;
+use crate::group::hard::Hard;
 use crate::group::records;
 use crate::group::step::GroupStep;
 
@@ -28,16 +29,31 @@ impl ClassicGroup {
         match self.state {
             GroupState::Stable if self.select_protocol() == self.protocol => {
                 let metadata = self.to_metadata();
-                step.append_state(
-                    &self.group_id,
-                    records::group_metadata(&self.group_id, &metadata),
-                );
+                step.append(records::group_metadata(&self.group_id, &metadata));
                 self.answer_replaced(step, join.version, &new_id, former_leader);
             }
             // In CompletingRebalance the leader may have the former id already, and would assign partitions to a member
             // that does not exist.
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),
             GroupState::PreparingRebalance | GroupState::Empty => self.try_complete_join(step),
+        }
+    }
+
+    /// Writes the group's last record again with the current ids of its static members. The next assignment may be far
+    /// away, and a coordinator that loaded the former ids would fence the running members.
+    pub(crate) fn store_static_ids(&self, hard: &Hard, step: &mut GroupStep) {
+        let Some(stored) = hard.groups().get(&self.group_id) else { return };
+        let mut renamed = stored.clone();
+        for member in &mut renamed.members {
+            let holder = member.instance_id.as_ref().and_then(|id| self.static_members.get(id));
+            let Some(holder) = holder else { continue };
+            if renamed.leader.as_ref() == Some(&member.member_id) {
+                renamed.leader = Some(holder.clone());
+            }
+            member.member_id = holder.clone();
+        }
+        if renamed != *stored {
+            step.append(records::group_metadata(&self.group_id, &renamed));
         }
     }
 

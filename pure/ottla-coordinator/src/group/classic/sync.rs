@@ -80,9 +80,15 @@ impl ClassicGroup {
             member.assignment = share.map(|s| Bytes::copy_from_slice(s)).unwrap_or_default();
         }
         let metadata = self.to_metadata();
-        step.append_state(&self.group_id, records::group_metadata(&self.group_id, &metadata));
+        step.append(records::group_metadata(&self.group_id, &metadata));
         self.transition(step.now, GroupState::Stable);
         self.answer_waiting_syncs(step);
+    }
+
+    /// The leader's assignment could not be stored. As in Kafka, all members join again.
+    pub(crate) fn lose_assignment(&mut self, step: &mut GroupStep, error: ErrorCode) {
+        self.fail_waiting_syncs(step, error);
+        self.prepare_rebalance(step);
     }
 
     fn answer_waiting_syncs(&mut self, step: &mut GroupStep) {

@@ -13,6 +13,15 @@ use crate::assignor::TopicPartitions;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
+/// The changes that a request may cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Advance {
+    /// The group also follows changes of its topics, and gets its next assignment.
+    Group,
+    /// Only the changes that the member needs, because those of the group could not be written.
+    Member,
+}
+
 /// A member before and after its request.
 pub(super) struct MemberUpdate<'a> {
     /// `None` if the member is new.
@@ -22,6 +31,7 @@ pub(super) struct MemberUpdate<'a> {
     pub(super) reported: Option<&'a TopicPartitions>,
     /// Limits the topics that regular expressions match.
     pub(super) requester: Option<&'a Requester>,
+    pub(super) advance: Advance,
 }
 
 impl GroupDraft {
@@ -35,6 +45,9 @@ impl GroupDraft {
         update: &MemberUpdate,
     ) -> Result<ConsumerMember, GroupRefusal> {
         let has_changed = self.store_subscription(step, image, update)?;
+        if update.advance == Advance::Member {
+            groups.postpone_topic_check(&self.group_id, step.now);
+        }
         let (names_due, patterns_due) = groups.begin_topic_check(&self.group_id, image, step.now);
         if patterns_due && update.member.classic.is_none() {
             self.refresh_patterns(image, step.now, update.requester);
@@ -45,7 +58,9 @@ impl GroupDraft {
         if names_due || has_changed {
             self.advance_epoch(image, has_changed);
         }
-        self.assign_if_due(image, step.settings, step.now, interval_ms);
+        if update.advance == Advance::Group || update.before.is_none() {
+            self.assign_if_due(image, step.settings, step.now, interval_ms);
+        }
         Ok(self.reconcile(step, image, update, has_changed))
     }
 

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::advance::MemberUpdate;
+use super::advance::{Advance, MemberUpdate};
 use super::draft::{self, GroupDraft};
 use super::embedded;
 use super::group::ConsumerGroup;
@@ -52,6 +52,7 @@ pub(crate) fn join(
         let error_code = ErrorCode::MemberIdRequired.code();
         return Ok(JoinGroupResponse { member_id, error_code, ..JoinGroupResponse::default() });
     }
+    keep_alive(&draft, step, &member_id);
     let before = if instance_id.is_some() && !is_unknown {
         let known = draft.existing_member(&member_id, instance_id);
         let known = known.map_err(|refusal| refusal.code)?;
@@ -69,6 +70,7 @@ pub(crate) fn join(
         member: &member,
         reported: Some(&reported),
         requester: None,
+        advance: Advance::Group,
     };
     // SyncGroup sends a member back to JoinGroup until it has the newest target, so it cannot wait for one.
     let interval_ms = 0;
@@ -151,7 +153,7 @@ pub(crate) fn sync(
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
     let must_rejoin =
-        draft.group.epoch > member.epoch && member.state != MemberState::UnrevokedPartitions;
+        draft.group.epoch != member.epoch && member.state != MemberState::UnrevokedPartitions;
     if must_rejoin {
         expect_join(draft, step, &member);
         return Err(ErrorCode::RebalanceInProgress);
@@ -177,7 +179,7 @@ pub(crate) fn heartbeat(
         return Err(ErrorCode::IllegalGeneration);
     }
     extend_session(draft, step, &member);
-    let must_rejoin = member.epoch < draft.group.epoch
+    let must_rejoin = member.epoch != draft.group.epoch
         || match member.state {
             MemberState::Stable => false,
             MemberState::UnrevokedPartitions => true,
@@ -236,6 +238,14 @@ fn classic_member(
 ) -> Result<std::sync::Arc<ConsumerMember>, ErrorCode> {
     let member = draft.existing_member(member_id, instance_id).map_err(|refusal| refusal.code)?;
     if member.classic.is_some() { Ok(member) } else { Err(ErrorCode::UnknownMemberId) }
+}
+
+/// Extends the session of a known member, even if its change cannot be written.
+fn keep_alive(draft: &GroupDraft, step: &mut GroupStep, member_id: &Str) {
+    if let Some(known) = draft.group.member(member_id) {
+        extend_session(draft, step, known);
+        step.timers.keep_changes();
+    }
 }
 
 fn extend_session(draft: &GroupDraft, step: &mut GroupStep, member: &ConsumerMember) {

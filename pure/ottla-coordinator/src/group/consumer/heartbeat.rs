@@ -7,7 +7,7 @@ use ottla_protocol::messages::consumer_group_heartbeat_response::{
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::advance::MemberUpdate;
+use super::advance::{Advance, MemberUpdate};
 use super::draft::{self, GroupDraft, GroupRefusal, refuse};
 use super::leave;
 use super::member::{AWAY_EPOCH, ConsumerMember, without_epochs};
@@ -26,11 +26,12 @@ pub(crate) fn heartbeat(
     step: &mut GroupStep,
     image: &MetadataImage,
     beat: &MemberHeartbeat,
+    advance: Advance,
 ) -> ConsumerGroupHeartbeatResponse {
     let checked = check_request(beat.version, &beat.request, &step.settings.consumer_assignors);
     let handled = checked.and_then(|()| match beat.request.member_epoch {
         -1 | AWAY_EPOCH => leave::leave(groups, hard, step, image, &beat.request),
-        _ => stay(groups, hard, step, image, beat),
+        _ => stay(groups, hard, step, image, beat, advance),
     });
     handled.unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
         error_code: refusal.code.code(),
@@ -45,6 +46,7 @@ fn stay(
     step: &mut GroupStep,
     image: &MetadataImage,
     beat: &MemberHeartbeat,
+    advance: Advance,
 ) -> Result<ConsumerGroupHeartbeatResponse, GroupRefusal> {
     let MemberHeartbeat { times, request, .. } = beat;
     let joins = request.member_epoch == 0;
@@ -62,6 +64,13 @@ fn stay(
         check_epoch(&known, request)?;
         Some(ConsumerMember::clone(&known))
     };
+    let session_ms = times.session_timeout_ms;
+    let stored = hard.consumer_groups().get(&request.group_id);
+    if stored.is_some_and(|group| group.member(&member_id).is_some()) {
+        // The member is alive, even if its change cannot be written.
+        draft::wait(step, &draft.group_id, &member_id, MemberWait::Session, session_ms);
+        step.timers.keep_changes();
+    }
 
     let member = updated(before.as_ref(), member_id, beat);
     let reported = request.topic_partitions.as_ref().map(|topics| {
@@ -73,9 +82,9 @@ fn stay(
         member: &member,
         reported: reported.as_ref(),
         requester: beat.requester.as_deref(),
+        advance,
     };
     let next = draft.advance(groups, step, image, times.assignment_interval_ms, &update)?;
-    let session_ms = times.session_timeout_ms;
     draft::wait(step, &draft.group_id, &next.member_id, MemberWait::Session, session_ms);
     draft.finish(groups, step);
 
@@ -93,13 +102,14 @@ fn stay(
     })
 }
 
-/// Starts the timers of all members of a group that was loaded, or whose last change was reverted.
+/// Starts the timers of all members of a group that was loaded.
 pub(crate) fn expect_all(hard: &Hard, step: &mut GroupStep, group_id: &Str) {
     let Some(group) = hard.consumer_groups().get(group_id) else { return };
+    let own_ms = step.settings.own_session_timeouts_ms.get(group_id).copied();
     for member in group.members() {
         let session_ms = match &member.classic {
             Some(classic) => classic.session_timeout_ms,
-            None => step.settings.consumer_times.session_timeout_ms,
+            None => own_ms.unwrap_or(step.settings.consumer_times.session_timeout_ms),
         };
         draft::wait(step, group_id, &member.member_id, MemberWait::Session, session_ms);
         draft::limit_revocation(step, group_id, member);

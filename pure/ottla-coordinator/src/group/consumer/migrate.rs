@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::{ErrorCode, Str};
 
@@ -52,12 +53,13 @@ pub(super) fn open(
         let message = format!("Group {group_id} is not a consumer group.");
         return refuse(ErrorCode::GroupIdNotFound, message);
     }
-    upgrade(new, classic, step.settings, image)
+    upgrade(new, classic, hard.groups().get(group_id), step.settings, image)
 }
 
 fn upgrade(
     mut draft: GroupDraft,
     classic: &ClassicGroup,
+    stored: Option<&GroupMetadata>,
     settings: &GroupSettings,
     image: &MetadataImage,
 ) -> Result<GroupDraft, GroupRefusal> {
@@ -87,7 +89,7 @@ fn upgrade(
     let epoch = classic.generation();
     let mut members = Vec::new();
     for member in classic.members() {
-        match upgraded(classic, member, image) {
+        match upgraded(classic, member, last_assignment(member, stored), image) {
             Some(member) => members.push(member),
             None => return cannot("the embedded consumer protocol is malformed"),
         }
@@ -112,16 +114,26 @@ fn upgrade(
     Ok(draft)
 }
 
+/// The partitions that the member may still have. A rebalance that starts over drops the assignments in memory, but a
+/// cooperative consumer keeps its partitions.
+fn last_assignment<'a>(member: &'a ClassicMember, stored: Option<&'a GroupMetadata>) -> &'a Bytes {
+    let dropped = stored.filter(|_| member.assignment.is_empty());
+    let mut known = dropped.into_iter().flat_map(|stored| &stored.members);
+    let known = known.find(|known| known.member_id == member.member_id);
+    known.map_or(&member.assignment, |known| &known.assignment)
+}
+
 /// The member with its current partitions; `None` if its metadata or its assignment cannot be read.
 fn upgraded(
     classic: &ClassicGroup,
     member: &ClassicMember,
+    assignment: &Bytes,
     image: &MetadataImage,
 ) -> Option<ConsumerMember> {
     let epoch = classic.generation();
     let protocol = classic.protocol.clone().or_else(|| classic.select_protocol())?;
     let subscription = embedded::subscription(&member.metadata(&protocol))?;
-    let assigned = embedded::assignment(&member.assignment, image)?;
+    let assigned = embedded::assignment(assignment, image)?;
     Some(ConsumerMember {
         member_id: member.member_id.clone(),
         instance_id: member.instance_id.clone(),
@@ -161,6 +173,11 @@ pub(super) fn downgrade(
     let group = Arc::clone(&draft.group);
     let members = group.members().filter_map(|member| {
         let support = member.classic.as_ref()?;
+        // The member owns a partition until it has given it up. An upgrade must not take it for a free one.
+        let mut owner = ConsumerMember::clone(member);
+        for (topic, partitions) in &member.revoking {
+            owner.assigned.entry(*topic).or_default().extend(partitions);
+        }
         Some(ClassicMember {
             member_id: member.member_id.clone(),
             instance_id: member.instance_id.clone(),
@@ -170,7 +187,7 @@ pub(super) fn downgrade(
             session_timeout_ms: support.session_timeout_ms,
             protocol_type: Str::from(embedded::PROTOCOL_TYPE),
             protocols: support.protocols.clone(),
-            assignment: embedded::encode_assignment(member, image),
+            assignment: embedded::encode_assignment(&owner, image),
             waiting_join: None,
             waiting_sync: None,
             is_new: false,
@@ -191,6 +208,7 @@ pub(super) fn downgrade(
         classic.extend_session(step, &member.member_id);
     }
     classic.prepare_rebalance(step);
+    groups.save(&group_id);
     groups.live.insert(group_id, classic);
 }
 
@@ -198,6 +216,7 @@ impl GroupDraft {
     /// Hands the records to the decision. If the group was a classic one, its members are told to join again.
     pub(crate) fn finish(self, groups: &mut LiveGroups, step: &mut GroupStep) {
         if self.replaces_classic {
+            groups.save(&self.group_id);
             if let Some(mut classic) = groups.live.remove(&self.group_id) {
                 classic.fail_all(step, ErrorCode::RebalanceInProgress);
             }
@@ -213,7 +232,7 @@ impl GroupDraft {
             groups.forget_topic_check(&self.group_id);
         }
         for record in self.records {
-            step.append_state(&self.group_id, record);
+            step.append(record);
         }
     }
 }

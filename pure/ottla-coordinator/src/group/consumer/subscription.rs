@@ -81,7 +81,13 @@ impl GroupDraft {
     pub(super) fn advance_epoch(&mut self, image: &MetadataImage, must: bool) {
         let metadata_hash = self.metadata_hash(image);
         if must || metadata_hash != self.group.metadata_hash {
-            let epoch = self.group.epoch.max(NEW_GROUP_EPOCH).saturating_add(1);
+            let next = self.group.epoch.max(NEW_GROUP_EPOCH).checked_add(1);
+            // After the last epoch the group counts as a new one does. Members follow any epoch that differs from theirs.
+            let epoch = next.unwrap_or(NEW_GROUP_EPOCH + 1);
+            if next.is_none() {
+                let time_ms = self.group.assignment_time_ms;
+                self.put(ConsumerChange::AssignmentEpoch { epoch: NEW_GROUP_EPOCH, time_ms });
+            }
             self.put(ConsumerChange::Epoch { epoch, metadata_hash });
         }
     }

@@ -24,6 +24,8 @@ const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
 const TRANSACTION_GROUP_ID_NOT_FOUND_VERSION: i16 = 6;
 /// The request has no retention time: `offsets.retention.minutes` applies.
 const DEFAULT_RETENTION: i64 = -1;
+/// Limit for the names in the records of one commit. The request has each name once, but each record repeats it.
+const NAMES_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) fn commit(
     groups: &mut LiveGroups,
@@ -85,7 +87,7 @@ fn append_and_reply(
             ..Default::default()
         }
     };
-    let topics = match valid {
+    let topics = match valid.and_then(|()| check_size(request)) {
         Err(error) => request.topics.iter().map(|t| answer(t, &|_| error)).collect(),
         Ok(()) => {
             let limit = step.settings.offset_metadata_max;
@@ -125,6 +127,15 @@ fn validate(
         group.extend_session(step, &request.member_id);
     }
     Ok(())
+}
+
+/// Rejects a commit before its records are built, if they would be far larger than the request.
+fn check_size(request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    let names = |topic: &OffsetCommitRequestTopic| {
+        (request.group_id.len() + topic.name.len()).saturating_mul(topic.partitions.len())
+    };
+    let bytes = request.topics.iter().map(names).fold(0, usize::saturating_add);
+    if bytes > NAMES_BYTES_MAX { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
 }
 
 fn append_commits(step: &mut GroupStep, request: &OffsetCommitRequest) {

@@ -42,6 +42,8 @@ fn delete_unsubscribed(
     request: &OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     step.decision.separable = true;
+    // A partition that is named many times gets one tombstone.
+    let mut deleted = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let subscribed = is_subscribed(&topic.name);
@@ -49,7 +51,10 @@ fn delete_unsubscribed(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            if !subscribed && has_offset(hard, &request.group_id, &topic.name, index) {
+            if !subscribed
+                && has_offset(hard, &request.group_id, &topic.name, index)
+                && deleted.insert((&topic.name, index))
+            {
                 let record = records::offset_tombstone(&request.group_id, &topic.name, index);
                 step.append(record);
             }

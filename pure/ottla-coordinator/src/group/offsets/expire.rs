@@ -30,7 +30,6 @@ pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep)
         };
         if expire_group(group, hard, step) && group.is_idle() {
             step.append(records::group_tombstone(id));
-            groups.live.remove(id);
         }
     }
     for (id, group) in hard.consumer_groups() {

@@ -1,5 +1,8 @@
 //! OffsetFetch: the committed offsets of one group. A group that does not exist has none.
 
+use std::collections::BTreeSet;
+
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::{
@@ -12,11 +15,14 @@ use crate::group::hard::Hard;
 
 /// Returned if no offset was committed.
 const INVALID_OFFSET: i64 = -1;
+/// A partition with longer metadata is answered once, however often a request names it.
+const REPEATED_METADATA_MAX: usize = 64;
 
 /// Response for the requested partitions, or for all partitions with an offset. With `require_stable`, an offset that
 /// an open transaction may replace is an error.
 pub(crate) fn fetch(
     hard: &Hard,
+    image: &MetadataImage,
     require_stable: bool,
     request: &OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
@@ -27,7 +33,12 @@ pub(crate) fn fetch(
         return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
     }
     let committed = hard.offsets().committed();
-    let answer = |topic: &Str, index: i32, offset: Option<&CommittedOffset>| {
+    let mut answered = BTreeSet::new();
+    let mut answer = |topic: &Str, index: i32, offset: Option<&CommittedOffset>| {
+        let is_long = offset.is_some_and(|o| o.metadata.len() > REPEATED_METADATA_MAX);
+        if is_long && !answered.insert((topic.clone(), index)) {
+            return no_offset(index, ErrorCode::InvalidRequest);
+        }
         let require_stable = require_stable && !planted(Plant::UnstableOffsetsServed);
         if require_stable && hard.offsets().is_pending(group, topic, index) {
             no_offset(index, ErrorCode::UnstableOffsetCommit)
@@ -57,11 +68,16 @@ pub(crate) fn fetch(
             .of_group(group)
             .into_iter()
             .flatten()
-            .map(|(name, partitions)| OffsetFetchResponseTopics {
-                name: name.clone(),
-                topic_id: partitions.values().next().map_or(Uuid::ZERO, |o| o.topic_id),
-                partitions: partitions.iter().map(|(i, o)| answer(name, *i, Some(o))).collect(),
-                ..Default::default()
+            .filter_map(|(name, partitions)| {
+                // The tombstones of a deleted topic may come later than a new topic of its name.
+                let current = image.topics.id_of(name).unwrap_or(Uuid::ZERO);
+                let same = partitions.iter().filter(|(_, o)| is_same_topic(o.topic_id, current));
+                Some(OffsetFetchResponseTopics {
+                    name: name.clone(),
+                    topic_id: same.clone().next()?.1.topic_id,
+                    partitions: same.map(|(i, o)| answer(name, *i, Some(o))).collect(),
+                    ..Default::default()
+                })
             })
             .collect(),
     };

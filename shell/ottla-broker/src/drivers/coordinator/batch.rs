@@ -2,19 +2,27 @@
 
 use bytes::Bytes;
 use ottla_coordinator::{CoordinatorRecord, TransactionalProducer};
-use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchBuilder, BatchOptions};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchBuilder, BatchOptions, Compression};
 
 /// Largest overhead of a record beside its key and value, in bytes: four numbers of up to five bytes each, and one
 /// byte each for the timestamp, the attributes and the number of headers.
 const RECORD_OVERHEAD_MAX: usize = 23;
+/// Larger batches stay uncompressed, so that the log rejects them. Every coordinator must be able to decompress them.
+const COMPRESSED_INPUT_MAX: usize = 32 << 20;
 
 pub(super) fn batch(
     records: &[CoordinatorRecord],
     producer: Option<TransactionalProducer>,
+    compression: Compression,
     timestamp_ms: i64,
 ) -> Bytes {
     // Kafka's coordinator uses sequence 0, also if there is no producer id.
     let mut options = BatchOptions { base_sequence: 0, ..Default::default() };
+    if compression != Compression::None
+        && records.iter().map(size_max).sum::<usize>() <= COMPRESSED_INPUT_MAX
+    {
+        options.compression = compression;
+    }
     if let Some(producer) = producer {
         options.producer_id = producer.id;
         options.producer_epoch = producer.epoch;
@@ -31,11 +39,14 @@ pub(super) fn batch(
 pub(super) fn fitting(records: &[CoordinatorRecord], limit: usize) -> usize {
     let mut size = BATCH_HEADER_SIZE;
     let fits = |record: &&CoordinatorRecord| {
-        let value = record.value.as_ref().map_or(0, Bytes::len);
-        size += RECORD_OVERHEAD_MAX + record.key.len() + value;
+        size += size_max(record);
         size <= limit
     };
     records.iter().take_while(fits).count().max(1)
+}
+
+fn size_max(record: &CoordinatorRecord) -> usize {
+    RECORD_OVERHEAD_MAX + record.key.len() + record.value.as_ref().map_or(0, Bytes::len)
 }
 
 #[cfg(test)]

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_coordinator::{
-    Completion, CoordinatorMachine, CoordinatorRecord, Decision, Now, RequestToken,
+    Completion, CoordinatorMachine, CoordinatorRecord, DecisionOf, Now, RequestToken,
     TransactionalProducer,
 };
 use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::records::Compression;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot, watch};
 
 use super::batch::{batch, fitting};
@@ -28,8 +30,9 @@ const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The reply, or the error code for the response.
 type Answer<M> = Result<<M as CoordinatorMachine>::Reply, ErrorCode>;
-type DecisionOf<M> = Decision<<M as CoordinatorMachine>::Reply, <M as CoordinatorMachine>::Effect>;
 type Asked<M> = (RequestToken, oneshot::Sender<Answer<M>>);
+/// The request that caused a decision, if any, and the rule for records of a producer's transaction.
+type DecisionCause = (Option<RequestToken>, TransactionRule);
 
 /// A partition that this node leads, with the leader epoch.
 pub(super) struct LedPartition<E: Env> {
@@ -37,6 +40,7 @@ pub(super) struct LedPartition<E: Env> {
     pub(super) epoch: i32,
     /// Time limit for a reply's records to be committed.
     pub(super) commit_limit: Duration,
+    pub(super) compression: Compression,
 }
 
 /// Handles that every shard of a coordinator has.
@@ -65,6 +69,8 @@ pub(crate) struct LiveShard<E: Env, M: CoordinatorMachine> {
     next_token: AtomicU64,
     /// For the warning that too few replicas are in sync.
     few_replicas_warning: WarningPause,
+    /// For the warning that a write has failed. Timers and clients repeat it.
+    write_warning: WarningPause,
 }
 
 struct ShardState<M: CoordinatorMachine> {
@@ -102,8 +108,15 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         let appends = Appends { epoch: led.epoch, offset: log_end - 1 };
         let state = ShardState { machine, soft, appends, closed: false, waiting: BTreeMap::new() };
         let state = Arc::new(Mutex::new(state));
-        let (next_token, few_replicas_warning) = (AtomicU64::new(0), WarningPause::new());
-        let live = Arc::new(Self { led, world, state, deadline, next_token, few_replicas_warning });
+        let live = Arc::new(Self {
+            led,
+            world,
+            state,
+            deadline,
+            next_token: AtomicU64::new(0),
+            few_replicas_warning: WarningPause::new(),
+            write_warning: WarningPause::new(),
+        });
         if !begun.effects.is_empty() {
             live.finish_later(StepReplies {
                 appends,
@@ -128,6 +141,13 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     /// Whether this node still leads the shard in that epoch.
     pub(crate) fn is_led(&self) -> bool {
         led_in(&self.led.partition) == Some(self.led.epoch)
+    }
+
+    /// Whether the image is at least as new as this leadership.
+    pub(crate) fn is_led_in(&self, image: &MetadataImage) -> bool {
+        let LedPartition { partition, epoch, .. } = &self.led;
+        let known = image.topics.partition(partition.topic_id(), partition.index());
+        known.is_some_and(|known| known.leader_epoch >= *epoch)
     }
 
     /// Whether enough replicas are in sync for new records.
@@ -213,11 +233,6 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         self.deadline.store(i64::MAX, Ordering::SeqCst);
     }
 
-    /// Runs the earliest timer if it is due.
-    pub(super) async fn fire(self: &Arc<Self>) {
-        self.run(M::timeout()).await;
-    }
-
     /// Runs one command and sends all replies that it causes. A decision is completed even if the caller is dropped.
     async fn step(
         self: &Arc<Self>,
@@ -238,13 +253,12 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         let now = now(&self.world.env);
         let ShardState { machine, soft, .. } = &mut *state;
         let mut decision = machine.decide(soft, now, command);
-        let written = self.write(&mut state, now, transaction, &mut decision);
-        if let Err(AppendError::Busy) = written {
-            let retried = Arc::clone(self).write_when_possible(state, transaction, decision);
+        if !self.write_or_revert(&mut state, now, (own, transaction), &mut decision) {
+            let retried = Arc::clone(self).write_when_possible(state, (own, transaction), decision);
             self.world.env.spawn("coordinator write", retried);
             return;
         }
-        let replies = self.collect_replies(state, now, decision, written, own);
+        let replies = self.collect_replies(state, decision, own);
         if replies.is_only_own {
             self.finish(replies).await;
         } else {
@@ -257,20 +271,35 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     async fn write_when_possible(
         self: Arc<Self>,
         mut state: OwnedMutexGuard<ShardState<M>>,
-        transaction: TransactionRule,
+        cause: DecisionCause,
         mut decision: DecisionOf<M>,
     ) {
-        let ShardWorld { env, data_dirs, stopped, .. } = &self.world;
+        let ShardWorld { env, data_dirs, .. } = &self.world;
         loop {
             // The notice may have come before this task waited for it. Try again in any case.
             let _noticed_or_not = env.timeout(SPACE_PAUSE, data_dirs.wait_for_space()).await;
-            let now = now(env);
-            let written = self.write(&mut state, now, transaction, &mut decision);
-            if matches!(written, Err(AppendError::Busy)) && !*stopped.borrow() {
-                continue;
+            if self.write_or_revert(&mut state, now(env), cause, &mut decision) {
+                let replies = self.collect_replies(state, decision, None);
+                return self.finish(replies).await;
             }
-            let replies = self.collect_replies(state, now, decision, written, None);
-            return self.finish(replies).await;
+        }
+    }
+
+    /// Writes the decision. If that fails, the machine takes it back and replaces it. Returns false if the log has no
+    /// space, and the decision must wait.
+    fn write_or_revert(
+        &self,
+        state: &mut ShardState<M>,
+        now: Now,
+        (own, transaction): DecisionCause,
+        decision: &mut DecisionOf<M>,
+    ) -> bool {
+        loop {
+            match self.write(state, now, transaction, decision) {
+                Ok(()) => return true,
+                Err(AppendError::Busy) if !*self.world.stopped.borrow() => return false,
+                Err(error) => self.revert(state, now, own, decision, &error),
+            }
         }
     }
 
@@ -278,14 +307,9 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     fn collect_replies(
         &self,
         mut state: OwnedMutexGuard<ShardState<M>>,
-        now: Now,
-        mut decision: DecisionOf<M>,
-        written: Result<(), AppendError>,
+        decision: DecisionOf<M>,
         own: Option<RequestToken>,
     ) -> StepReplies<M> {
-        if let Err(error) = written {
-            decision = self.revert(&mut state, now, decision, &error);
-        }
         let is_only_own = decision.effects.is_empty()
             && decision.completions.iter().all(|completion| Some(completion.token) == own);
         let answers = decision.completions.into_iter().filter_map(|completion| {
@@ -344,7 +368,8 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         producer: Option<TransactionalProducer>,
         records: &[CoordinatorRecord],
     ) -> Result<(), AppendError> {
-        let base_offset = self.append(state, batch(records, producer, options.now_ms), options)?;
+        let batch = batch(records, producer, self.led.compression, options.now_ms);
+        let base_offset = self.append(state, batch, options)?;
         let producer_id = producer.map_or(-1, |producer| producer.id);
         for (offset, record) in (base_offset..).zip(records) {
             let applied = state.machine.apply(offset, producer_id, record);
@@ -424,15 +449,15 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         }
     }
 
-    /// Undoes a decision whose records could not be appended: affected requests get an error, and the machine returns
-    /// to its state in the log.
+    /// Replaces a decision whose records could not be appended. Only the request that caused it gets the error.
     fn revert(
         &self,
         state: &mut ShardState<M>,
         now: Now,
-        decision: DecisionOf<M>,
+        own: Option<RequestToken>,
+        decision: &mut DecisionOf<M>,
         error: &AppendError,
-    ) -> DecisionOf<M> {
+    ) {
         let code = append_error(error);
         // The next leader takes over, or the producer's transaction has ended.
         let is_usual = matches!(
@@ -442,7 +467,10 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
                 | ErrorCode::InvalidTxnState
                 | ErrorCode::InvalidProducerEpoch
         );
-        if !matches!(error, AppendError::Busy) && !is_usual {
+        if !matches!(error, AppendError::Busy)
+            && !is_usual
+            && self.write_warning.is_over(&self.world.env)
+        {
             let advice = match error.kafka_code() {
                 ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
                     "; raise the topic's max.message.bytes"
@@ -451,21 +479,16 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
             };
             tracing::warn!(
                 %error, partition = %self.led.partition.log.id(),
-                "a coordinator cannot write its changes, so clients get an error{advice}"
+                "a coordinator cannot write its changes, so they do not take effect{advice}"
             );
         }
-        let mut groups = decision.groups;
-        groups.sort_unstable();
-        groups.dedup();
         let ShardState { machine, soft, waiting, .. } = state;
-        let reverted = machine.decide(soft, now, M::revert(groups, code));
-        for completion in decision.completions {
-            if let Some(sender) = waiting.remove(&completion.token) {
-                // The asking task may be gone.
-                let _gone = sender.send(Err(code));
-            }
+        *decision = machine.revert(soft, now, std::mem::take(&mut decision.undo), code);
+        let is_open = |own: &RequestToken| decision.completions.iter().all(|c| c.token != *own);
+        if let Some(sender) = own.filter(is_open).and_then(|own| waiting.remove(&own)) {
+            // The asking task may be gone.
+            let _gone = sender.send(Err(code));
         }
-        reverted
     }
 }
 

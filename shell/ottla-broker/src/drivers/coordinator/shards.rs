@@ -134,10 +134,19 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         slot: &ShardSlot<E, K::Machine>,
     ) -> LoadedShard<E, K::Machine> {
         let config = self.config.get();
-        let settings = K::settings(&config, self.live_brokers());
+        let settings = K::settings(&config, &self.metadata.image());
         let (partition, epoch) = (Arc::clone(&slot.partition), slot.epoch);
         let index = partition.index();
-        let led = LedPartition { partition, epoch, commit_limit: K::commit_limit(&config) };
+        if partition.log.config().cleanup_policy.delete && self.topic_warning.is_over(&self.env) {
+            tracing::warn!(
+                "retention deletes records of {}, so {} may lose their state; set the topic's \
+                 cleanup.policy to compact",
+                K::TOPIC,
+                K::SUBJECT
+            );
+        }
+        let (commit_limit, compression) = (K::commit_limit(&config), K::compression(&config));
+        let led = LedPartition { partition, epoch, commit_limit, compression };
         let world = ShardWorld {
             env: self.env.clone(),
             data_dirs: self.data_dirs.clone(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_coordinator::CoordinatorMachine;
 use ottla_env::{Env, MonoTime};
 
 use super::live_shard::now;
@@ -43,7 +44,7 @@ async fn fire_due<E: Env, K: CoordinatedTopic>(
 ) {
     for live in live_shards {
         while live.deadline() <= now(&driver.env).mono_ms {
-            live.fire().await;
+            live.run(K::Machine::timeout(driver.metadata.image())).await;
         }
     }
 }

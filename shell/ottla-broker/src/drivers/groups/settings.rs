@@ -3,8 +3,15 @@
 use ottla_config::BrokerConfig;
 use ottla_coordinator::assignor::ServerAssignor;
 use ottla_coordinator::{ConsumerGroupTimes, GroupSettings};
+use ottla_metadata::image::{MetadataImage, ResourceType};
+use ottla_protocol::Str;
 
-pub(super) fn group_settings(config: &BrokerConfig, live_brokers: usize) -> GroupSettings {
+pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> GroupSettings {
+    let live_brokers = image.live_brokers().count();
+    let own = image.configs.iter().filter(|(of, _)| of.resource_type == ResourceType::Group);
+    let own = own.map(|(of, overrides)| {
+        (Str::copy_from(&of.name), config.group_config(overrides).consumer_session_timeout_ms)
+    });
     let group = &config.group;
     let named = group.consumer_assignors.iter().filter_map(|name| ServerAssignor::named(name));
     let policy = group.consumer_migration_policy.to_ascii_lowercase();
@@ -28,6 +35,7 @@ pub(super) fn group_settings(config: &BrokerConfig, live_brokers: usize) -> Grou
             heartbeat_interval_ms: group.consumer_heartbeat_interval_ms,
             assignment_interval_ms: group.consumer_assignment_interval_ms,
         },
+        own_session_timeouts_ms: own.collect(),
         new_member_join_timeout_ms: defaults.new_member_join_timeout_ms,
         pending_members_max: defaults.pending_members_max,
     }

@@ -128,7 +128,8 @@ impl GroupWorld {
 
     fn fire_due(&mut self) {
         while self.soft.deadline().is_some_and(|deadline| deadline <= self.now.mono_ms) {
-            let decision = self.shard.handle(&mut self.soft, self.now, ShardCommand::Timeout);
+            let timeout = ShardCommand::Timeout { image: Default::default() };
+            let decision = self.shard.handle(&mut self.soft, self.now, timeout);
             self.apply(decision);
         }
     }

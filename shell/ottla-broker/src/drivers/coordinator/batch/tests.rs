@@ -1,5 +1,6 @@
 use bytes::Bytes;
 use ottla_coordinator::CoordinatorRecord;
+use ottla_protocol::records::Compression;
 
 use super::{batch, fitting};
 
@@ -16,7 +17,7 @@ fn batches_stay_within_the_limit() {
             let records = vec![record; 3_000];
             for limit in [10_000, 20_000, 300_000] {
                 let count = fitting(&records, limit);
-                let size = batch(&records[..count], None, 1).len();
+                let size = batch(&records[..count], None, Compression::None, 1).len();
                 let fits = size <= limit || count == 1;
                 assert!(fits, "{count} records of {key} and {value:?}: {size} of {limit}");
                 if count < records.len() {

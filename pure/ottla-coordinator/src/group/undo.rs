@@ -1,0 +1,34 @@
+//! Takes back a command whose records could not be appended. The state in memory is then the one before the command:
+//! that of its group, of all other groups, and of all timers.
+
+use std::convert::Infallible;
+
+use ottla_protocol::Str;
+
+use crate::command::{GroupReply, GroupToken, MemberHeartbeat};
+use crate::group::soft::SavedGroups;
+use crate::machine::Decision;
+use crate::timers::{Timer, TimerChanges};
+
+/// A shard's decision. Its replies are its only effects.
+pub type GroupDecision = Decision<GroupReply, Infallible, GroupUndo>;
+
+/// The parts of the state in memory that a command has changed, as they were before it.
+#[derive(Debug, Default)]
+pub struct GroupUndo {
+    pub(crate) groups: SavedGroups,
+    pub(crate) timers: TimerChanges,
+    pub(crate) sequel: Option<Sequel>,
+}
+
+/// The step that follows an undo. Without one, the command's client gets an error and retries.
+#[derive(Debug)]
+pub(crate) enum Sequel {
+    /// No client repeats the work of a timer, so it fires again after a pause.
+    Timer(Timer),
+    /// The leader's assignment is lost, and the members of this group must not wait for it.
+    Rebalance(Str),
+    /// The heartbeat is handled again without the changes that its member has not asked for. New topics whose records
+    /// are too large must not stop the group.
+    Heartbeat(GroupToken, Box<MemberHeartbeat>),
+}

@@ -1,0 +1,80 @@
+//! A small request causes few records and a small answer.
+
+use ottla_coordinator::{GroupReply, ShardCommand};
+use ottla_protocol::messages::OffsetDeleteRequest;
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::offsets::{commit, commit_request};
+use crate::world::{GROUP, World, error, join_request, settings};
+
+#[test]
+fn a_commit_does_not_repeat_a_long_group_id_without_limit() {
+    let mut world = World::new(settings());
+    let mut request = commit_request("", -1, 1);
+    request.group_id = Str::from("g".repeat(32_000));
+    request.topics[0].partitions = vec![request.topics[0].partitions[0].clone(); 1_000];
+    let answer = commit(&mut world, 8, request);
+    assert_eq!(
+        error(answer.topics[0].partitions[0].error_code),
+        ErrorCode::InvalidCommitOffsetSize
+    );
+    assert_eq!(world.log, []);
+}
+
+#[test]
+fn a_name_that_is_repeated_gets_its_tombstones_once() {
+    let mut world = World::new(settings());
+    commit(&mut world, 8, commit_request("", -1, 1));
+    let partitions = vec![OffsetDeleteRequestPartition { partition_index: 0 }; 100];
+    let topics = vec![OffsetDeleteRequestTopic { name: Str::from("t"), partitions }];
+    let (token, request) =
+        (world.token(), OffsetDeleteRequest { group_id: Str::from(GROUP), topics });
+    world.handle(ShardCommand::OffsetDelete { token, request });
+    assert_eq!(world.log.len(), 2);
+
+    commit(&mut world, 8, commit_request("", -1, 1));
+    let token = world.token();
+    world.handle(ShardCommand::DeleteGroups { token, groups: vec![Str::from(GROUP); 100] });
+    assert_eq!(world.log.len(), 5);
+}
+
+#[test]
+fn long_metadata_is_sent_once() {
+    let mut world = World::new(settings());
+    let mut request = commit_request("", -1, 1);
+    request.topics[0].partitions[0].committed_metadata = Some(Str::from("m".repeat(4_000)));
+    commit(&mut world, 8, request);
+    let topic = OffsetFetchRequestTopics {
+        name: Str::from("t"),
+        partition_indexes: vec![0, 0],
+        ..Default::default()
+    };
+    let group = OffsetFetchRequestGroup {
+        group_id: Str::from(GROUP),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    let (token, image) = (world.token(), world.image.clone());
+    world.handle(ShardCommand::OffsetFetch { token, image, require_stable: false, group });
+    let Some(GroupReply::OffsetFetch(answer)) = world.answer(token) else { panic!() };
+    let errors: Vec<_> = answer.topics[0].partitions.iter().map(|p| error(p.error_code)).collect();
+    assert_eq!(errors, [ErrorCode::None, ErrorCode::InvalidRequest]);
+}
+
+#[test]
+fn a_member_has_few_protocols() {
+    let mut world = World::new(settings());
+    let mut request = join_request("", None);
+    request.protocols = vec![request.protocols[0].clone(); 101];
+    let token = world.join(3, request);
+    assert_eq!(
+        error(world.joined(token).unwrap().error_code),
+        ErrorCode::InconsistentGroupProtocol
+    );
+}
