@@ -39,6 +39,7 @@ mod heartbeat;
 mod internal_topics;
 mod leaders;
 mod min_isr;
+mod most_data;
 mod partition_change;
 mod partitions;
 mod placer;
@@ -48,6 +49,7 @@ mod reassignment;
 mod refusal;
 mod registration;
 mod renewal;
+mod reported_logs;
 mod scram_users;
 mod sessions;
 mod soft;
@@ -96,6 +98,8 @@ pub enum ControllerCommand {
         request: AlterPartitionRequest,
         version: i16,
     },
+    /// An unclean election is refused with REQUEST_TIMED_OUT while the report of a replica is on its way. The caller
+    /// then asks again.
     ElectLeaders(ElectLeadersRequest),
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
@@ -232,6 +236,7 @@ impl Controller {
     ) -> ControllerDecision {
         soft.follow(&self.image, now_ms);
         let decision = self.decide(soft, now_ms, command);
+        soft.unfinished.follow(&self.image, &decision.records);
         if let Some(clocks) = soft.clocks.as_mut().filter(|_| !decision.records.is_empty()) {
             clocks.written_ms = now_ms;
         }

@@ -3,6 +3,7 @@
 //! - [`MetadataRecord`]: one record of `__cluster_metadata` in Kafka's framing.
 //! - [`image::MetadataImage`]: the state after all records so far. Clones share memory. Only records
 //!   change it.
+//! - [`log_report`]: how far a broker's logs reach, as it tells the controller.
 //! - [`authorizer::Authorizer`]: decides by the ACLs of an image whether a client may do something.
 //! - [`rights::of`]: the operations that each API needs.
 //! - [`quota::of_client`]: the limit that holds for a client.
@@ -22,6 +23,8 @@ pub mod record;
 pub mod topic_name;
 
 pub mod image;
+
+pub mod log_report;
 
 pub mod authorizer;
 

@@ -144,6 +144,14 @@ plants! {
     UncleanLeaderUnmarked: "KIP-704: recovery after an unclean election",
     /// A reassignment removes the old replicas as soon as one new replica is in sync.
     ReassignedTooEarly: "KIP-455: replicas removed before the others have caught up",
+    /// An unclean election takes the first available replica, whatever it has.
+    FirstReplicaElected: "KIP-966: an empty replica wins an unclean election",
+    /// A replica stays in sync or eligible when its broker reports a new directory in place of a lost one.
+    NewDirectoryTrusted: "KIP-858: an empty disk passes for the lost one",
+    /// A reassignment of a partition without a leader is cancelled although only added replicas are complete.
+    CancelDropsLastReplica: "KIP-455: a cancellation deletes the only replica with all records",
+    /// A reassignment keeps the removals of the one that it replaces.
+    OldRemovalsKept: "KIP-455: a changed reassignment ends without a replica that was asked for",
     /// A vote is sent before it is stored.
     VoteNotPersisted: "Raft figure 2: votes survive a restart",
     /// A voter votes for every candidate that asks.

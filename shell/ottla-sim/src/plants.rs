@@ -173,6 +173,10 @@ impl PlantScenario {
             | Plant::FailoverForgotten
             | Plant::LastReplicaDropped
             | Plant::UncleanLeaderUnmarked
+            | Plant::FirstReplicaElected
+            | Plant::NewDirectoryTrusted
+            | Plant::CancelDropsLastReplica
+            | Plant::OldRemovalsKept
             | Plant::ReassignedTooEarly => PlantScenario::Controller,
             Plant::BatchBeforeStartRefused
             | Plant::FollowerForgetsProducers

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 
 use super::{ControllerCommand, ControllerSoftState};
-use crate::image::{MetadataImage, NO_LEADER, NO_LEADER_CHANGE, RECOVERING};
+use crate::image::{MetadataImage, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration, RECOVERING};
 use crate::record::MetadataRecord;
 
 /// Partitions that a line names. It only counts the rest.
@@ -67,6 +67,10 @@ struct PartitionEffects {
     without_leader: Vec<String>,
     /// Partitions whose new leader was not in sync.
     uncleanly_led: Vec<String>,
+    /// Partitions that lost the last replica that was known to have all committed records.
+    in_doubt: Vec<String>,
+    /// Such partitions that got a leader.
+    led_after_doubt: Vec<String>,
     /// Partitions whose reassignment begins.
     reassigned: usize,
     /// Some of the partitions have more than one replica.
@@ -102,8 +106,14 @@ impl PartitionEffects {
             }
             _ => {}
         }
-        if change.leader_recovery_state == RECOVERING {
-            self.uncleanly_led.push(name());
+        let is_in_doubt = |is: &PartitionRegistration| {
+            is.isr.is_empty() && is.eligible_leader_replicas.is_empty()
+        };
+        match (is_in_doubt(partition), is_in_doubt(&partition.merged(change))) {
+            (false, true) => self.in_doubt.push(name()),
+            (true, false) => self.led_after_doubt.push(name()),
+            _ if change.leader_recovery_state == RECOVERING => self.uncleanly_led.push(name()),
+            _ => {}
         }
         let is_adding = change.adding_replicas.as_ref().is_some_and(|adding| !adding.is_empty());
         self.reassigned += usize::from(is_adding);
@@ -170,13 +180,25 @@ pub fn account(
         let text = partition_event(cause, &effects);
         lines.extend(text.map(|text| LogLine { is_warning: false, text }));
     }
-    if !effects.uncleanly_led.is_empty() {
-        let partitions = named(&effects.uncleanly_led);
-        let text = format!(
-            "unclean leader election: the new leader was not in sync, and records that it did not have \
-             are lost: {partitions}"
-        );
-        lines.push(LogLine { is_warning: true, text });
+    let warnings = [
+        (
+            &effects.in_doubt,
+            "the last complete replica may have lost records; the replica with the most data leads \
+             once all replicas are up",
+        ),
+        (
+            &effects.led_after_doubt,
+            "unclean leader election: no replica was known to be complete, and the available one \
+             with the most data leads",
+        ),
+        (
+            &effects.uncleanly_led,
+            "unclean leader election: the new leader was not in sync, and records that it did not \
+             have are lost",
+        ),
+    ];
+    for (names, event) in warnings.into_iter().filter(|(names, _)| !names.is_empty()) {
+        lines.push(LogLine { is_warning: true, text: format!("{event}: {}", named(names)) });
     }
     lines
 }

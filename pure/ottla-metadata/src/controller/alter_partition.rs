@@ -52,7 +52,7 @@ pub(super) fn alter(
                 (Some(topic), Some(rules)) => {
                     let id = PartitionId { topic_id: topic.id, partition: index };
                     let partition = topic.partitions.get(&index).map(|p| &**p);
-                    decide(image, leader, id, partition, rules, wanted, version, &mut records)
+                    decide(image, soft, leader, id, partition, rules, wanted, version, &mut records)
                 }
                 _ => Err(ErrorCode::UnknownTopicId),
             };
@@ -89,6 +89,7 @@ fn answer(
 #[expect(clippy::too_many_arguments, reason = "one call, from the loop above")]
 fn decide(
     image: &MetadataImage,
+    soft: &ControllerSoftState,
     leader: i32,
     id: PartitionId,
     partition: Option<&PartitionRegistration>,
@@ -100,7 +101,7 @@ fn decide(
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let members = members(wanted, version);
     check(image, leader, partition, wanted, &members)?;
-    let leaders = Leaders::of(image);
+    let leaders = Leaders::of(image, soft);
     let mut change = PartitionChange::new(partition, id, rules)
         .election_by_rules()
         .isr(members.iter().map(|member| member.id).collect())

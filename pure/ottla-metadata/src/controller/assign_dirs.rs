@@ -1,6 +1,7 @@
 //! AssignReplicasToDirs: a broker with several log directories reports the directories of its replicas
 //! (KIP-858).
 
+use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::assign_replicas_to_dirs_response::{
     DirectoryData, PartitionData, TopicData,
 };
@@ -10,7 +11,6 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::heartbeat;
 use super::leaders::{Leaders, TopicRules};
 use super::partition_change::PartitionChange;
-use super::updates::{self, Movement};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
 use crate::image::{BrokerRegistration, MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
@@ -33,20 +33,15 @@ pub(super) fn assign(
         Err(refusal) => return failed(refusal.code),
     };
     let mut records = Vec::new();
-    let mut offline = Vec::new();
     let mut directories = Vec::with_capacity(request.directories.len());
     for asked in &request.directories {
-        let is_online = broker.has_online_dir(asked.id);
         let mut topics = Vec::with_capacity(asked.topics.len());
         for topic in &asked.topics {
             let answers = topic.partitions.iter().map(|partition| {
                 let partition_index = partition.partition_index;
                 let id = PartitionId { topic_id: topic.topic_id, partition: partition_index };
                 let code = match assign_one(image, soft, broker, id, asked.id, &mut records) {
-                    Ok(()) => {
-                        offline.extend((!is_online).then_some(id));
-                        ErrorCode::None
-                    }
+                    Ok(()) => ErrorCode::None,
                     Err(code) => code,
                 };
                 PartitionData { partition_index, error_code: code.code(), ..Default::default() }
@@ -56,11 +51,6 @@ pub(super) fn assign(
         }
         directories.push(DirectoryData { id: asked.id, topics, ..Default::default() });
     }
-    // Replicas in lost directories leave the ISR. The broker repeats its request for those that do not fit
-    // into the batch.
-    let movement = Movement::leaves(broker.id);
-    let _progress =
-        updates::change_partitions(image, soft, movement, offline.into_iter(), &mut records);
     let response = AssignReplicasToDirsResponse { directories, ..Default::default() };
     ControllerDecision { records, reply: ControllerReply::AssignReplicasToDirs(response) }
 }
@@ -82,9 +72,20 @@ fn assign_one(
     if records.len() >= RECORDS_MAX {
         return Err(ErrorCode::RequestTimedOut);
     }
-    let change = PartitionChange::new(partition, id, TopicRules::of(image, soft, topic))
-        .directory(broker.id, directory)
-        .build(&Leaders::of(image));
-    records.extend(change.map(MetadataRecord::from));
+    let sender = Some(broker.id);
+    let rules = TopicRules::of(image, soft, topic);
+    let mut change = PartitionChange::new(partition, id, rules).directory(broker.id, directory);
+    let mut leaders = Leaders::of(image, soft);
+    let was_lost = partition.directory(broker.id).is_some_and(|old| !broker.has_online_dir(old));
+    let has_caught_up = partition.has_leader() && partition.isr.contains(&broker.id);
+    if !broker.has_online_dir(directory) {
+        change = change.election_by_rules().without(sender);
+        leaders = leaders.without(sender);
+    } else if was_lost && !has_caught_up && !planted(Plant::NewDirectoryTrusted) {
+        // The records were in the lost directory. The new one must not pass for it.
+        change = change.replaced(broker.id);
+        leaders = leaders.without(sender);
+    }
+    records.extend(change.build(&leaders).map(MetadataRecord::from));
     Ok(())
 }

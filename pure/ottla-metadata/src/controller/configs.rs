@@ -130,7 +130,7 @@ fn decide_all(
             }
         }));
     }
-    min_isr::forget_eligible(image, &mut records);
+    min_isr::forget_eligible(image, soft, &mut records);
     cordon::follow(image, &mut records);
     (records, outcomes)
 }

@@ -1,4 +1,4 @@
-//! ElectLeaders: elects the preferred leader, or any replica if none is in sync (KIP-460).
+//! ElectLeaders: elects the preferred leader, or the replica with the most data if none is in sync (KIP-460).
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::Str;
@@ -6,6 +6,7 @@ use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::leaders::{Leaders, TopicRules};
+use super::most_data::{self, Among, Winner};
 use super::partition_change::{ElectionKind, PartitionChange};
 use super::refusal::Refusal;
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
@@ -21,6 +22,8 @@ struct Elections<'a> {
     soft: &'a ControllerSoftState,
     election: ElectionKind,
     records: Vec<MetadataRecord>,
+    /// An election needs the report of a live broker that has not arrived yet.
+    is_report_awaited: bool,
 }
 
 pub(super) fn elect(
@@ -36,7 +39,8 @@ pub(super) fn elect(
             return ControllerDecision::answer(ControllerReply::Refused(refusal));
         }
     };
-    let mut elections = Elections { image, soft, election, records: Vec::new() };
+    let mut elections =
+        Elections { image, soft, election, records: Vec::new(), is_report_awaited: false };
     let results = match &request.topic_partitions {
         None => elections.everywhere(),
         Some(asked) => asked
@@ -50,6 +54,10 @@ pub(super) fn elect(
             })
             .collect(),
     };
+    if elections.is_report_awaited {
+        let message = "A broker has not yet reported how many records it has. Try again.";
+        return ControllerDecision::refuse(ErrorCode::RequestTimedOut, message);
+    }
     let response = ElectLeadersResponse { replica_election_results: results, ..Default::default() };
     ControllerDecision {
         records: elections.records,
@@ -98,18 +106,21 @@ impl Elections<'_> {
         }
         let id = PartitionId { topic_id: topic.id, partition: index };
         let rules = TopicRules::of(self.image, self.soft, topic);
-        let change = PartitionChange::new(partition, id, rules)
-            .election(self.election)
-            .build(&Leaders::of(self.image));
+        let leaders = Leaders::of(self.image, self.soft);
+        let change = PartitionChange::new(partition, id, rules).election(self.election);
+        let change = change.build(&leaders).filter(|change| change.leader >= 0);
         match (change, self.election) {
             (Some(change), _) => {
                 self.records.push(change.into());
                 Ok(())
             }
-            (None, ElectionKind::Unclean) => Err(Refusal::new(
-                ErrorCode::EligibleLeadersNotAvailable,
-                "Eligible topic partition leaders are not available.",
-            )),
+            (None, ElectionKind::Unclean) => {
+                let replicas = &partition.replicas;
+                let most = most_data::find(&leaders, id, partition, replicas, Among::Available);
+                self.is_report_awaited |= most == Winner::Awaited;
+                let message = "Eligible topic partition leaders are not available.";
+                Err(Refusal::new(ErrorCode::EligibleLeadersNotAvailable, message))
+            }
             (None, _) => Err(Refusal::new(
                 ErrorCode::PreferredLeaderNotAvailable,
                 "The preferred leader was not available.",

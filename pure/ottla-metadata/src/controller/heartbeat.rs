@@ -1,5 +1,5 @@
-//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, and its lost
-//! directories. The answer tells it whether it is fenced and may shut down.
+//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, its lost
+//! directories, and how far its logs without a leader reach. The answer tells it whether it is fenced and may shut down.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -74,6 +74,8 @@ pub(super) fn heartbeat(
         Err(refusal) => return ControllerDecision::answer(ControllerReply::Refused(refusal)),
     };
     let id = broker.id;
+    let patience_ms = soft.session_timeout_ms();
+    soft.unfinished.leaderless |= soft.logs.note(image, request, now_ms, patience_ms);
     let offset = request.current_metadata_offset;
     let shutdown_offset = soft.sessions.shutdown_offset(id);
     let is_caught_up = offset >= broker.epoch;

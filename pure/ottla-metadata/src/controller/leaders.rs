@@ -6,7 +6,8 @@ use ottla_config::{Scope, resolve};
 use ottla_protocol::Uuid;
 
 use super::ControllerSoftState;
-use crate::image::{MetadataImage, PartitionRegistration, TopicImage, directory};
+use super::reported_logs::{ReplicaReport, ReportedLogs};
+use crate::image::{MetadataImage, PartitionId, PartitionRegistration, TopicImage, directory};
 
 /// Settings and features that affect the partitions of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +30,11 @@ impl TopicRules {
     ) -> Self {
         let overrides = image.configs.topic(&topic.name);
         let text = |name| resolve::scoped_text(Scope::Topic, &soft.config.layers, overrides, name);
-        let min_isr = text("min.insync.replicas").and_then(|text| text.trim().parse().ok());
+        // The node's own configuration follows the image only after the commit. Eligibility must not lag behind.
+        let name = "min.insync.replicas";
+        let of_cluster = image.configs.all_brokers().get(name);
+        let written = overrides.get(name).or(of_cluster).and_then(|text| text.trim().parse().ok());
+        let min_isr = written.or_else(|| text(name)?.trim().parse().ok());
         let unclean = text("unclean.leader.election.enable");
         let features = &image.features;
         Self {
@@ -70,13 +75,14 @@ impl<'a> RulesByTopic<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Leaders<'a> {
     image: &'a MetadataImage,
+    logs: &'a ReportedLogs,
     without: Option<i32>,
     with: Option<i32>,
 }
 
 impl<'a> Leaders<'a> {
-    pub(super) fn of(image: &'a MetadataImage) -> Self {
-        Self { image, without: None, with: None }
+    pub(super) fn of(image: &'a MetadataImage, soft: &'a ControllerSoftState) -> Self {
+        Self { image, logs: &soft.logs, without: None, with: None }
     }
 
     /// A broker that is active in the image, but not after this command.
@@ -114,6 +120,17 @@ impl<'a> Leaders<'a> {
             }
             _ => None,
         }
+    }
+
+    /// The broker's report about its replica.
+    pub(super) fn reported(
+        &self,
+        id: PartitionId,
+        partition: &PartitionRegistration,
+        replica: i32,
+    ) -> ReplicaReport {
+        let of = |broker| self.logs.of(broker, id, partition.leader_epoch);
+        self.image.brokers.get(replica).map_or(ReplicaReport::Unavailable, of)
     }
 
     /// Directory of a new replica. A broker with several directories reports it later.

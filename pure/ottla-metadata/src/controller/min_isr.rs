@@ -1,12 +1,13 @@
 //! Keeps `min.insync.replicas` consistent while eligible leader replicas are on (KIP-966). Eligibility
 //! depends on the setting. So it must be the same on every broker, and a change of it clears the eligible
-//! replicas.
+//! replicas of the partitions that may then commit without them.
 
-use ottla_protocol::messages::{ClearElrRecord, ConfigRecord};
+use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, PartitionChangeRecord};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::ControllerSoftState;
+use super::leaders::RulesByTopic;
 use super::refusal::Refusal;
+use super::{ControllerSoftState, RECORDS_MAX};
 use crate::image::{ConfigResource, MetadataImage, Overrides, ResourceType};
 use crate::record::MetadataRecord;
 
@@ -64,8 +65,13 @@ pub(super) fn check(
     }
 }
 
-/// Clears the eligible replicas of each topic whose `min.insync.replicas` changes in `records`.
-pub(super) fn forget_eligible(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
+/// Clears the eligible replicas that a change of `min.insync.replicas` in `records` makes invalid. Kafka's controller
+/// clears all, also those of a partition without a leader, which then does not know its complete replicas.
+pub(super) fn forget_eligible(
+    image: &MetadataImage,
+    soft: &ControllerSoftState,
+    records: &mut Vec<MetadataRecord>,
+) {
     if !image.features.has_eligible_leader_replicas() {
         return;
     }
@@ -80,5 +86,44 @@ pub(super) fn forget_eligible(image: &MetadataImage, records: &mut Vec<MetadataR
         _ => None,
     });
     let cleared: Vec<MetadataRecord> = cleared.collect();
-    records.extend(cleared);
+    if cleared.is_empty() {
+        return;
+    }
+    // The setting and its effects must be in one batch. If they do not fit, whole topics are cleared, and their
+    // partitions without a leader wait for all replicas.
+    let outdated = outdated(image, soft, records);
+    let fits = records.len() + outdated.len() <= RECORDS_MAX;
+    records.extend(if fits { outdated } else { cleared });
+}
+
+/// A record for each partition with eligible replicas whose ISR is large enough to commit after `records`.
+fn outdated(
+    image: &MetadataImage,
+    soft: &ControllerSoftState,
+    records: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let mut after = image.clone();
+    for record in records {
+        let applied = after.apply(record);
+        debug_assert_eq!(applied, Ok(()), "the records of this decision can be applied");
+    }
+    let mut rules = RulesByTopic::new(&after, soft);
+    let mut changes = Vec::new();
+    for topic in after.topics.iter() {
+        for (index, partition) in topic.partitions.iter() {
+            if !partition.eligible_leader_replicas.is_empty()
+                && partition.isr.len() >= rules.of(topic).min_isr
+                && partition.changes_left() > 1
+            {
+                let change = PartitionChangeRecord {
+                    topic_id: topic.id,
+                    partition_id: *index,
+                    eligible_leader_replicas: Some(Vec::new()),
+                    ..Default::default()
+                };
+                changes.push(change.into());
+            }
+        }
+    }
+    changes
 }

@@ -8,6 +8,7 @@ use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
 
 use super::leaders::{Leaders, TopicRules};
+use super::most_data::{self, Among, Winner};
 use super::reassignment;
 use crate::image::{
     NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionId, PartitionRegistration, RECOVERING,
@@ -18,10 +19,11 @@ use crate::image::{
 pub(super) enum ElectionKind {
     /// The first replica if it is in sync, otherwise as [`Self::Online`].
     Preferred,
-    /// The current leader if it may continue, otherwise the first replica in sync.
+    /// The current leader if it may continue, otherwise the first replica in sync. If no replica is known to have
+    /// all committed records, the one with the most data, once all are available.
     Online,
-    /// Like [`Self::Online`]. If no replica is in sync, any active one, which loses the records that it
-    /// does not have.
+    /// Like [`Self::Online`]. If no replica is in sync, the available one with the most data, which loses the
+    /// records that it does not have.
     Unclean,
 }
 
@@ -41,6 +43,8 @@ pub(super) struct PartitionChange<'a> {
     directories: BTreeMap<i32, Uuid>,
     /// A broker that may have lost records which it acknowledged. It is not eligible (KIP-966).
     unclean_shutdown: Option<i32>,
+    /// That broker's replica is in a new directory, so it does not count as the last leader either.
+    is_replaced: bool,
 }
 
 /// Result of an election.
@@ -80,6 +84,7 @@ impl<'a> PartitionChange<'a> {
             leader_recovery_state: partition.leader_recovery_state,
             directories: BTreeMap::new(),
             unclean_shutdown: None,
+            is_replaced: false,
         }
     }
 
@@ -107,8 +112,15 @@ impl<'a> PartitionChange<'a> {
     }
 
     pub(super) fn unclean_shutdown(mut self, broker: Option<i32>) -> Self {
-        self.unclean_shutdown = broker;
+        // No other replica can have more than the only one.
+        self.unclean_shutdown = broker.filter(|_| self.partition.replicas.len() > 1);
         self
+    }
+
+    /// The broker has lost the directory of its replica, and has begun it anew in another one.
+    pub(super) fn replaced(mut self, broker: i32) -> Self {
+        self.is_replaced = true;
+        self.unclean_shutdown(Some(broker)).without(Some(broker))
     }
 
     pub(super) fn leader_recovery_state(mut self, state: i8) -> Self {
@@ -138,15 +150,22 @@ impl<'a> PartitionChange<'a> {
             partition_id: self.id.partition,
             ..Default::default()
         };
-        self.complete_reassignment();
+        // An epoch must neither wrap nor have two leaders, so the last possible change takes the leader away.
+        if self.partition.changes_left() <= 1 {
+            record.leader = NO_LEADER;
+            let is_due = self.partition.has_leader() && self.partition.changes_left() == 1;
+            return is_due.then_some(record);
+        }
+        self.complete_reassignment(leaders);
         self.track_eligible();
         self.elect(leaders, &mut record);
         self.begin_epoch_where_replicas_leave(&mut record);
         self.record_eligible(&mut record);
-        // Without eligible replicas, the last replica must stay in the ISR.
+        // Without eligible replicas, the last replica stays in the ISR, unless it may have lost records.
         if record.isr.is_none()
             && (!self.isr.is_empty()
                 || self.rules.eligible_leader_replicas
+                || self.unclean_shutdown.is_some_and(|id| self.partition.isr.contains(&id))
                 || planted(Plant::LastReplicaDropped))
             && self.isr != self.partition.isr
         {
@@ -161,10 +180,13 @@ impl<'a> PartitionChange<'a> {
         is_change(&record).then_some(record)
     }
 
-    fn complete_reassignment(&mut self) {
+    /// The old replicas are deleted only if a remaining one is available. One that is down may never return.
+    fn complete_reassignment(&mut self, leaders: &Leaders<'_>) {
         let completed =
             reassignment::completed(&self.replicas, &self.removing, &self.adding, &self.isr);
-        if let Some((replicas, isr)) = completed {
+        if let Some((replicas, isr)) = completed
+            && isr.iter().any(|id| leaders.may_lead(self.partition, *id))
+        {
             (self.replicas, self.isr) = (replicas, isr);
             self.removing.clear();
             self.adding.clear();
@@ -176,6 +198,10 @@ impl<'a> PartitionChange<'a> {
     /// reassignment removed are not eligible; Kafka's controller keeps them in the list.
     fn track_eligible(&mut self) {
         if !self.rules.eligible_leader_replicas {
+            // A partition that had no leader when the feature was turned off keeps its list until it has one.
+            let (replicas, unclean) = (&self.replicas, self.unclean_shutdown);
+            let is_kept = self.partition.isr.is_empty();
+            self.eligible.retain(|id| is_kept && replicas.contains(id) && unclean != Some(*id));
             return;
         }
         if self.isr.len() >= self.rules.min_isr {
@@ -231,29 +257,24 @@ impl<'a> PartitionChange<'a> {
         if let Some(leader) = candidates.find(|id| is_valid(*id)) {
             return Elected::clean(leader);
         }
-        if let Some(leader) = self.last_known_leader(leaders) {
-            return Elected::unclean(leader);
+        let among = match self.election {
+            ElectionKind::Unclean => Among::Available,
+            _ if self.is_any_replica_complete() => return Elected::clean(NO_LEADER),
+            _ => Among::All,
+        };
+        match most_data::find(leaders, self.id, self.partition, &self.replicas, among) {
+            Winner::Replica(leader) => Elected::unclean(leader),
+            Winner::Awaited | Winner::Nobody => Elected::clean(NO_LEADER),
         }
-        if self.election != ElectionKind::Unclean {
-            return Elected::clean(NO_LEADER);
-        }
-        let up = |id: &&i32| leaders.may_lead(self.partition, **id);
-        // A replica with an empty new disk is the last choice.
-        let empty = |id: &&i32| leaders.replaced_directory(self.partition, **id).is_some();
-        let last_resort = || self.replicas.iter().find(empty);
-        let found = self.replicas.iter().find(up).or_else(last_resort);
-        found.map_or(Elected::clean(NO_LEADER), |leader| Elected::unclean(*leader))
     }
 
-    /// The leader at the time when the last eligible replica was lost, if the partition still has it.
-    fn last_known_leader(&self, leaders: &Leaders<'_>) -> Option<i32> {
-        let is_only_choice = self.isr.is_empty() && self.eligible.is_empty();
-        match &self.partition.last_known_elr[..] {
-            [leader] if self.rules.eligible_leader_replicas && is_only_choice => {
-                leaders.may_lead(self.partition, *leader).then_some(*leader)
-            }
-            _ => None,
-        }
+    /// Whether some replica is known to have all committed records after this change.
+    fn is_any_replica_complete(&self) -> bool {
+        let stays_as_last =
+            |id: &i32| !self.rules.eligible_leader_replicas && self.unclean_shutdown != Some(*id);
+        !self.isr.is_empty()
+            || !self.eligible.is_empty()
+            || self.partition.isr.iter().any(stays_as_last)
     }
 
     /// A record that names a leader starts a new leader epoch, even if the leader stays the same. Removed
@@ -278,7 +299,9 @@ impl<'a> PartitionChange<'a> {
 
     fn record_eligible(&mut self, record: &mut PartitionChangeRecord) {
         let is_unclean = record.isr.is_some();
-        if is_unclean || !self.rules.eligible_leader_replicas {
+        // The leader may commit records that the eligible replicas lack.
+        let min_isr = if self.rules.eligible_leader_replicas { self.rules.min_isr } else { 1 };
+        if is_unclean || self.isr.len() >= min_isr {
             self.eligible.clear();
         }
         if self.eligible != self.partition.eligible_leader_replicas {
@@ -297,7 +320,10 @@ impl<'a> PartitionChange<'a> {
             NO_LEADER_CHANGE => self.partition.leader,
             leader => leader,
         };
-        if empties && *before != [self.partition.leader] {
+        let is_lost = |id: i32| self.is_replaced && self.unclean_shutdown == Some(id);
+        if before.iter().copied().any(is_lost) {
+            record.last_known_elr = Some(Vec::new());
+        } else if empties && *before != [self.partition.leader] {
             record.last_known_elr = Some(vec![self.partition.leader]);
         } else if leader != NO_LEADER && !before.is_empty() {
             record.last_known_elr = Some(Vec::new());

@@ -1,8 +1,9 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455): moves replicas to other brokers,
 //! or cancels that. New replicas are added first. The old ones are removed once all new ones are in sync.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use ottla_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -31,11 +32,16 @@ pub(super) fn alter(
 ) -> ControllerDecision {
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut responses = Vec::with_capacity(request.topics.len());
+    let mut changed = BTreeSet::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let allow_factor = request.allow_replication_factor_change;
-            let outcome = if records.len() < RECORDS_MAX {
+            let key = (&topic.name, wanted.partition_index);
+            let outcome = if changed.contains(&key) {
+                // Both changes would start from the same state, and their sum is neither of them.
+                Err(Refusal::invalid_request("The request changes this partition twice."))
+            } else if records.len() < RECORDS_MAX {
                 alter_one(image, soft, &topic.name, wanted, allow_factor)
             } else {
                 let message = "Too many partition reassignments in one request.";
@@ -43,6 +49,7 @@ pub(super) fn alter(
             };
             let (error_code, error_message) = match outcome {
                 Ok(change) => {
+                    changed.extend(change.is_some().then_some(key));
                     records.extend(change.map(MetadataRecord::from));
                     (ErrorCode::None.code(), None)
                 }
@@ -89,10 +96,10 @@ fn alter_one(
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
     let id = PartitionId { topic_id: topic.id, partition: index };
     let rules = TopicRules::of(image, soft, topic);
-    let leaders = Leaders::of(image);
+    let leaders = Leaders::of(image, soft);
     let change = PartitionChange::new(partition, id, rules);
     let change = match &wanted.replicas {
-        None => cancel(&leaders, topic, id, partition, rules, change)?,
+        None => cancel(topic, id, partition, change)?,
         Some(target) => {
             assignment::validate_manual(image, target, &partition.replicas, None)?;
             if !allow_factor {
@@ -110,8 +117,8 @@ fn reassign<'a>(
     change: PartitionChange<'a>,
 ) -> PartitionChange<'a> {
     let reassignment = ReplicaChange::new(&partition.replicas, target);
-    // A running reassignment keeps its removals, unless the new request has some.
-    let removing = match reassignment.removing.is_empty() {
+    // The new target alone says which replicas go. Kafka's controller keeps the old removals if it has none.
+    let removing = match reassignment.removing.is_empty() && planted(Plant::OldRemovalsKept) {
         true => partition.removing_replicas.to_vec(),
         false => reassignment.removing,
     };
@@ -124,41 +131,40 @@ fn reassign<'a>(
     change.replicas(reassignment.replicas, removing, adding)
 }
 
-/// Returns to the replicas from before the reassignment.
+/// Returns to the replicas from before the reassignment. That deletes the added ones, so one of the others must be
+/// known to have all committed records. Kafka's controller does not insist on it if unclean elections are allowed.
 fn cancel<'a>(
-    leaders: &Leaders<'_>,
     topic: &TopicImage,
     id: PartitionId,
     partition: &PartitionRegistration,
-    rules: TopicRules,
     change: PartitionChange<'a>,
 ) -> Result<PartitionChange<'a>, Refusal> {
     if !partition.is_reassigning() {
         let message = "No partition reassignment is in progress.";
         return Err(Refusal::new(ErrorCode::NoReassignmentInProgress, message));
     }
-    let mut reverted =
+    let (replicas, isr) =
         reassignment::reverted(&partition.replicas, &partition.adding_replicas, &partition.isr);
-    let Some(first) = reverted.replicas.first().copied() else {
+    if replicas.is_empty() {
         let message = "Invalid replica assignment: addingReplicas contains all replicas.";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
-    };
-    if reverted.is_unclean {
-        if !rules.unclean_elections {
-            let message = format!(
-                "Unable to revert partition assignment for {}:{} because it would require an \
-                 unclean leader election.",
-                topic.name, id.partition
-            );
-            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
-        }
-        // Kafka takes the first replica, even if it is down.
-        let up = reverted.replicas.iter().find(|id| leaders.may_lead(partition, **id));
-        let only_member = up.copied().or((!rules.eligible_leader_replicas).then_some(first));
-        reverted.isr.extend(only_member);
     }
-    let change = change.election_by_rules().isr(reverted.isr);
-    Ok(change.replicas(reverted.replicas, Vec::new(), Vec::new()))
+    let is_eligible = |id: &i32| {
+        partition.eligible_leader_replicas.contains(id) || planted(Plant::CancelDropsLastReplica)
+    };
+    let keeps_records = match partition.isr.is_empty() {
+        true => replicas.iter().any(is_eligible),
+        false => !isr.is_empty(),
+    };
+    if !keeps_records {
+        let message = format!(
+            "Unable to revert partition assignment for {}:{} because it would require an \
+             unclean leader election.",
+            topic.name, id.partition
+        );
+        return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+    }
+    Ok(change.isr(isr).replicas(replicas, Vec::new(), Vec::new()))
 }
 
 /// Rejects a change of the replication factor, if the request asked for that (KIP-860).

@@ -46,20 +46,8 @@ pub(super) fn completed(
     is_complete.then_some((replicas, isr))
 }
 
-/// Replica lists after a reassignment was cancelled.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reverted {
-    pub(super) replicas: Vec<i32>,
-    /// Empty if none of the replicas is in sync.
-    pub(super) isr: Vec<i32>,
-    /// Only added replicas were in sync. Records that only they have are lost.
-    pub(super) is_unclean: bool,
-}
-
-pub(super) fn reverted(replicas: &[i32], adding: &[i32], isr: &[i32]) -> Reverted {
-    let is_original = |id: &&i32| !adding.contains(id);
-    let replicas = replicas.iter().filter(is_original).copied().collect();
-    let kept: Vec<i32> = isr.iter().filter(is_original).copied().collect();
-    let is_unclean = kept.is_empty() && !isr.is_empty();
-    Reverted { replicas, isr: kept, is_unclean }
+/// The replicas and the ISR after a reassignment was cancelled. The ISR is empty if only added replicas are in sync.
+pub(super) fn reverted(replicas: &[i32], adding: &[i32], isr: &[i32]) -> (Vec<i32>, Vec<i32>) {
+    let original = |ids: &[i32]| ids.iter().filter(|id| !adding.contains(id)).copied().collect();
+    (original(replicas), original(isr))
 }

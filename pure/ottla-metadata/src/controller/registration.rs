@@ -13,6 +13,7 @@ use super::refusal::Refusal;
 use super::updates::{self, Movement, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, fencing};
 use crate::image::{BrokerRegistration, METADATA_VERSION, MetadataImage, PartitionId, directory};
+use crate::log_report;
 use crate::record::MetadataRecord;
 
 /// First version in which brokers send the epoch of their last clean shutdown (KIP-966).
@@ -39,11 +40,15 @@ pub(super) fn register(
     let existing = image.brokers.get(id);
     let same = existing.filter(|broker| broker.incarnation_id == request.incarnation_id);
     let mut records = Vec::new();
+    let sends_reports = log_report::read(&request.unknown_tagged_fields).is_some();
     if same.is_none() && !planted(Plant::FormerLifeStaysInSync) {
         let detects = version >= VERSION_WITH_PREVIOUS_EPOCH;
         let previous = request.previous_broker_epoch;
         let is_clean = !detects || existing.is_some_and(|broker| broker.epoch == previous);
-        let progress = leave_old_isrs(image, soft, id, is_clean, unfence, &mut records);
+        // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
+        let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
+        let may_lack_records = !is_clean && is_comparable;
+        let progress = leave_old_isrs(image, soft, id, may_lack_records, unfence, &mut records);
         if progress == UpdateProgress::More {
             return reject_until_removed(existing, records);
         }
@@ -53,6 +58,7 @@ pub(super) fn register(
     records.push(record(image, request, same, broker_epoch).into());
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
+        soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
     }
     if unfence {
         unfence_at_once(image, soft, id, broker_epoch, &mut records);
@@ -168,13 +174,13 @@ fn supports(name: &str, finalized: i16, min: i16, max: i16) -> Result<(), Refusa
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
-/// Removes a restarted broker from its ISRs. If its last shutdown was not clean, it may have lost records
-/// that it acknowledged, so it is not an eligible leader replica either.
+/// Removes a restarted broker from its ISRs. If it may have lost records that it acknowledged, it leaves them
+/// also as their last member, and is not an eligible leader replica either.
 fn leave_old_isrs(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     id: i32,
-    is_clean: bool,
+    may_lack_records: bool,
     is_own: bool,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
@@ -190,8 +196,7 @@ fn leave_old_isrs(
         updates::change_partitions_within(image, soft, movement, ids, records, records_max)
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
-    let is_clean = is_clean || planted(Plant::EligibleAfterUncleanStop);
-    if is_clean || !image.features.has_eligible_leader_replicas() {
+    if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
         return update(Movement::leaves(id), in_sync);
     }
     let movement = Movement::unclean_shutdown(id);

@@ -3,7 +3,7 @@
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::PartitionChangeRecord;
 
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX};
+use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, updates};
 use crate::image::{MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
 
@@ -22,9 +22,12 @@ pub(super) fn renew_leader_epochs(
         _ => 0,
     };
     let led = image.topics.led_by(broker_id).skip(from);
-    let renewed: Vec<MetadataRecord> =
-        led.take(RECORDS_MAX).map(|id| name_leader(id, broker_id)).collect();
-    let done = from + renewed.len();
+    let led: Vec<PartitionId> = led.take(RECORDS_MAX).collect();
+    let done = from + led.len();
+    // The last epoch of a partition has no leader.
+    let has_epochs =
+        |id: &PartitionId| updates::find(image, *id).is_some_and(|(_, is)| is.changes_left() > 1);
+    let renewed = led.into_iter().filter(has_epochs).map(|id| name_leader(id, broker_id)).collect();
     soft.renewal = Some((broker.epoch, done));
     let rest = image.topics.led_count(broker_id).saturating_sub(done);
     ControllerDecision { records: renewed, reply: ControllerReply::Remaining(rest) }

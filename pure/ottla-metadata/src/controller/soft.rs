@@ -6,6 +6,7 @@ use ottla_config::BrokerConfig;
 use ottla_protocol::Str;
 
 use super::entropy::Entropy;
+use super::reported_logs::ReportedLogs;
 use super::sessions::BrokerSessions;
 use super::tick::Clocks;
 use super::unfinished::UnfinishedWork;
@@ -25,6 +26,7 @@ pub struct ControllerSoftState {
     pub kraft_version: i16,
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,
+    pub(super) logs: ReportedLogs,
     pub(super) unfinished: UnfinishedWork,
     /// `None` before the first command.
     pub(super) clocks: Option<Clocks>,
@@ -43,6 +45,7 @@ impl ControllerSoftState {
             kraft_version: 0,
             entropy: Entropy::new(seed),
             sessions: BrokerSessions::default(),
+            logs: ReportedLogs::default(),
             unfinished: UnfinishedWork::unknown(),
             clocks: None,
             renewal: None,

@@ -24,6 +24,7 @@ mod internal_topics;
 mod kafkas_decisions;
 mod lessons;
 mod lifecycle;
+mod most_data;
 mod partition_change;
 mod placement;
 mod random_cluster;

@@ -119,7 +119,8 @@ fn remove_inactive(
     }
 }
 
-/// Elects leaders for partitions without one, if a replica is available.
+/// Elects leaders for partitions without one, if a replica is available. Also ends reassignments that an election
+/// has completed: no leader asks for that.
 fn elect_missing_leaders(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
@@ -129,7 +130,9 @@ fn elect_missing_leaders(
     if !soft.unfinished.leaderless {
         return;
     }
-    let ids = image.topics.without_leader();
+    let is_led =
+        |id: &PartitionId| updates::find(image, *id).is_some_and(|(_, is)| is.has_leader());
+    let ids = image.topics.without_leader().chain(image.topics.reassigning().filter(is_led));
     let _progress = updates::change_partitions(image, soft, Movement::default(), ids, records);
     soft.unfinished.leaderless = !records.is_empty();
 }
@@ -181,7 +184,7 @@ fn elect(
     ids: impl Iterator<Item = PartitionId>,
     records: &mut Vec<MetadataRecord>,
 ) {
-    let leaders = Leaders::of(image);
+    let leaders = Leaders::of(image, soft);
     let mut rules = RulesByTopic::new(image, soft);
     for id in ids {
         if records.len() >= ELECTIONS_MAX {

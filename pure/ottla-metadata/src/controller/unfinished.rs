@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use ottla_plant::{Plant, planted};
 
-use crate::image::Brokers;
+use crate::image::{Brokers, MetadataImage, NO_LEADER, NO_LEADER_CHANGE};
+use crate::record::MetadataRecord;
 
 #[derive(Debug, Clone)]
 pub(super) struct UnfinishedWork {
@@ -15,7 +16,7 @@ pub(super) struct UnfinishedWork {
     is_new: bool,
     /// Brokers that are not active, but may still lead partitions or be in an ISR.
     inactive: BTreeSet<i32>,
-    /// Whether some partition may lack a leader although one is available.
+    /// Whether some partition may lack a leader although one is available, or have a reassignment that can end.
     pub(super) leaderless: bool,
 }
 
@@ -31,6 +32,22 @@ impl UnfinishedWork {
             let inactive = brokers.iter().filter(|broker| !broker.is_active());
             self.inactive.extend(inactive.map(|broker| broker.id));
         }
+    }
+
+    /// Marks the partitions that wait for a leader or for the end of a reassignment, if `records` may end the wait.
+    pub(super) fn follow(&mut self, image: &MetadataImage, records: &[MetadataRecord]) {
+        let matters = |record: &MetadataRecord| match record {
+            MetadataRecord::PartitionChange(change) => {
+                change.leader != NO_LEADER_CHANGE || change.directories.is_some()
+            }
+            MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::BrokerRegistrationChange(_)
+            | MetadataRecord::UnregisterBroker(_) => true,
+            _ => false,
+        };
+        let topics = &image.topics;
+        let waits = topics.led_count(NO_LEADER) > 0 || topics.reassigning().next().is_some();
+        self.leaderless |= waits && records.iter().any(matters);
     }
 
     pub(super) fn note(&mut self, broker: i32) {

@@ -13,7 +13,7 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MA
 use crate::image::MetadataImage;
 
 /// Removes the broker from all ISRs and then from the cluster. It stays in the replica lists, which only a
-/// reassignment changes.
+/// reassignment changes. It also stays the last member of an ISR, or eligible: its records are not given up.
 pub(super) fn broker(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
@@ -38,6 +38,7 @@ pub(super) fn broker(
     let (broker_id, broker_epoch) = (id, broker.epoch);
     let gone = UnregisterBrokerRecord { broker_id, broker_epoch, ..Default::default() };
     records.push(gone.into());
+    soft.logs.forget(id);
     ControllerDecision { records, reply: ControllerReply::Done }
 }
 

@@ -80,7 +80,7 @@ pub(super) fn change_partitions_within(
     records_max: usize,
 ) -> UpdateProgress {
     let gone = movement.leaves.or(movement.unclean_shutdown);
-    let leaders = Leaders::of(image).without(gone).with(movement.comes);
+    let leaders = Leaders::of(image, soft).without(gone).with(movement.comes);
     let mut rules = RulesByTopic::new(image, soft);
     for id in ids {
         let Some((topic, partition)) = find(image, id) else { continue };

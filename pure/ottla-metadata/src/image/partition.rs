@@ -65,10 +65,10 @@ impl PartitionRegistration {
     /// leader stays the same.
     pub(crate) fn merged(&self, change: &PartitionChangeRecord) -> Self {
         let mut next = self.clone();
-        next.partition_epoch += 1;
+        next.partition_epoch = next.partition_epoch.saturating_add(1);
         if change.leader != NO_LEADER_CHANGE {
             next.leader = change.leader;
-            next.leader_epoch += 1;
+            next.leader_epoch = next.leader_epoch.saturating_add(1);
         }
         if change.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = change.leader_recovery_state;
@@ -91,6 +91,11 @@ impl PartitionRegistration {
         }
         next.directories = directory::one_each(&next.directories, next.replicas.len());
         next
+    }
+
+    /// Changes that are possible before an epoch would wrap.
+    pub(crate) fn changes_left(&self) -> i32 {
+        i32::MAX - self.leader_epoch.max(self.partition_epoch).max(0)
     }
 
     pub fn has_leader(&self) -> bool {

@@ -1,12 +1,13 @@
 //! ElectLeaders (key 43): v0-2. Makes the preferred replica of each partition its leader. v1+ can ask for an unclean
 //! election, for partitions without an in-sync replica (KIP-460). Null stands for all partitions.
 
+use ottla_env::Env;
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use crate::drivers::controller::ControllerRequest;
+use crate::drivers::controller::{ControllerDriver, ControllerRequest};
 
 impl ControllerRequest for ElectLeadersRequest {
     const SEEN_EVERYWHERE: bool = true;
@@ -42,6 +43,14 @@ impl ControllerRequest for ElectLeadersRequest {
             replica_election_results: results.collect(),
             ..Default::default()
         }
+    }
+
+    async fn decide<E: Env>(
+        self,
+        controller: &ControllerDriver<E>,
+        version: i16,
+    ) -> ElectLeadersResponse {
+        controller.elect_leaders(self, version).await
     }
 
     fn outcome(response: &ElectLeadersResponse) -> ErrorCode {

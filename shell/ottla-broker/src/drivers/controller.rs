@@ -20,6 +20,8 @@ use super::raft::RaftDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::meters::NodeMeters;
 
+mod elections;
+
 mod features;
 
 mod leadership;
@@ -58,7 +60,7 @@ pub(crate) trait ControllerRequest:
     }
 
     /// Has `controller` decide the request. UpdateFeatures overrides this: it may have to raise `kraft.version`
-    /// first.
+    /// first. ElectLeaders may have to wait for the reports of replicas.
     fn decide<E: Env>(
         self,
         controller: &ControllerDriver<E>,

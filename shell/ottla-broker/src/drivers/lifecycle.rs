@@ -23,6 +23,7 @@ mod controllers;
 mod endpoints;
 mod full_disk;
 mod heartbeat;
+mod log_reports;
 mod quorum_watch;
 mod registration;
 mod slow_disks;
@@ -93,6 +94,7 @@ pub(crate) struct LifecycleDriver<E: Env> {
     may_shut_down: watch::Sender<bool>,
     /// A disk call hangs, and this broker has asked to be fenced.
     has_hung_disk: AtomicBool,
+    report_round: parking_lot::Mutex<log_reports::ReportRound>,
 }
 
 impl<E: Env> LifecycleDriver<E> {
@@ -121,6 +123,7 @@ impl<E: Env> LifecycleDriver<E> {
             wants_shutdown: watch::Sender::new(false),
             may_shut_down: watch::Sender::new(false),
             has_hung_disk: AtomicBool::new(false),
+            report_round: parking_lot::Mutex::default(),
         })
     }
 

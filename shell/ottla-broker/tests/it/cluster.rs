@@ -35,6 +35,8 @@ mod groups;
 
 mod intruders;
 
+mod most_data;
+
 mod roles;
 
 mod secured;

@@ -111,6 +111,14 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().derived.epochs.latest()
     }
 
+    /// The leader epoch of the last record, also if retention has deleted it. An epoch without records does not count.
+    pub fn epoch_of_last_record(&self) -> Option<i32> {
+        let state = self.state.lock();
+        let (epochs, log_end) = (&state.derived.epochs, state.offsets.log_end);
+        let of_deleted = || epochs.latest().filter(|_| log_end > 0).map(|entry| entry.epoch);
+        epochs.epoch_for_offset(log_end - 1).or_else(of_deleted)
+    }
+
     fn stage_commit(
         self: &Arc<Self>,
         state: &mut LogState,

@@ -24,7 +24,8 @@ struct Referee {
     world: World,
     counts: Counts,
     /// Partitions that are not compared. Kafka 4.4.0 keeps replicas as eligible after a reassignment
-    /// removed them. Later it finds no leader for the partition after its current one was away.
+    /// removed them. Later it finds no leader for the partition after its current one was away. It also
+    /// takes the only replica of a partition off that list after an unclean stop, and elects it uncleanly (ADR 27).
     skipped: BTreeSet<PartitionId>,
 }
 
@@ -51,6 +52,10 @@ impl Referee {
     fn replay(&mut self, record: &MetadataRecord) {
         self.world.controller.replay(record).unwrap();
         let image = self.world.controller.image();
+        // Kafka's brokers send no reports about their logs.
+        for broker in image.brokers.iter() {
+            self.world.soft.logs.begin(broker.id, broker.epoch, false, 0);
+        }
         let all = (**image.configs.all_brokers()).clone();
         let config = self.world.soft.config.with_dynamic(Default::default(), all).unwrap();
         self.world.soft.config = Arc::new(config);
@@ -64,7 +69,9 @@ impl Referee {
             && let Some(eligible) = &change.eligible_leader_replicas
         {
             let replicas = change.replicas.as_deref().unwrap_or(&partition.replicas);
-            if eligible.iter().any(|id| !replicas.contains(id)) {
+            let drops_only_replica =
+                replicas.len() == 1 && eligible.is_empty() && change.isr.is_none();
+            if drops_only_replica || eligible.iter().any(|id| !replicas.contains(id)) {
                 self.skipped.insert(id);
             }
         }
@@ -193,7 +200,7 @@ fn one_partition(
     let id = PartitionId { topic_id: record.topic_id, partition: record.partition_id };
     let topic = image.topics.by_id(id.topic_id).unwrap();
     let partition = topic.partitions.get(&id.partition).unwrap();
-    let leaders = Leaders::of(image);
+    let leaders = Leaders::of(image, soft);
     let change = || PartitionChange::new(partition, id, TopicRules::of(image, soft, topic));
     let mut found = Vec::new();
     let mut add = |kind, change: Option<PartitionChangeRecord>| {
@@ -255,11 +262,11 @@ fn decisions_are_the_same_as_kafkas() {
     let expected = [
         ("election", 5),
         ("fence, unfence, shutdown", 14),
-        ("isr", 61),
-        ("reassignment", 4),
+        ("isr", 58),
+        ("reassignment", 3),
         ("registration", 9),
         ("unregistration", 1),
     ];
     assert_eq!(referee.counts, expected.into());
-    assert_eq!(referee.skipped.len(), 1);
+    assert_eq!(referee.skipped.len(), 3);
 }

@@ -6,11 +6,15 @@ use crate::controller::partition_change::{ElectionKind, PartitionChange};
 use crate::image::{NO_LEADER, NO_LEADER_CHANGE, RECOVERED, RECOVERING};
 
 /// A cluster with the brokers 0 to 5, of which those in `up` are active.
-fn cluster(up: &[i32]) -> MetadataImage {
+fn cluster(up: &[i32]) -> World {
     let mut world = World::cluster(6);
     let away: Vec<i32> = (0..6).filter(|id| !up.contains(id)).collect();
     world.lose(&away);
-    world.image().clone()
+    world
+}
+
+fn leaders(world: &World) -> Leaders<'_> {
+    Leaders::of(world.image(), &world.soft)
 }
 
 fn rules(eligible_leader_replicas: bool, min_isr: usize) -> TopicRules {
@@ -45,8 +49,8 @@ const ID: PartitionId = PartitionId { topic_id: Uuid::ONE, partition: 0 };
 /// Leader, ISR and recovery state of the record, or `None` without a record.
 type Outcome = Option<(i32, Option<Vec<i32>>, i8)>;
 
-fn outcome(change: PartitionChange<'_>, image: &MetadataImage) -> Outcome {
-    let record = change.build(&Leaders::of(image))?;
+fn outcome(change: PartitionChange<'_>, world: &World) -> Outcome {
+    let record = change.build(&leaders(world))?;
     assert_eq!((record.topic_id, record.partition_id), (ID.topic_id, ID.partition));
     Some((record.leader, record.isr, record.leader_recovery_state))
 }
@@ -82,11 +86,11 @@ fn elections_without_eligible_replicas() {
         ),
     ];
     for (row, (up, before, leader, isr, election, expected)) in rows.into_iter().enumerate() {
-        let image = cluster(up);
+        let world = cluster(up);
         let mut partition = partition(before, &[], &[]);
         partition.leader = leader;
         let change = PartitionChange::new(&partition, ID, rules(false, 2));
-        let found = outcome(change.isr(isr.to_vec()).election(election), &image);
+        let found = outcome(change.isr(isr.to_vec()).election(election), &world);
         assert_eq!(found, expected, "row {row}");
     }
 }
@@ -125,12 +129,12 @@ fn eligible_replicas() {
     for (row, (before, isr, unclean, up, (leader, new_isr, eligible, last))) in
         rows.into_iter().enumerate()
     {
-        let image = cluster(up);
+        let world = cluster(up);
         let partition = partition(before[0], before[1], before[2]);
         let change = PartitionChange::new(&partition, ID, rules(true, 2))
             .isr(isr.to_vec())
             .unclean_shutdown(unclean);
-        let leaders = Leaders::of(&image).without(unclean);
+        let leaders = leaders(&world).without(unclean);
         let record = change.build(&leaders).unwrap();
         assert_eq!(record.leader, leader, "row {row}");
         assert_eq!(record.isr.as_deref(), new_isr, "row {row}");
@@ -143,22 +147,22 @@ fn eligible_replicas() {
 
 #[test]
 fn eligible_replicas_are_cleared_without_the_feature() {
-    let image = cluster(&[1, 2, 3]);
+    let world = cluster(&[1, 2, 3]);
     let partition = partition(&[1], &[2], &[]);
     let record =
-        PartitionChange::new(&partition, ID, rules(false, 2)).build(&Leaders::of(&image)).unwrap();
+        PartitionChange::new(&partition, ID, rules(false, 2)).build(&leaders(&world)).unwrap();
     assert_eq!(record.eligible_leader_replicas, Some(Vec::new()));
 }
 
 #[test]
 fn a_replica_in_a_lost_directory_does_not_lead() {
-    let image = cluster(&[1, 2, 3]);
+    let world = cluster(&[1, 2, 3]);
     let mut partition = partition(&[1, 2, 3], &[], &[]);
     partition.directories[0] = Uuid::from_u128(999);
     partition.directories[1] = crate::image::directory::LOST;
     let change = PartitionChange::new(&partition, ID, rules(false, 1));
-    assert_eq!(outcome(change, &image), Some((3, None, -1)));
+    assert_eq!(outcome(change, &world), Some((3, None, -1)));
     partition.directories[0] = crate::image::directory::MIGRATING;
     let change = PartitionChange::new(&partition, ID, rules(false, 1));
-    assert_eq!(outcome(change, &image), None);
+    assert_eq!(outcome(change, &world), None);
 }

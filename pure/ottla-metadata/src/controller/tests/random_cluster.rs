@@ -1,6 +1,7 @@
 //! Random events in a cluster of three to five brokers. After every record these guarantees hold: each epoch
 //! has one leader, the leader is in the ISR, and a clean election never chooses a replica that may lack
-//! records. When no timer is due, no work is left.
+//! records. No change removes the last replica with all committed records, and a reassignment ends as asked.
+//! When no timer is due, no work is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::image::{NO_LEADER, RECOVERING};
-use crate::snapshot;
+use crate::{log_report, snapshot};
+
+mod logs;
+
+use logs::ModelLogs;
 
 /// One event. Brokers and partitions are chosen by index, modulo their number.
 #[derive(Debug, Clone)]
@@ -20,11 +25,12 @@ enum Event {
     /// Milliseconds that pass, and a bit for each broker that then sends a heartbeat.
     Wait(i64, u8),
     WantShutdown(i32),
-    Restart {
-        broker: i32,
-        is_clean: bool,
-        has_new_disk: bool,
-    },
+    Restart(i32, Loss),
+    /// The broker reports the directory of its replicas.
+    AssignDirs(i32),
+    /// Every leader appends a record, which the ISR copies or not.
+    Write(bool),
+    MinIsr(usize, usize),
     Isr(usize, u8),
     Reassign(usize, Vec<i32>),
     Cancel(usize),
@@ -35,19 +41,30 @@ enum Event {
     Unregister(i32),
 }
 
+/// What a broker has lost when it restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    Nothing,
+    /// It keeps so many quarters of each log: a backup was restored, or the power failed.
+    Tail(usize),
+    Disk,
+}
+
 fn event() -> impl Strategy<Value = Event> {
     let broker = 0i32..5;
     let ids = prop::collection::vec(0i32..5, 1..4);
+    let loss = prop_oneof![Just(Loss::Nothing), (0usize..5).prop_map(Loss::Tail), Just(Loss::Disk)];
     prop_oneof![
         6 => broker.clone().prop_map(Event::Beat),
         6 => (1i64..12_000, any::<u8>()).prop_map(|(ms, alive)| Event::Wait(ms, alive)),
         2 => broker.clone().prop_map(Event::WantShutdown),
-        4 => (broker.clone(), any::<bool>(), prop::bool::weighted(0.2)).prop_map(
-            |(broker, is_clean, has_new_disk)| Event::Restart { broker, is_clean, has_new_disk },
-        ),
+        6 => (broker.clone(), loss).prop_map(|(broker, loss)| Event::Restart(broker, loss)),
+        2 => broker.clone().prop_map(Event::AssignDirs),
+        8 => prop::bool::weighted(0.8).prop_map(Event::Write),
+        2 => (0usize..9, 1usize..4).prop_map(|(at, value)| Event::MinIsr(at, value)),
         8 => (0usize..9, any::<u8>()).prop_map(|(at, members)| Event::Isr(at, members)),
         3 => (0usize..9, ids.clone()).prop_map(|(at, ids)| Event::Reassign(at, ids)),
-        1 => (0usize..9).prop_map(Event::Cancel),
+        2 => (0usize..9).prop_map(Event::Cancel),
         2 => (0i8..2).prop_map(Event::Elect),
         3 => (ids, any::<bool>()).prop_map(|(ids, unclean)| Event::Create(ids, unclean)),
         3 => Just(Event::Tick),
@@ -66,6 +83,9 @@ struct RandomCluster {
     disks: BTreeMap<i32, Uuid>,
     /// The leader of each partition and epoch.
     leaders: BTreeMap<(PartitionId, i32), i32>,
+    logs: ModelLogs,
+    /// The replicas that the last accepted request asked for, in the order of their ids.
+    targets: BTreeMap<PartitionId, Vec<i32>>,
     /// The state after all records that were checked.
     checked: Controller,
     checked_to: usize,
@@ -76,37 +96,36 @@ impl RandomCluster {
         let world = World::cluster_with(brokers, eligible);
         let leaders = BTreeMap::new();
         let checked = Controller::default();
-        Self {
+        let mut cluster = Self {
             world,
             brokers,
             incarnations: 1,
             topics: 0,
             disks: BTreeMap::new(),
             leaders,
+            logs: ModelLogs::default(),
+            targets: BTreeMap::new(),
             checked,
             checked_to: 0,
-        }
+        };
+        (0..brokers).for_each(|id| cluster.beat(id));
+        cluster
     }
 
     fn apply(&mut self, event: Event) {
+        let is_unclean_asked = matches!(event, Event::Elect(1));
         match event {
             Event::Beat(id) => self.beat(id % self.brokers),
             Event::Wait(ms, alive) => {
                 self.world.now_ms += ms;
                 (0..self.brokers).filter(|id| alive >> id & 1 == 1).for_each(|id| self.beat(id));
             }
-            Event::WantShutdown(id) => {
-                let id = id % self.brokers;
-                if self.world.image().brokers.get(id).is_some() {
-                    self.world.want_shutdown(id);
-                }
-            }
-            Event::Restart { broker, is_clean, has_new_disk } => {
-                let id = broker % self.brokers;
-                if has_new_disk {
-                    self.disks.insert(id, Uuid::from_u128(900_000 + self.incarnations));
-                }
-                self.restart(id, is_clean && !has_new_disk);
+            Event::WantShutdown(id) => self.heartbeat(id % self.brokers, true),
+            Event::Restart(id, loss) => self.restart(id % self.brokers, loss),
+            Event::AssignDirs(id) => self.assign_dirs(id % self.brokers),
+            Event::Write(is_copied) => self.write(is_copied),
+            Event::MinIsr(at, value) => {
+                self.pick(at).inspect(|(topic, _)| self.world.set_min_isr(topic, value));
             }
             Event::Isr(at, members) => self.isr(at, members),
             Event::Reassign(at, ids) => self.reassign(at, Some(ids)),
@@ -129,22 +148,74 @@ impl RandomCluster {
                 self.world.run(ControllerCommand::UnregisterBroker(request));
             }
         }
-        self.check_records();
+        self.check_records(is_unclean_asked);
     }
 
     fn beat(&mut self, id: i32) {
+        self.heartbeat(id, false);
+    }
+
+    fn heartbeat(&mut self, id: i32, want_shut_down: bool) {
         if self.world.image().brokers.get(id).is_some() {
-            self.world.beat(id);
+            let field = log_report::field(&self.logs.reports(self.world.image(), id));
+            let request = BrokerHeartbeatRequest {
+                want_shut_down,
+                unknown_tagged_fields: vec![field],
+                ..self.world.heartbeat(id)
+            };
+            self.world.send(request);
         }
     }
 
-    fn restart(&mut self, broker_id: i32, is_clean: bool) {
+    fn restart(&mut self, broker_id: i32, loss: Loss) {
         self.incarnations += 1;
         let mut request = registration(broker_id);
         request.incarnation_id = Uuid::from_u128(100_000 + self.incarnations);
-        request.log_dirs = self.disks.get(&broker_id).map_or(request.log_dirs, |disk| vec![*disk]);
-        request.previous_broker_epoch = if is_clean { self.world.epoch_of(broker_id) } else { -1 };
-        self.world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
+        let disk = match loss {
+            Loss::Disk => Uuid::from_u128(900_000 + self.incarnations),
+            _ => self.disks.get(&broker_id).copied().unwrap_or(request.log_dirs[0]),
+        };
+        request.log_dirs = vec![disk];
+        request.unknown_tagged_fields = vec![log_report::field(&[])];
+        let (previous, quarters) = match loss {
+            Loss::Nothing => (self.world.epoch_of(broker_id), 4),
+            Loss::Tail(quarters) => (self.world.epoch_of(broker_id) - 1, quarters),
+            Loss::Disk => (-1, 0),
+        };
+        request.previous_broker_epoch = previous;
+        let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
+        // After a refusal the old process goes on.
+        if matches!(self.world.run(command), ControllerReply::Registered { .. }) {
+            self.disks.insert(broker_id, disk);
+            self.logs.lose(self.world.image(), broker_id, quarters);
+        }
+    }
+
+    fn assign_dirs(&mut self, id: i32) {
+        let image = self.world.image().clone();
+        let Some(broker) = image.brokers.get(id) else { return };
+        for topic in image.topics.iter() {
+            if topic.partitions.values().all(|partition| partition.replicas.contains(&id)) {
+                assign_dirs::assign(&mut self.world, id, &topic.name, &[(0, broker.log_dirs[0])]);
+            }
+        }
+    }
+
+    fn write(&mut self, is_copied: bool) {
+        let image = self.world.image();
+        for topic in image.topics.iter() {
+            let min_isr = image.configs.topic(&topic.name)["min.insync.replicas"].parse().unwrap();
+            for (index, partition) in topic.partitions.iter().filter(|(_, is)| is.has_leader()) {
+                let id = PartitionId { topic_id: topic.id, partition: *index };
+                self.logs.write(id, partition, is_copied, min_isr);
+            }
+        }
+    }
+
+    fn settle(&mut self) {
+        self.world.settle();
+        self.check_records(false);
+        check_at_rest(self.world.image());
     }
 
     fn pick(&self, at: usize) -> Option<(String, i32)> {
@@ -165,11 +236,21 @@ impl RandomCluster {
         let isr: Vec<i32> = partition.replicas.iter().filter(member).copied().collect();
         let mut request = self.world.alter_request(&topic, index, &isr);
         request.topics[0].partitions[0].leader_recovery_state = 0;
-        self.world.alter(request, 3);
+        let id = self.world.id(&topic, index);
+        let code = self.world.alter(request, 3);
+        if matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected) {
+            let joined = isr.iter().filter(|follower| !partition.isr.contains(follower));
+            joined.for_each(|follower| self.logs.catch_up(id, partition.leader, *follower));
+        }
     }
 
     fn reassign(&mut self, at: usize, replicas: Option<Vec<i32>>) {
         let Some((topic, partition_index)) = self.pick(at) else { return };
+        let id = self.world.id(&topic, partition_index);
+        let before = self.world.partition(&topic, partition_index);
+        let original = before.replicas.iter().filter(|id| !before.adding_replicas.contains(id));
+        let mut target = replicas.clone().unwrap_or_else(|| original.copied().collect());
+        target.sort_unstable();
         let partition = ReassignablePartition { partition_index, replicas, ..Default::default() };
         let topic = ReassignableTopic {
             name: Str::from(topic),
@@ -178,7 +259,11 @@ impl RandomCluster {
         };
         let request =
             AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-        self.world.run(ControllerCommand::AlterPartitionReassignments(request));
+        let reply = self.world.run(ControllerCommand::AlterPartitionReassignments(request));
+        let ControllerReply::AlterPartitionReassignments(response) = reply else { panic!() };
+        if response.responses[0].partitions[0].error_code == 0 {
+            self.targets.insert(id, target);
+        }
     }
 
     fn create(&mut self, ids: Vec<i32>, unclean: bool) {
@@ -199,7 +284,7 @@ impl RandomCluster {
     }
 
     /// Replays the new records on a second controller and checks each step.
-    fn check_records(&mut self) {
+    fn check_records(&mut self, is_unclean_asked: bool) {
         while self.checked_to < self.world.log.len() {
             let record = self.world.log[self.checked_to].clone();
             let before = self.checked.image().clone();
@@ -210,7 +295,12 @@ impl RandomCluster {
                 let find = |image: &MetadataImage| {
                     (**image.topics.partition(id.topic_id, id.partition).unwrap()).clone()
                 };
-                check_change(&before, &find(&before), &find(self.checked.image()));
+                let (was, is) = (find(&before), find(self.checked.image()));
+                check_change(&before, &was, &is);
+                let name = &before.topics.by_id(id.topic_id).unwrap().name;
+                let is_allowed =
+                    before.configs.topic(name)["unclean.leader.election.enable"] == "true";
+                self.logs.follow(&before, id, [&was, &is], is_allowed || is_unclean_asked);
             }
             let image = self.checked.image().clone();
             for topic in image.topics.iter() {
@@ -222,6 +312,15 @@ impl RandomCluster {
             }
         }
         assert_eq!(self.checked, self.world.controller, "replaying the log gives the same state");
+        let image = self.world.image();
+        self.logs.check(image);
+        for (id, target) in &self.targets {
+            let is = image.topics.partition(id.topic_id, id.partition).unwrap();
+            let mut staying = is.replicas.to_vec();
+            staying.retain(|id| !is.removing_replicas.contains(id));
+            staying.sort_unstable();
+            assert_eq!(&staying, target, "{is:?}");
+        }
     }
 
     fn check_one_leader_an_epoch(&mut self, id: PartitionId, partition: &PartitionRegistration) {
@@ -238,7 +337,7 @@ fn check_partition(image: &MetadataImage, partition: &PartitionRegistration) {
     let isr = &partition.isr;
     assert!(isr.iter().all(|id| partition.replicas.contains(id)), "{partition:?}");
     assert!(!partition.has_leader() || isr.contains(&partition.leader), "{partition:?}");
-    assert!(has_eligible || !isr.is_empty(), "{partition:?}");
+    assert!(has_eligible || !isr.is_empty() || partition.replicas.len() > 1, "{partition:?}");
     let eligible = &partition.eligible_leader_replicas;
     assert!(eligible.iter().all(|id| !isr.contains(id)), "{partition:?}");
     assert!(eligible.iter().all(|id| partition.replicas.contains(id)), "{partition:?}");
@@ -314,7 +413,7 @@ fn check_snapshot(image: &MetadataImage) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
     fn guarantees_hold_after_random_events(
@@ -323,24 +422,23 @@ proptest! {
         events in prop::collection::vec(event(), 1..80),
     ) {
         let mut cluster = RandomCluster::new(brokers, eligible);
-        cluster.check_records();
+        cluster.check_records(false);
         cluster.apply(Event::Create(vec![0, 1, 2], false));
         for event in events {
             cluster.apply(event);
         }
-        cluster.world.settle();
-        cluster.check_records();
-        check_at_rest(cluster.world.image());
+        cluster.settle();
         check_snapshot(cluster.world.image());
-        // All brokers return. Every partition whose records are not lost has a leader again.
+        // All brokers return, and every partition has a leader again.
+        cluster.world.now_ms += 20_000;
         for id in 0..brokers {
-            cluster.restart(id, true);
-            cluster.restart(id, true);
-            cluster.beat(id);
-            cluster.check_records();
+            cluster.apply(Event::Restart(id, Loss::Nothing));
         }
-        cluster.world.settle();
-        cluster.check_records();
-        check_at_rest(cluster.world.image());
+        for id in 0..brokers {
+            cluster.apply(Event::AssignDirs(id));
+            cluster.apply(Event::Beat(id));
+        }
+        cluster.settle();
+        prop_assert_eq!(cluster.world.image().topics.without_leader().count(), 0);
     }
 }

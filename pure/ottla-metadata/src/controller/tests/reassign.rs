@@ -7,7 +7,7 @@ use ottla_protocol::messages::list_partition_reassignments_request::ListPartitio
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::reassignment::{ReplicaChange, Reverted, completed, reverted};
+use crate::controller::reassignment::{ReplicaChange, completed, reverted};
 
 fn reassign_with(
     world: &mut World,
@@ -190,18 +190,26 @@ fn lists_of_replicas() {
     assert_eq!(completed(&[3, 1, 2], &[2], &[3], &[2, 3]), None, "1 is missing");
     assert_eq!(completed(&[3, 1], &[1], &[3], &[1, 3]), Some((vec![3], vec![3])));
     assert_eq!(completed(&[3, 1], &[], &[3], &[1, 3]), Some((vec![3, 1], vec![1, 3])));
-    assert_eq!(
-        reverted(&[3, 1, 2], &[3], &[1, 3]),
-        Reverted { replicas: vec![1, 2], isr: vec![1], is_unclean: false }
-    );
-    assert_eq!(
-        reverted(&[3, 1, 2], &[3], &[3]),
-        Reverted { replicas: vec![1, 2], isr: vec![], is_unclean: true }
-    );
-    assert_eq!(
-        reverted(&[3, 1, 2], &[3], &[]),
-        Reverted { replicas: vec![1, 2], isr: vec![], is_unclean: false }
-    );
+    assert_eq!(reverted(&[3, 1, 2], &[3], &[1, 3]), (vec![1, 2], vec![1]));
+    assert_eq!(reverted(&[3, 1, 2], &[3], &[3]), (vec![1, 2], vec![]));
+}
+
+#[test]
+fn a_request_changes_a_partition_once() {
+    let mut world = World::cluster(3);
+    world.topic_on("t", &[&[0, 1]]);
+    let to = |id| ReassignablePartition { replicas: Some(vec![id]), ..Default::default() };
+    let partitions = vec![to(2), to(0)];
+    let topic = ReassignableTopic { name: "t".into(), partitions, ..Default::default() };
+    let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
+    let ControllerReply::AlterPartitionReassignments(response) =
+        world.run(ControllerCommand::AlterPartitionReassignments(request))
+    else {
+        panic!()
+    };
+    let codes: Vec<i16> = response.responses[0].partitions.iter().map(|p| p.error_code).collect();
+    assert_eq!(codes, [0, ErrorCode::InvalidRequest.code()]);
+    assert_eq!(listed(&mut world, None), [(0, vec![2, 0, 1], vec![2], vec![0, 1])]);
 }
 
 proptest! {

@@ -60,7 +60,7 @@ impl<E: Env> LifecycleDriver<E> {
             want_shut_down,
             offline_log_dirs: self.data_dirs.offline(),
             cordoned_log_dirs: self.cordoned_log_dirs(),
-            ..Default::default()
+            unknown_tagged_fields: vec![self.next_reports()],
         };
         self.channel.call(request, self.answer_max()).await.ok()
     }
@@ -123,6 +123,17 @@ async fn other_broker_stops(images: &mut watch::Receiver<Arc<MetadataImage>>, ow
     }
 }
 
+/// Completes when the controller may need reports that it does not have.
+async fn reports_due<E: Env>(driver: &LifecycleDriver<E>) {
+    let mut images = driver.metadata.watch_image();
+    while !driver.has_reports_due(&driver.metadata.image()) {
+        if images.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+    driver.env.sleep(EAGER_PAUSE).await;
+}
+
 /// Sends heartbeats until the node stops. A node that cannot follow the metadata sends none, so that others take over
 /// its partitions.
 pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
@@ -137,6 +148,7 @@ pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             biased;
             changed = wants_shutdown.changed(), if !is_leaving => if changed.is_err() { return },
             () = other_broker_stops(&mut images, driver.node.node_id) => {}
+            () = reports_due(&driver) => {}
             () = driver.env.sleep(pause) => {}
         }
         if driver.metadata.failed().is_some() || driver.env.is_node_failed() {

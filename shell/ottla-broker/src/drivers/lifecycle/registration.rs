@@ -152,6 +152,7 @@ impl<E: Env> LifecycleDriver<E> {
             listeners: listeners.collect(),
             features: features.chain(idle_features(&image)).collect(),
             rack: config.node.broker_rack.as_deref().map(Str::copy_from),
+            unknown_tagged_fields: vec![ottla_metadata::log_report::field(&[])],
             log_dirs,
             previous_broker_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch),
             ..Default::default()

@@ -14,6 +14,10 @@ pub(super) struct Promises {
     pub(super) found: Vec<Violation>,
     /// Leader of each partition and leader epoch.
     leaders: BTreeMap<(PartitionId, i32), i32>,
+    /// The length that each broker reports for all its logs.
+    pub(super) log_ends: BTreeMap<i32, i64>,
+    /// The broker whose request says that it may have lost records.
+    pub(super) suspect: Option<i32>,
 }
 
 impl Promises {
@@ -39,11 +43,13 @@ impl Promises {
         };
         let (Some(was), Some(is)) = (find(before), find(after)) else { return };
         self.one_leader_an_epoch(id, &is);
-        self.lists(after, &is);
+        self.lists(after, &was, &is);
         self.epochs(&was, &is);
         self.clean_leader(&was, &is);
         self.in_sync_is_up(before, &was, &is);
         self.reassigned(&was, &is);
+        self.most_data(before, &was, &is);
+        self.keeps_complete_replica(&was, &is);
     }
 
     /// Each leader epoch has only one leader (KIP-101).
@@ -57,12 +63,18 @@ impl Promises {
         }
     }
 
-    fn lists(&mut self, image: &MetadataImage, is: &PartitionRegistration) {
+    fn lists(
+        &mut self,
+        image: &MetadataImage,
+        was: &PartitionRegistration,
+        is: &PartitionRegistration,
+    ) {
         let has_eligible = image.features.has_eligible_leader_replicas();
         let within = |list: &[i32]| list.iter().all(|id| is.replicas.contains(id));
         let leads = is.leader == NO_LEADER || is.isr.contains(&is.leader);
         let apart = is.eligible_leader_replicas.iter().all(|id| !is.isr.contains(id));
-        let is_kept = has_eligible || !is.isr.is_empty();
+        let has_lost = was.isr.iter().all(|id| self.suspect == Some(*id));
+        let is_kept = has_eligible || !is.isr.is_empty() || has_lost;
         let all = within(&is.isr) && within(&is.eligible_leader_replicas);
         if !(all && leads && apart && is_kept) {
             self.broken("in-sync", format!("{is:?}"));
@@ -94,6 +106,32 @@ impl Promises {
         }
     }
 
+    /// An unclean election takes the available replica with the most data.
+    fn most_data(
+        &mut self,
+        image: &MetadataImage,
+        was: &PartitionRegistration,
+        is: &PartitionRegistration,
+    ) {
+        if was.has_leader() || !is.has_leader() || was.may_lead(is.leader) {
+            return;
+        }
+        let log_end = |id: &i32| self.log_ends.get(id).copied();
+        let available = is.replicas.iter().filter(|id| image.brokers.is_active(**id));
+        if available.map(log_end).any(|other| other > log_end(&is.leader)) {
+            self.broken("most-data", format!("{:?}: {was:?} {is:?}", self.log_ends));
+        }
+    }
+
+    /// Replicas are removed only if one that stays has all committed records.
+    fn keeps_complete_replica(&mut self, was: &PartitionRegistration, is: &PartitionRegistration) {
+        let removes = was.replicas.iter().any(|id| !is.replicas.contains(id));
+        let is_complete = |id: &i32| was.may_lead(*id) || (was.has_leader() && is.isr.contains(id));
+        if removes && !is.replicas.iter().any(is_complete) {
+            self.broken("last-replica", format!("{was:?} {is:?}"));
+        }
+    }
+
     /// Only active brokers are added to the ISR (KIP-841, KIP-903).
     fn in_sync_is_up(
         &mut self,
@@ -101,7 +139,7 @@ impl Promises {
         was: &PartitionRegistration,
         is: &PartitionRegistration,
     ) {
-        // An unclean end of a reassignment may add a replica that is down.
+        // A broker that returns is elected in the same decision that unfences it.
         if !was.has_leader() || !is.has_leader() {
             return;
         }

@@ -10,20 +10,22 @@ use ottla_metadata::controller::{
     Controller, ControllerCommand, ControllerReply, ControllerSoftState,
 };
 use ottla_metadata::image::{
-    ELIGIBLE_LEADER_REPLICAS, MetadataImage, PartitionRegistration, SUPPORTED,
+    ELIGIBLE_LEADER_REPLICAS, MetadataImage, PartitionId, PartitionRegistration, SUPPORTED,
 };
+use ottla_metadata::log_report::{self, LogExtent, LogReport};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_protocol::messages::assign_replicas_to_dirs_request as assign;
 use ottla_protocol::messages::broker_registration_request::Feature;
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionRequest, BrokerHeartbeatRequest,
-    BrokerRegistrationChangeRecord, BrokerRegistrationRequest, CreateTopicsRequest,
-    ElectLeadersRequest, FeatureLevelRecord,
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationChangeRecord, BrokerRegistrationRequest,
+    CreateTopicsRequest, ElectLeadersRequest, FeatureLevelRecord,
 };
 use ottla_protocol::{Str, Uuid};
 
@@ -91,17 +93,17 @@ impl ControllerWorld {
     pub(super) fn happen(&mut self) {
         let id = self.random.index(self.brokers as usize) as i32;
         match self.random.below(100) {
-            0..20 => self.beat(id, false),
+            0..16 => self.beat(id, false),
+            16..20 => self.assign_directory(id),
             20..40 => self.wait(),
             40..45 => self.beat(id, true),
             45..57 => {
                 if self.random.chance(20) {
                     self.disks.insert(id, Uuid::from_u128(900_000 + self.lives));
-                    self.restart(id, false);
-                } else {
-                    let is_clean = self.random.chance(60);
-                    self.restart(id, is_clean);
                 }
+                // A broker of Apache Kafka may call its stop clean although one of its disks is new.
+                let is_clean = self.random.chance(50);
+                self.restart(id, is_clean);
             }
             57..78 => self.alter_isr(),
             78..85 => self.reassign(),
@@ -127,7 +129,15 @@ impl ControllerWorld {
 
     fn beat(&mut self, id: i32, want_shut_down: bool) {
         let Some(epoch) = self.epoch_of(id) else { return };
+        let image = self.image();
+        let log_end = self.promises.log_ends.get(&id).copied().unwrap_or(0);
+        let log = Some(LogExtent { last_epoch: 0, log_start: 0, log_end });
+        let reports = image.topics.without_leader().filter_map(|at| {
+            let leader_epoch = image.topics.partition(at.topic_id, at.partition)?.leader_epoch;
+            Some(LogReport { id: at, leader_epoch, log })
+        });
         let request = BrokerHeartbeatRequest {
+            unknown_tagged_fields: vec![log_report::field(&reports.collect::<Vec<_>>())],
             broker_id: id,
             broker_epoch: epoch,
             current_metadata_offset: self.controller.next_offset() - 1,
@@ -156,18 +166,25 @@ impl ControllerWorld {
             features: features.collect(),
             log_dirs: vec![self.disks[&id]],
             previous_broker_epoch: former.filter(|_| is_clean).unwrap_or(-1),
+            unknown_tagged_fields: vec![log_report::field(&[])],
             ..Default::default()
         };
         let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
-        if !matches!(self.run(command), ControllerReply::Registered { .. }) {
+        let old_end = self.promises.log_ends.remove(&id);
+        self.promises.suspect = (!is_clean).then_some(id);
+        let reply = self.run(command);
+        self.promises.suspect = None;
+        if !matches!(reply, ControllerReply::Registered { .. }) {
+            self.promises.log_ends.extend(old_end.map(|end| (id, end)));
             return;
         }
+        self.promises.log_ends.insert(id, self.random.below(4) as i64);
         self.former_epochs.extend(former.map(|epoch| (id, epoch)));
         self.check_new_life(id, is_clean);
     }
 
     /// After a restart, the broker is in no ISR. After an unclean stop, it is not an eligible leader either, because it
-    /// may have lost acknowledged records (KIP-966).
+    /// may have lost acknowledged records (KIP-966). Only a partition's single replica stays.
     fn check_new_life(&mut self, id: i32, is_clean: bool) {
         let image = self.image();
         let has_eligible = image.features.has_eligible_leader_replicas();
@@ -177,8 +194,40 @@ impl ControllerWorld {
                 self.promises.broken("new-life", format!("{id} is in sync: {partition:?}"));
             }
         }
-        if !is_clean && image.topics.eligible_of(id).next().is_some() {
+        let mut trusted = image.topics.in_sync_of(id).chain(image.topics.eligible_of(id));
+        let has_others = |at: PartitionId| {
+            image
+                .topics
+                .partition(at.topic_id, at.partition)
+                .is_some_and(|is| is.replicas.len() > 1)
+        };
+        if !is_clean && trusted.any(has_others) {
             self.promises.broken("new-life", format!("{id} is eligible after an unclean stop"));
+        }
+    }
+
+    /// The broker reports the directory of one replica. A new directory does not have the records of a lost one.
+    fn assign_directory(&mut self, broker_id: i32) {
+        let Some((_, topic_id, partition_index, was)) = self.pick() else { return };
+        let image = self.image();
+        let Some(broker) = image.brokers.get(broker_id) else { return };
+        let Some(id) = broker.log_dirs.first().copied() else { return };
+        let partitions = vec![assign::PartitionData { partition_index, ..Default::default() }];
+        let topics = vec![assign::TopicData { topic_id, partitions, ..Default::default() }];
+        let request = AssignReplicasToDirsRequest {
+            broker_id,
+            broker_epoch: broker.epoch,
+            directories: vec![assign::DirectoryData { id, topics, ..Default::default() }],
+            ..Default::default()
+        };
+        let is_new = was.directory(broker_id).is_some_and(|old| !broker.has_online_dir(old));
+        self.promises.suspect = is_new.then_some(broker_id);
+        self.run(ControllerCommand::AssignReplicasToDirs(request));
+        self.promises.suspect = None;
+        let image = self.image();
+        let is = image.topics.partition(topic_id, partition_index);
+        if is_new && is.is_some_and(|is| is.replicas.len() > 1 && is.may_lead(broker_id)) {
+            self.promises.broken("new-disk", format!("{broker_id} may lead: {was:?} {is:?}"));
         }
     }
 
@@ -242,13 +291,21 @@ impl ControllerWorld {
     }
 
     fn reassign(&mut self) {
-        let Some((name, _, partition_index, _)) = self.pick() else { return };
+        let Some((name, topic_id, partition_index, _)) = self.pick() else { return };
         let replicas = if self.random.chance(75) { Some(self.some_brokers()) } else { None };
+        let target = replicas.clone();
         let partition = ReassignablePartition { partition_index, replicas, ..Default::default() };
         let topic = ReassignableTopic { name, partitions: vec![partition], ..Default::default() };
         let request =
             AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
         self.run(ControllerCommand::AlterPartitionReassignments(request));
+        let image = self.image();
+        if let Some((target, is)) = target.zip(image.topics.partition(topic_id, partition_index)) {
+            let staying = is.replicas.iter().filter(|id| !is.removing_replicas.contains(id));
+            if !staying.eq(&target) {
+                self.promises.broken("reassigned", format!("{target:?} was asked for: {is:?}"));
+            }
+        }
     }
 
     fn elect(&mut self) {

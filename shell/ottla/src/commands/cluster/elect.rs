@@ -14,7 +14,7 @@ use crate::output;
 pub(crate) struct Elect {
     /// Partitions, as TOPIC or TOPIC:PARTITION; all of the cluster by default.
     partitions: Vec<String>,
-    /// Elect a replica that is not in sync if no other is left. Records may be lost.
+    /// Elect the live replica with the most data if none is in sync. Records may be lost.
     #[arg(long, requires = "partitions")]
     unclean: bool,
     #[command(flatten)]

@@ -1,0 +1,115 @@
+//! `ReportedLogs`: the brokers' reports about their replicas of partitions without a leader. Not replicated: brokers
+//! repeat the reports in their heartbeats, so a new controller has them again after one interval.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::messages::BrokerHeartbeatRequest;
+
+use crate::image::{BrokerRegistration, MetadataImage, NO_LEADER, PartitionId};
+use crate::log_report::{self, LogExtent, LogReport};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct ReportedLogs {
+    by_broker: BTreeMap<i32, Reporter>,
+}
+
+/// The controller's knowledge of one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplicaReport {
+    Log(LogExtent),
+    /// The replica is offline, or its broker has stopped reading the metadata.
+    Unavailable,
+    /// A heartbeat will tell. If none comes, the broker is fenced.
+    Awaited,
+    /// The broker sends no reports: it is Apache Kafka, or an earlier release.
+    Never,
+}
+
+/// One process of a broker.
+#[derive(Debug, Clone)]
+struct Reporter {
+    broker_epoch: i64,
+    sends_reports: bool,
+    reports: BTreeMap<PartitionId, LogReport>,
+    metadata_offset: i64,
+    /// The last time at which the broker had read all metadata, or more than before.
+    advanced_ms: i64,
+    is_stuck: bool,
+}
+
+impl ReportedLogs {
+    /// Forgets the reports of the broker's previous process.
+    pub(super) fn begin(&mut self, id: i32, broker_epoch: i64, sends_reports: bool, now_ms: i64) {
+        let reporter = Reporter {
+            broker_epoch,
+            sends_reports,
+            reports: BTreeMap::new(),
+            metadata_offset: -1,
+            advanced_ms: now_ms,
+            is_stuck: false,
+        };
+        self.by_broker.insert(id, reporter);
+    }
+
+    pub(super) fn forget(&mut self, id: i32) {
+        self.by_broker.remove(&id);
+    }
+
+    /// Takes the reports of a heartbeat. Returns whether an election may have become possible. A broker that reads no
+    /// metadata for `patience_ms` is not waited for.
+    pub(super) fn note(
+        &mut self,
+        image: &MetadataImage,
+        request: &BrokerHeartbeatRequest,
+        now_ms: i64,
+        patience_ms: i64,
+    ) -> bool {
+        let (id, epoch) = (request.broker_id, request.broker_epoch);
+        let reports = log_report::read(&request.unknown_tagged_fields);
+        let is_known = |known: &Reporter| {
+            known.broker_epoch == epoch && known.sends_reports == reports.is_some()
+        };
+        let mut is_news = !self.by_broker.get(&id).is_some_and(is_known);
+        if is_news {
+            self.begin(id, epoch, reports.is_some(), now_ms);
+        }
+        let Some(reporter) = self.by_broker.get_mut(&id) else { return false };
+        let offset = request.current_metadata_offset;
+        if offset > reporter.metadata_offset || offset >= image.next_offset - 1 {
+            (reporter.metadata_offset, reporter.advanced_ms) = (offset, now_ms);
+        }
+        let is_stuck = now_ms.saturating_sub(reporter.advanced_ms) > patience_ms;
+        is_news |= std::mem::replace(&mut reporter.is_stuck, is_stuck) != is_stuck;
+        let holds = |report: &LogReport| {
+            let partition = image.topics.partition(report.id.topic_id, report.id.partition);
+            partition.is_some_and(|is| !is.has_leader() && is.leader_epoch == report.leader_epoch)
+        };
+        for report in reports.into_iter().flatten().filter(holds) {
+            is_news |= reporter.reports.insert(report.id, report) != Some(report);
+        }
+        let leaderless = image.topics.led_count(NO_LEADER);
+        if reporter.reports.len() > leaderless {
+            reporter.reports.retain(|_, report| holds(report));
+        }
+        is_news && leaderless > 0
+    }
+
+    /// The broker's replica of a partition that is in `leader_epoch`.
+    pub(super) fn of(
+        &self,
+        broker: &BrokerRegistration,
+        id: PartitionId,
+        leader_epoch: i32,
+    ) -> ReplicaReport {
+        let reporter = self.by_broker.get(&broker.id);
+        let Some(reporter) = reporter.filter(|known| known.broker_epoch == broker.epoch) else {
+            return ReplicaReport::Awaited;
+        };
+        match reporter.reports.get(&id).filter(|report| report.leader_epoch == leader_epoch) {
+            Some(report) => report.log.map_or(ReplicaReport::Unavailable, ReplicaReport::Log),
+            None if !reporter.sends_reports => ReplicaReport::Never,
+            None if reporter.is_stuck => ReplicaReport::Unavailable,
+            None => ReplicaReport::Awaited,
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! Replicas that may have lost records, and elections of the replica with the most data (ADR 27).
+
+use ottla_protocol::messages::ConfigRecord;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+
+use super::reassign::reassign;
+use super::*;
+use crate::log_report::{self, LogExtent, LogReport};
+
+const UNCLEAN: [(&str, &str); 1] = [("unclean.leader.election.enable", "true")];
+
+impl World {
+    /// Registers a new process of a broker that sends reports.
+    fn restart_with(&mut self, id: i32, previous_broker_epoch: i64, disk: Option<u128>) {
+        let mut request = registration(id);
+        request.incarnation_id = Uuid::from_u128(70_000 + self.log.len() as u128);
+        request.previous_broker_epoch = previous_broker_epoch;
+        request.log_dirs = disk.map_or(request.log_dirs, |disk| vec![Uuid::from_u128(disk)]);
+        request.unknown_tagged_fields = vec![log_report::field(&[])];
+        let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
+        assert!(matches!(self.run(command), ControllerReply::Registered { .. }));
+    }
+
+    /// A heartbeat that reports the broker's log of "t", and the ticks that follow from it.
+    fn report(&mut self, id: i32, log: Option<LogExtent>) {
+        let leader_epoch = self.partition("t", 0).leader_epoch;
+        let field = log_report::field(&[LogReport { id: self.id("t", 0), leader_epoch, log }]);
+        self.send(BrokerHeartbeatRequest {
+            unknown_tagged_fields: vec![field],
+            ..self.heartbeat(id)
+        });
+        self.settle();
+    }
+
+    fn return_intact(&mut self, id: i32, log: Option<LogExtent>) {
+        self.restart_with(id, self.epoch_of(id), None);
+        self.report(id, log);
+    }
+
+    fn leader(&self) -> i32 {
+        self.partition("t", 0).leader
+    }
+
+    fn elect_uncleanly(&mut self) -> ErrorCode {
+        let request =
+            ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
+        let code = match self.run(ControllerCommand::ElectLeaders(request)) {
+            ControllerReply::ElectLeaders(response) => {
+                response.replica_election_results[0].partition_result[0].error_code
+            }
+            ControllerReply::Refused(refusal) => refusal.code.code(),
+            other => panic!("{other:?}"),
+        };
+        ErrorCode::from_code(code).unwrap()
+    }
+
+    fn replace_controller(&mut self) {
+        self.soft = ControllerSoftState::new(9, Arc::new(BrokerConfig::defaults()), [1, 2, 3, 4]);
+        self.settle();
+    }
+
+    /// Sets `min.insync.replicas` of a topic, or of the cluster if the name is empty.
+    pub(super) fn set_min_isr(&mut self, topic: &str, value: usize) {
+        let config = AlterableConfig {
+            name: "min.insync.replicas".into(),
+            value: Some(Str::from(value.to_string())),
+            ..Default::default()
+        };
+        let resource = AlterConfigsResource {
+            resource_type: if topic.is_empty() { 4 } else { 2 },
+            resource_name: Str::copy_from(topic),
+            configs: vec![config],
+            ..Default::default()
+        };
+        let request =
+            IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        match self.run(ControllerCommand::IncrementalAlterConfigs(request)) {
+            ControllerReply::IncrementalAlterConfigs(response) => {
+                assert_eq!(response.responses[0].error_code, 0);
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn log(last_epoch: i32, log_end: i64) -> Option<LogExtent> {
+    Some(LogExtent { last_epoch, log_start: 0, log_end })
+}
+
+/// Topic "t" on the brokers 0, 1 and 2, which have stopped: 2 first, the leader 0 last.
+fn stopped(eligible: i16, configs: &[(&str, &str)]) -> World {
+    let mut world = World::cluster_with(3, eligible);
+    world.topic_with("t", &[&[0, 1, 2]], configs);
+    for id in [2, 1, 0] {
+        world.lose(&[id]);
+    }
+    world
+}
+
+#[test]
+fn a_replaced_disk_does_not_lead_in_any_order_of_starts() {
+    for (eligible, order) in [(0, [0, 1, 2]), (0, [2, 1, 0]), (1, [0, 1, 2]), (1, [2, 1, 0])] {
+        let mut world = stopped(eligible, &[]);
+        for id in order {
+            assert_eq!(world.leader(), -1);
+            if id == 0 {
+                world.restart_with(0, -1, Some(999));
+                assign_dirs::assign(&mut world, 0, "t", &[(0, Uuid::from_u128(999))]);
+                world.report(0, log(-1, 0));
+            } else {
+                world.return_intact(id, log(0, if id == 1 { 900 } else { 1_000 }));
+            }
+        }
+        assert_eq!(world.led("t"), (2, vec![2], 2), "{eligible} {order:?}");
+    }
+}
+
+#[test]
+fn a_broker_from_a_backup_waits_for_an_eligible_replica() {
+    let mut world = stopped(1, &[("min.insync.replicas", "2")]);
+    world.restart_with(0, world.epoch_of(0) - 1, None);
+    world.report(0, log(0, 100));
+    world.return_intact(2, log(0, 500));
+    assert_eq!(world.leader(), -1);
+    world.return_intact(1, log(0, 1_000));
+    assert_eq!((world.leader(), world.partition("t", 0).leader_recovery_state), (1, 0));
+}
+
+/// The whole cluster lost power, or was upgraded at once. The controller changes before the last broker is back.
+#[test]
+fn the_replica_with_the_most_data_leads_when_all_may_have_lost_records() {
+    let without_oldest = Some(LogExtent { last_epoch: 1, log_start: 40, log_end: 90 });
+    let rows = [
+        ([log(0, 90), log(0, 100), log(0, 95)], 1),
+        ([log(0, 100), log(0, 100), log(1, 90)], 2),
+        ([without_oldest, log(1, 90), log(1, 90)], 1),
+        ([log(-1, 0), log(-1, 0), log(-1, 0)], 0),
+    ];
+    for eligible in [0, 1] {
+        for (logs, leader) in rows {
+            let mut world = World::cluster_with(3, eligible);
+            world.topic_with("t", &[&[0, 1, 2]], &[("min.insync.replicas", "2")]);
+            (0..3).for_each(|id| world.restart_with(id, -1, None));
+            world.report(0, logs[0]);
+            world.report(1, logs[1]);
+            world.replace_controller();
+            world.report(2, logs[2]);
+            world.report(1, logs[1]);
+            assert_eq!(world.leader(), -1, "the new controller lacks the report of broker 0");
+            world.report(0, logs[0]);
+            assert_eq!(world.led("t").1, [leader], "{logs:?}");
+        }
+    }
+}
+
+#[test]
+fn an_offline_replica_is_waited_for_until_the_operator_elects() {
+    let mut world = stopped(1, &[]);
+    world.restart_with(0, -1, None);
+    world.report(0, log(0, 10));
+    world.return_intact(1, None);
+    world.return_intact(2, log(0, 20));
+    assert_eq!(world.leader(), -1);
+    assert_eq!(world.elect_uncleanly(), ErrorCode::None);
+    assert_eq!(world.leader(), 2);
+    let lines = world.log_lines.iter().filter(|line| line.text.ends_with(": t-0"));
+    let warnings: Vec<&str> = lines.map(|line| line.text.as_str()).skip(1).collect();
+    assert_eq!(
+        warnings,
+        [
+            "the last complete replica may have lost records; the replica with the most data leads \
+             once all replicas are up: t-0",
+            "unclean leader election: no replica was known to be complete, and the available one \
+             with the most data leads: t-0"
+        ]
+    );
+}
+
+#[test]
+fn the_only_replica_leads_again_whatever_it_has_lost() {
+    for (eligible, disk) in [(0, None), (1, None), (0, Some(999)), (1, Some(999))] {
+        let mut world = World::cluster_with(2, eligible);
+        world.topic_on("t", &[&[1]]);
+        world.lose(&[1]);
+        world.restart_with(1, -1, disk);
+        world.beat(1);
+        if let Some(disk) = disk {
+            assign_dirs::assign(&mut world, 1, "t", &[(0, Uuid::from_u128(disk))]);
+        }
+        world.settle();
+        assert_eq!(world.led("t"), (1, vec![1], 2));
+        assert_eq!(world.partition("t", 0).leader_recovery_state, 0);
+    }
+}
+
+/// The leader 0 was the only replica in sync, and is lost. The others send reports.
+fn without_last_in_sync(configs: &[(&str, &str)]) -> World {
+    let mut world = World::cluster_with(3, 1);
+    world.topic_with("t", &[&[0, 1, 2]], configs);
+    world.return_intact(1, log(0, 1));
+    world.return_intact(2, log(0, 1));
+    world.run(ControllerCommand::BrokerLost { broker_id: 0, broker_epoch: world.epoch_of(0) });
+    world.settle();
+    world
+}
+
+#[test]
+fn an_unclean_election_by_setting_waits_for_the_reports() {
+    let mut world = without_last_in_sync(&UNCLEAN);
+    world.report(1, log(0, 10));
+    assert_eq!(world.leader(), -1, "a report from the time with a leader does not count");
+    world.report(2, log(0, 20));
+    assert_eq!(world.led("t"), (2, vec![2], 2));
+}
+
+#[test]
+fn an_unclean_election_on_request_waits_for_the_reports() {
+    let mut world = without_last_in_sync(&[]);
+    world.report(1, log(0, 10));
+    assert_eq!(world.elect_uncleanly(), ErrorCode::RequestTimedOut);
+    world.report(2, log(0, 20));
+    assert_eq!(world.leader(), -1);
+    assert_eq!(world.elect_uncleanly(), ErrorCode::None);
+    assert_eq!(world.leader(), 2);
+}
+
+#[test]
+fn a_broker_that_is_silent_or_reads_no_metadata_delays_an_election_by_one_session() {
+    for has_heartbeats in [false, true] {
+        let mut world = without_last_in_sync(&UNCLEAN);
+        let stuck = BrokerHeartbeatRequest {
+            current_metadata_offset: world.epoch_of(2),
+            unknown_tagged_fields: vec![log_report::field(&[])],
+            ..world.heartbeat(2)
+        };
+        for _ in 0..10 {
+            assert_eq!(world.leader(), -1);
+            world.now_ms += 1_000;
+            if has_heartbeats {
+                world.send(stuck.clone());
+            }
+            world.report(1, log(0, 10));
+        }
+        assert_eq!(world.leader(), 1);
+    }
+}
+
+/// Brokers of Apache Kafka send no reports. After a crash the last leader leads again, as under Kafka's controller.
+#[test]
+fn a_last_leader_without_reports_leads_again_unless_its_disk_was_replaced() {
+    for (eligible, disk) in [(0, 500), (1, 500), (0, 999), (1, 999)] {
+        let mut world = stopped(eligible, &[]);
+        world.return_intact(1, log(0, 10));
+        let dir = Uuid::from_u128(disk);
+        let request = BrokerRegistrationRequest {
+            incarnation_id: Uuid::ONE,
+            log_dirs: vec![dir],
+            ..registration(0)
+        };
+        world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
+        assign_dirs::assign(&mut world, 0, "t", &[(0, dir)]);
+        world.beat(0);
+        world.join(2, 1);
+        world.settle();
+        assert_eq!(world.leader(), if disk == 500 { 0 } else { 1 }, "{eligible} {disk}");
+    }
+}
+
+#[test]
+fn a_reassignment_is_not_cancelled_while_its_only_complete_replica_is_away() {
+    for (eligible, configs) in [(0, &[][..]), (1, &[]), (0, &UNCLEAN), (1, &UNCLEAN)] {
+        let mut world = World::cluster_with(3, eligible);
+        world.topic_with("t", &[&[0]], configs);
+        world.lose(&[2]);
+        reassign(&mut world, Some(&[1, 2]));
+        world.alter_isr("t", &[0, 1]);
+        world.lose(&[0]);
+        assert_eq!(reassign(&mut world, None), ErrorCode::InvalidReplicaAssignment);
+        world.lose(&[1]);
+        assert_eq!(reassign(&mut world, None), ErrorCode::InvalidReplicaAssignment);
+        world.join(1, 1);
+        world.join(0, 1);
+        world.alter_isr("t", &[0, 1]);
+        assert_eq!(reassign(&mut world, None), ErrorCode::None);
+        assert_eq!((world.leader(), world.partition("t", 0).replicas.to_vec()), (0, vec![0]));
+    }
+}
+
+#[test]
+fn a_changed_reassignment_ends_as_asked() {
+    let mut world = World::cluster(2);
+    world.topic_on("t", &[&[0]]);
+    reassign(&mut world, Some(&[1]));
+    reassign(&mut world, Some(&[0, 1]));
+    world.alter_isr("t", &[0, 1]);
+    let partition = world.partition("t", 0);
+    assert_eq!((partition.replicas.to_vec(), partition.is_reassigning()), (vec![0, 1], false));
+}
+
+#[test]
+fn replicas_are_removed_only_when_a_remaining_one_is_up() {
+    for eligible in [0, 1] {
+        let mut world = stopped(eligible, &[]);
+        assert_eq!(reassign(&mut world, Some(&[0])), ErrorCode::None);
+        world.settle();
+        assert_eq!(world.partition("t", 0).replicas, [0, 1, 2]);
+        world.return_intact(0, log(0, 10));
+        assert_eq!((world.leader(), world.partition("t", 0).replicas.to_vec()), (0, vec![0]));
+    }
+}
+
+#[test]
+fn a_lower_min_isr_keeps_the_eligible_replicas_until_there_is_a_leader() {
+    for resource in ["t", ""] {
+        let mut world = World::cluster_with(2, 1);
+        world.topic_on("t", &[&[0, 1]]);
+        world.set_min_isr(resource, 2);
+        world.lose(&[1]);
+        world.lose(&[0]);
+        world.set_min_isr(resource, 1);
+        assert_eq!(world.partition("t", 0).eligible_leader_replicas, [0, 1]);
+        world.join(1, 1);
+        let partition = world.partition("t", 0);
+        assert_eq!((partition.leader, partition.leader_recovery_state), (1, 0));
+        assert_eq!(partition.eligible_leader_replicas, [0; 0], "the leader commits alone");
+    }
+}
+
+#[test]
+fn a_change_of_min_isr_for_more_partitions_than_a_batch_clears_whole_topics() {
+    let mut world = World::cluster_with(2, 1);
+    let replicas: Vec<&[i32]> = vec![&[0, 1]; 5_000];
+    world.topic_on("a", &replicas);
+    world.topic_on("b", &replicas);
+    world.set_min_isr("", 2);
+    world.lose(&[1]);
+    assert_eq!(world.image().topics.eligible_of(1).count(), RECORDS_MAX);
+    let length = world.log.len();
+    world.set_min_isr("", 1);
+    assert!(matches!(
+        world.log[length..],
+        [MetadataRecord::Config(ConfigRecord { .. }), MetadataRecord::ClearElr(_)]
+    ));
+    assert_eq!(world.image().topics.eligible_of(1).count(), 0);
+}
+
+#[test]
+fn epochs_pass_two_to_the_15th_and_end_without_a_leader_before_they_wrap() {
+    for (first, last) in [(32_765, (0, 32_771)), (i32::MAX - 3, (-1, i32::MAX))] {
+        let mut world = World::cluster_with(2, 1);
+        world.topic_on("t", &[&[0]]);
+        let mut record = world.log.last().cloned().unwrap();
+        let MetadataRecord::Partition(partition) = &mut record else { panic!("{record:?}") };
+        (partition.leader_epoch, partition.partition_epoch) = (first, first);
+        world.replay(&record);
+        for life in 1..4 {
+            world.join(0, life);
+            world.settle();
+        }
+        assert_eq!((world.leader(), world.led("t").2), last);
+    }
+}

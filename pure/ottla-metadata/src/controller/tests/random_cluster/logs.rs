@@ -1,0 +1,109 @@
+//! A model of the replicas' logs. It knows which replicas have all committed records, which the controller can only
+//! infer.
+
+use std::collections::BTreeMap;
+
+use crate::image::{MetadataImage, PartitionId, PartitionRegistration};
+use crate::log_report::{LogExtent, LogReport};
+
+/// The leader epoch of each record, and a number that no other record has.
+type ModelLog = Vec<(i32, usize)>;
+
+#[derive(Debug, Default)]
+pub(super) struct ModelLogs {
+    logs: BTreeMap<(PartitionId, i32), ModelLog>,
+    committed: BTreeMap<PartitionId, ModelLog>,
+    written: usize,
+}
+
+impl ModelLogs {
+    fn log(&self, id: PartitionId, broker: i32) -> &[(i32, usize)] {
+        self.logs.get(&(id, broker)).map_or(&[], Vec::as_slice)
+    }
+
+    fn is_complete(&self, id: PartitionId, broker: i32) -> bool {
+        self.committed.get(&id).is_none_or(|committed| self.log(id, broker).starts_with(committed))
+    }
+
+    /// The leader appends a record. If the ISR copies it and is large enough, it is committed.
+    pub(super) fn write(
+        &mut self,
+        id: PartitionId,
+        partition: &PartitionRegistration,
+        is_copied: bool,
+        min_isr: usize,
+    ) {
+        self.written += 1;
+        let log = self.logs.entry((id, partition.leader)).or_default();
+        log.push((partition.leader_epoch, self.written));
+        if is_copied && partition.isr.len() >= min_isr.min(partition.replicas.len()) {
+            self.committed.insert(id, log.clone());
+        }
+        for follower in partition.isr.iter().filter(|_| is_copied) {
+            self.catch_up(id, partition.leader, *follower);
+        }
+    }
+
+    pub(super) fn catch_up(&mut self, id: PartitionId, leader: i32, follower: i32) {
+        self.logs.insert((id, follower), self.log(id, leader).to_vec());
+    }
+
+    /// Cuts each log of the broker to so many quarters. Committed records that no replica has are gone.
+    pub(super) fn lose(&mut self, image: &MetadataImage, broker: i32, quarters: usize) {
+        for (_, log) in self.logs.iter_mut().filter(|((_, at), _)| *at == broker) {
+            log.truncate(log.len() * quarters / 4);
+        }
+        for id in self.committed.keys().copied().collect::<Vec<_>>() {
+            let replicas = &image.topics.partition(id.topic_id, id.partition).unwrap().replicas;
+            if !replicas.iter().any(|replica| self.is_complete(id, *replica)) {
+                self.committed.remove(&id);
+            }
+        }
+    }
+
+    pub(super) fn reports(&self, image: &MetadataImage, broker: i32) -> Vec<LogReport> {
+        let report = |id: PartitionId| {
+            let partition = image.topics.partition(id.topic_id, id.partition)?;
+            let log = self.log(id, broker);
+            let last_epoch = log.last().map_or(-1, |(epoch, _)| *epoch);
+            let log = Some(LogExtent { last_epoch, log_start: 0, log_end: log.len() as i64 });
+            let report = LogReport { id, leader_epoch: partition.leader_epoch, log };
+            partition.replicas.contains(&broker).then_some(report)
+        };
+        image.topics.without_leader().filter_map(report).collect()
+    }
+
+    /// Checks one change, and deletes the logs of removed replicas. No change removes the last complete replica. A new
+    /// leader is complete, unless `may_lose` and no available replica is.
+    pub(super) fn follow(
+        &mut self,
+        image: &MetadataImage,
+        id: PartitionId,
+        [before, after]: [&PartitionRegistration; 2],
+        may_lose: bool,
+    ) {
+        self.logs.retain(|(at, broker), _| *at != id || after.replicas.contains(broker));
+        let complete: Vec<i32> =
+            after.replicas.iter().copied().filter(|at| self.is_complete(id, *at)).collect();
+        assert!(!complete.is_empty(), "the last complete replica is gone: {before:?} {after:?}");
+        if after.leader == before.leader || !after.has_leader() || complete.contains(&after.leader)
+        {
+            return;
+        }
+        let is_available = |at: &i32| *at != before.leader && image.brokers.is_active(*at);
+        assert!(
+            may_lose && !complete.iter().any(is_available),
+            "{complete:?} have more than the new leader: {before:?} {after:?}"
+        );
+        self.committed.remove(&id);
+    }
+
+    /// Replicas that are in sync or eligible have all committed records.
+    pub(super) fn check(&self, image: &MetadataImage) {
+        for id in self.committed.keys() {
+            let partition = image.topics.partition(id.topic_id, id.partition).unwrap();
+            let mut trusted = partition.replicas.iter().filter(|at| partition.may_lead(**at));
+            assert!(trusted.all(|at| self.is_complete(*id, *at)), "{partition:?} {self:?}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! A broker tells the controller how far its logs reach, for partitions without a leader (ADR 27). The reports
+//! travel in a tagged field of BrokerHeartbeat, which Apache Kafka ignores. BrokerRegistration has the field without
+//! reports: it says that the broker sends them.
+//!
+//! Each report has 44 bytes, big-endian: topic id, partition, the partition's leader epoch, the epoch of the last
+//! record, log start offset, log end offset. A log end offset of -1 stands for a replica that is offline.
+
+use bytes::{Buf, BufMut, Bytes};
+use ottla_protocol::{RawTaggedField, Uuid};
+
+use crate::image::PartitionId;
+
+/// Limit of reports in one heartbeat. The next heartbeats carry the rest.
+pub const REPORTS_MAX: usize = 5_000;
+
+/// Far above Kafka's own tags, which count from 0. Another layout needs another tag.
+const TAG: u32 = 20_308;
+const REPORT_BYTES: usize = 44;
+const OFFLINE: LogExtent = LogExtent { last_epoch: -1, log_start: -1, log_end: -1 };
+
+/// The state of one replica while its partition has no leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogReport {
+    pub id: PartitionId,
+    /// The leader epoch in which the partition has no leader. No log grows in it, so the report holds until it ends.
+    pub leader_epoch: i32,
+    /// `None` if the replica is offline.
+    pub log: Option<LogExtent>,
+}
+
+/// The records that a log has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogExtent {
+    /// Leader epoch of the last record; -1 if the log knows none.
+    pub last_epoch: i32,
+    pub log_start: i64,
+    pub log_end: i64,
+}
+
+/// The tagged field with these reports.
+pub fn field(reports: &[LogReport]) -> RawTaggedField {
+    let mut data = Vec::with_capacity(reports.len() * REPORT_BYTES);
+    for report in reports {
+        let log = report.log.unwrap_or(OFFLINE);
+        data.put_u128(report.id.topic_id.as_u128());
+        data.put_i32(report.id.partition);
+        data.put_i32(report.leader_epoch);
+        data.put_i32(log.last_epoch);
+        data.put_i64(log.log_start);
+        data.put_i64(log.log_end);
+    }
+    RawTaggedField { tag: TAG, data: Bytes::from(data) }
+}
+
+/// The reports among the tagged fields of a request. `None` if the broker sends none, or none that can be read.
+pub fn read(fields: &[RawTaggedField]) -> Option<Vec<LogReport>> {
+    let data = &fields.iter().find(|field| field.tag == TAG)?.data;
+    if data.len() % REPORT_BYTES != 0 || data.len() > REPORTS_MAX * REPORT_BYTES {
+        return None;
+    }
+    let report = |mut bytes: &[u8]| {
+        let topic_id = Uuid::from_u128(bytes.get_u128());
+        let id = PartitionId { topic_id, partition: bytes.get_i32() };
+        let (leader_epoch, last_epoch) = (bytes.get_i32(), bytes.get_i32());
+        let log = LogExtent { last_epoch, log_start: bytes.get_i64(), log_end: bytes.get_i64() };
+        LogReport { id, leader_epoch, log: (log.log_end >= 0).then_some(log) }
+    };
+    Some(data.chunks(REPORT_BYTES).map(report).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_are_read_as_written_and_damaged_ones_are_not() {
+        let id = PartitionId { topic_id: Uuid::from_u128(7), partition: 3 };
+        let log = LogExtent { last_epoch: i32::MAX - 1, log_start: 1 << 31, log_end: 1 << 40 };
+        let reports = [Some(log), None].map(|log| LogReport { id, leader_epoch: i32::MAX, log });
+        let mut written = field(&reports);
+        assert_eq!(read(std::slice::from_ref(&written)), Some(reports.to_vec()));
+        assert_eq!(read(&[field(&[])]), Some(Vec::new()));
+        assert_eq!(read(&[]), None);
+        written.data.truncate(REPORT_BYTES + 1);
+        assert_eq!(read(&[written]), None);
+        assert_eq!(read(&[field(&vec![reports[0]; REPORTS_MAX + 1])]), None);
+    }
+}

@@ -1,0 +1,119 @@
+//! The steps of docs/guide/recovery.md for a replaced disk and for a partition without a leader. Node 1 is only a
+//! controller, so it learns about the logs from heartbeats alone.
+
+use std::path::Path;
+
+use ottla_env::Disk;
+use ottla_protocol::messages::ElectLeadersRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_protocol::records::BatchOptions;
+
+use super::*;
+use crate::world::batch;
+
+const ROLES: [&str; 5] = ["controller", "broker", "broker", "broker", "broker"];
+/// The brokers with a replica: the leader, one that falls behind, and one that has every record.
+const LEADER: i32 = 2;
+const BEHIND: i32 = 3;
+const COMPLETE: i32 = 4;
+/// A broker without a replica, which stays up.
+const WITNESS: i32 = 5;
+
+fn index_of(id: i32) -> usize {
+    usize::try_from(id - 1).unwrap()
+}
+
+async fn client_of(cluster: &Cluster, id: i32) -> Client<SimEnv> {
+    let address = SocketAddr::new(cluster.seats[index_of(id)].env().ip(), CLIENTS);
+    Client::open(&cluster.client, address).await
+}
+
+/// Waits until the broker sees the partition in this state.
+async fn until(cluster: &Cluster, asked: i32, leader: i32, isr_size: usize) {
+    let deadline = cluster.client.now() + FORMING_MAX;
+    let mut client = client_of(cluster, asked).await;
+    loop {
+        let answer = metadata(&mut client, &["t"]).await;
+        let is_there = |partition: &MetadataResponsePartition| {
+            (partition.leader_id, partition.isr_nodes.len()) == (leader, isr_size)
+        };
+        if answer.topics[0].partitions.iter().any(is_there) {
+            return;
+        }
+        assert!(
+            cluster.client.now() < deadline,
+            "no leader {leader}, {isr_size} in sync: {answer:?}"
+        );
+        cluster.client.sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Writes one record, and returns its offset.
+async fn write(cluster: &Cluster, leader: i32) -> i64 {
+    let records = batch(BatchOptions::default(), &["v"]);
+    let answer = client_of(cluster, leader).await.produce(9, "t", records).await;
+    assert_eq!(answer.error_code, 0, "{answer:?}");
+    answer.base_offset
+}
+
+/// Writes two records, of which `BEHIND` gets one, and kills the three brokers, the leader last.
+async fn lose_all_replicas(cluster: &Cluster) {
+    let mut request = create_request("t", -1, -1);
+    let broker_ids = vec![LEADER, BEHIND, COMPLETE];
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+    assert_eq!(client_of(cluster, WITNESS).await.call(7, &request).await.topics[0].error_code, 0);
+    let kill = |id| {
+        cluster.kill(index_of(id));
+        cluster.revive(index_of(id));
+    };
+    for (offset, lost, isr_size) in [(0, BEHIND, 2), (1, COMPLETE, 1)] {
+        assert_eq!(write(cluster, LEADER).await, offset);
+        kill(lost);
+        until(cluster, LEADER, LEADER, isr_size).await;
+    }
+    kill(LEADER);
+    until(cluster, WITNESS, -1, 0).await;
+}
+
+#[test]
+fn a_broker_with_a_replaced_disk_copies_the_replica_with_the_most_data() {
+    for (seed, order) in [(270, [LEADER, BEHIND, COMPLETE]), (271, [COMPLETE, BEHIND, LEADER])] {
+        Cluster::new(seed, &ROLES).run(async |cluster| {
+            let mut nodes = cluster.start().await;
+            lose_all_replicas(cluster).await;
+            let env = cluster.seats[index_of(LEADER)].env();
+            env.disk().remove_dir_all(Path::new("/data")).unwrap();
+            for id in order {
+                nodes.push(cluster.start_one(index_of(id)).await);
+            }
+            until(cluster, COMPLETE, COMPLETE, 3).await;
+            assert_eq!(write(cluster, COMPLETE).await, 2);
+        });
+    }
+}
+
+#[test]
+fn the_operator_elects_the_live_replica_with_the_most_data() {
+    Cluster::new(272, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        lose_all_replicas(cluster).await;
+        for id in [BEHIND, COMPLETE] {
+            nodes.push(cluster.start_one(index_of(id)).await);
+        }
+        // A new controller has no reports, so the request has to wait for them.
+        cluster.kill(0);
+        cluster.revive(0);
+        nodes.push(cluster.start_one(0).await);
+        let request = ElectLeadersRequest {
+            election_type: 1,
+            topic_partitions: None,
+            timeout_ms: 30_000,
+            ..Default::default()
+        };
+        let answer = client_of(cluster, WITNESS).await.call(2, &request).await;
+        assert_eq!(answer.replica_election_results[0].partition_result[0].error_code, 0);
+        until(cluster, COMPLETE, COMPLETE, 2).await;
+        assert_eq!(write(cluster, COMPLETE).await, 2);
+    });
+}
