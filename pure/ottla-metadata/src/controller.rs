@@ -37,6 +37,7 @@ mod entropy;
 mod fencing;
 mod heartbeat;
 mod internal_topics;
+mod later_logs;
 mod leaders;
 mod min_isr;
 mod most_data;
@@ -64,6 +65,7 @@ mod updates;
 pub use account::{Cause, LogLine, account};
 pub use bootstrap::BOOTSTRAP_NAME;
 pub use internal_topics::NewInternalTopic;
+pub use later_logs::{EPOCHS_SKIPPED, report_later_logs};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use soft::ControllerSoftState;
 pub use tokens::{TokenChange, TokenCommand};
@@ -313,7 +315,7 @@ impl Controller {
             ControllerCommand::CreateAcls(request) => acls::create(image, soft, &request),
             ControllerCommand::DeleteAcls(request) => acls::delete(image, soft, &request),
             ControllerCommand::AllocateProducerIds { broker_id, broker_epoch } => {
-                producer_ids::allocate(image, broker_id, broker_epoch)
+                producer_ids::allocate(image, soft, broker_id, broker_epoch)
             }
         }
     }

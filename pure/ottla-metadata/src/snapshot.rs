@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
 };
 
 use crate::image::{
-    BrokerRegistration, ControllerRegistration, METADATA_VERSION, MetadataImage,
+    BrokerRegistration, ControllerRegistration, METADATA_VERSION, MetadataImage, PartitionId,
     PartitionRegistration, TopicImage,
 };
 use crate::record::MetadataRecord;
@@ -107,21 +107,23 @@ fn controller(controller: &ControllerRegistration) -> RegisterControllerRecord {
 fn topic(image: &MetadataImage, topic: &TopicImage, records: &mut Vec<MetadataRecord>) {
     let record = TopicRecord { name: topic.name.clone(), topic_id: topic.id, ..Default::default() };
     records.push(record.into());
-    let has_directories = image.features.has_directories();
     for (index, known) in topic.partitions.iter() {
-        let mut record = partition(known);
-        (record.topic_id, record.partition_id) = (topic.id, *index);
-        if !has_directories {
-            record.directories.clear();
-        }
-        records.push(record.into());
+        let id = PartitionId { topic_id: topic.id, partition: *index };
+        records.push(partition(image, id, known).into());
     }
 }
 
-/// The record without topic id and partition index.
-fn partition(partition: &PartitionRegistration) -> PartitionRecord {
+/// The record with the whole state of a partition.
+pub(crate) fn partition(
+    image: &MetadataImage,
+    id: PartitionId,
+    partition: &PartitionRegistration,
+) -> PartitionRecord {
     let or_nothing = |list: &[i32]| (!list.is_empty()).then(|| list.to_vec());
+    let has_directories = image.features.has_directories();
     PartitionRecord {
+        topic_id: id.topic_id,
+        partition_id: id.partition,
         replicas: partition.replicas.to_vec(),
         isr: partition.isr.to_vec(),
         removing_replicas: partition.removing_replicas.to_vec(),
@@ -130,7 +132,7 @@ fn partition(partition: &PartitionRegistration) -> PartitionRecord {
         leader_recovery_state: partition.leader_recovery_state,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
-        directories: partition.directories.to_vec(),
+        directories: if has_directories { partition.directories.to_vec() } else { Vec::new() },
         eligible_leader_replicas: or_nothing(&partition.eligible_leader_replicas),
         last_known_elr: or_nothing(&partition.last_known_elr),
         ..Default::default()

@@ -385,6 +385,18 @@ async fn open_data_dirs<E: Env>(
     Ok(data_dirs)
 }
 
+/// Opens the data directories for a command that works on a stopped node.
+pub(crate) async fn open_stopped<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    cluster_id: Option<&str>,
+) -> Result<DataDirs<E>, String> {
+    let options = data_dir_options(env.disk(), config, cluster_id, &shares(env, config));
+    let (opening, is_apart) = (env.clone(), config.is_data_dir_apart);
+    let opened = env.run_blocking(move || DataDirs::open(&opening, options, is_apart)).await;
+    opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
 /// Creates the node's parts. Except for the quorum they do nothing before they are started.
 async fn create_parts<E: Env>(
     env: E,

@@ -10,6 +10,11 @@ use ottla_protocol::Uuid;
 use crate::drivers::raft::first_snapshot;
 use crate::format::METADATA_FOLDER;
 
+mod quorum;
+
+pub use crate::drivers::raft::recovery::SavedMetadata;
+pub use quorum::{recover_quorum, save_metadata};
+
 /// The voters with which a metadata quorum begins (KIP-853).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FirstVoters {

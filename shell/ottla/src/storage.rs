@@ -17,6 +17,7 @@ mod features;
 mod format;
 mod handover;
 mod info;
+mod quorum;
 mod rebuild;
 mod scram;
 
@@ -37,6 +38,10 @@ enum StorageCommand {
     Stay(StorageSources),
     /// Make a cluster of one from the directories of a single broker that ran with ZooKeeper. There is no way back.
     Rebuild(StorageSources),
+    /// Write the cluster's metadata, as a stopped controller or broker has it, to a file.
+    SaveMetadata(quorum::MetadataFile),
+    /// Make a saved file the base of a new metadata quorum, after the old one is lost for good.
+    RecoverQuorum(quorum::MetadataFile),
 }
 
 /// Sources of the node's configuration. Environment variables count as they do for `ottla server`.
@@ -77,6 +82,8 @@ async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> 
         StorageCommand::Export(sources) => handover::export(&env, &sources.load()?).await?,
         StorageCommand::Stay(sources) => handover::stay(&sources.load()?)?,
         StorageCommand::Rebuild(sources) => rebuild::run(&env, &sources.load()?)?,
+        StorageCommand::SaveMetadata(flags) => quorum::save(&env, &flags).await?,
+        StorageCommand::RecoverQuorum(flags) => quorum::recover(&env, &flags).await?,
         StorageCommand::RandomUuid => output::print(&format!("{}\n", random_id(&env))),
     }
     Ok(Exit::Done)

@@ -146,6 +146,23 @@ impl PartitionEffects {
     }
 }
 
+/// A registration writes the whole state of a partition only if the broker's log is later than the metadata.
+fn later_logs(before: &MetadataImage, records: &[MetadataRecord]) -> Option<LogLine> {
+    let name = |record: &MetadataRecord| {
+        let MetadataRecord::Partition(record) = record else { return None };
+        Some(format!("{}-{}", before.topics.by_id(record.topic_id)?.name, record.partition_id))
+    };
+    let names: Vec<String> = records.iter().filter_map(name).collect();
+    (!names.is_empty()).then(|| {
+        let text = format!(
+            "the metadata has gone back in time: a broker registered with logs of later leader epochs, which \
+             continue from its replicas: {}. Check the topics, settings and ACLs that changed since the backup",
+            named(&names)
+        );
+        LogLine { is_warning: true, text }
+    })
+}
+
 /// Log lines for a decision. `before` is the metadata without its `records`.
 pub fn account(
     before: &MetadataImage,
@@ -179,6 +196,9 @@ pub fn account(
     if lines.is_empty() {
         let text = partition_event(cause, &effects);
         lines.extend(text.map(|text| LogLine { is_warning: false, text }));
+    }
+    if cause == Cause::Registration {
+        lines.extend(later_logs(before, records));
     }
     let warnings = [
         (

@@ -1,13 +1,18 @@
 //! Allocates producer ids to brokers in blocks, so that a thousand producers need only one record.
+//!
+//! Metadata from a backup has forgotten blocks, and a repeated id makes new records look like retries. A controller
+//! cannot tell such metadata from its own. So a block begins no lower than a floor that grows with the time of day.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProducerIdsRecord;
 
-use super::{ControllerDecision, ControllerReply, heartbeat};
+use super::{ControllerDecision, ControllerReply, ControllerSoftState, heartbeat};
 use crate::image::MetadataImage;
 
 /// Size of a block, as in Kafka.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
+/// A clock beyond the year 2255 counts as that year. Ids then stay exact in a JSON number, and never run out.
+const WALL_MAX_MS: i64 = 9_000_000_000_000;
 
 /// The producer ids from `first` to `first + length - 1`. They belong to one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,13 +23,16 @@ pub struct ProducerIdBlock {
 
 pub(super) fn allocate(
     image: &MetadataImage,
+    soft: &ControllerSoftState,
     broker_id: i32,
     broker_epoch: i64,
 ) -> ControllerDecision {
     if let Err(refusal) = heartbeat::registered(image, broker_id, broker_epoch) {
         return ControllerDecision::answer(ControllerReply::Refused(refusal));
     }
-    let first = image.producer_ids.next_producer_id;
+    // One block a millisecond is far more than a cluster uses.
+    let floor = soft.wall_ms.map_or(0, |wall_ms| wall_ms.clamp(0, WALL_MAX_MS) * PRODUCER_ID_BLOCK);
+    let first = image.producer_ids.next_producer_id.max(floor);
     let Some(next_producer_id) = first.checked_add(PRODUCER_ID_BLOCK) else {
         let message = "Exhausted all producerIds as the next block's end producerId has exceeded the \
                        int64 type limit";

@@ -9,6 +9,7 @@ use ottla_protocol::messages::RegisterBrokerRecord;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use ottla_protocol::{ErrorCode, Str};
 
+use super::later_logs;
 use super::refusal::Refusal;
 use super::updates::{self, Movement, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, fencing};
@@ -55,10 +56,18 @@ pub(super) fn register(
     }
     // As in Kafka, the broker's epoch is the offset of its registration.
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
+    let logs = later_logs::reported(&request);
     records.push(record(image, request, same, broker_epoch).into());
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
+    }
+    // Leaves space for unfencing.
+    let raised = later_logs::raise_epochs(image, id, &logs, &mut records, RECORDS_MAX - 1);
+    if raised == UpdateProgress::More {
+        let message = "Some logs of this broker still need a new leader epoch. Register again.";
+        let refusal = Refusal::new(ErrorCode::RequestTimedOut, message);
+        return ControllerDecision { records, reply: ControllerReply::Refused(refusal) };
     }
     if unfence {
         unfence_at_once(image, soft, id, broker_epoch, &mut records);
@@ -87,7 +96,7 @@ fn check(
     if let Some(existing) = image.brokers.get(id)
         && existing.incarnation_id != request.incarnation_id
         && !asked.unfence
-        && !has_its_directories(existing, request)
+        && !is_restart(soft, existing, request)
         && soft.has_live_session(id, now_ms)
     {
         let message = "Another broker is registered with that broker id. If the broker was recently \
@@ -103,12 +112,18 @@ fn check(
     check_features(image, request)
 }
 
-/// Whether the new process has all directories of the registered one. A log directory can be locked by one
-/// process only, so the old process is gone, and its session need not expire. Kafka's controller waits for
-/// that.
-fn has_its_directories(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
+/// Whether the new process succeeds the registered one, whose session then need not expire. Kafka's controller
+/// waits for that. A successor has all its directories, but so has a copy of them. The end of a process closes its
+/// connections, so an open one tells the two apart.
+fn is_restart(
+    soft: &ControllerSoftState,
+    existing: &BrokerRegistration,
+    request: &BrokerRegistrationRequest,
+) -> bool {
+    let runs = soft.sessions.is_own(existing.id)
+        || soft.connected.get(&existing.id) == Some(&existing.epoch);
     let dirs = &existing.log_dirs;
-    !dirs.is_empty() && dirs.iter().all(|dir| request.log_dirs.contains(dir))
+    !runs && !dirs.is_empty() && dirs.iter().all(|dir| request.log_dirs.contains(dir))
 }
 
 fn check_directories(

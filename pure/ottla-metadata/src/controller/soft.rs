@@ -1,5 +1,6 @@
 //! `ControllerSoftState`: state of the controller that is not replicated. A new controller can rebuild it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_config::BrokerConfig;
@@ -24,6 +25,11 @@ pub struct ControllerSoftState {
     pub voters: Vec<i32>,
     /// The quorum's level of `kraft.version`.
     pub kraft_version: i16,
+    /// The time of day, for the floor of producer ids. `None` if this controller has begun the cluster: it has
+    /// forgotten nothing, and counts from 0 as Kafka does.
+    pub wall_ms: Option<i64>,
+    /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
+    pub connected: BTreeMap<i32, i64>,
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,
     pub(super) logs: ReportedLogs,
@@ -43,6 +49,8 @@ impl ControllerSoftState {
             cluster_id: None,
             voters: vec![node_id],
             kraft_version: 0,
+            wall_ms: None,
+            connected: BTreeMap::new(),
             entropy: Entropy::new(seed),
             sessions: BrokerSessions::default(),
             logs: ReportedLogs::default(),

@@ -31,6 +31,7 @@ mod random_cluster;
 mod random_commands;
 mod reassign;
 mod registration;
+mod restore;
 mod scram_users;
 mod sessions;
 mod tick;

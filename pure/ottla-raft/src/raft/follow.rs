@@ -92,8 +92,9 @@ impl Raft {
         let what = format!(
             "committed metadata records are missing on node {leader}, the leader of epoch {}: its metadata log \
              agrees with this one only up to offset {to}, and all records below offset {} were committed. Voters \
-             have lost data or were started with the wrong disks. Start them with their own disks, and compare \
-             the metadata logs of all voters before you delete anything",
+             were started from a backup, or without their disks. Do not delete this node's metadata: it may be \
+             the newest copy. Start the voters with their own disks. If those are lost, stop all nodes and make a \
+             new quorum with `ottla storage save-metadata` and `ottla storage recover-quorum`",
             self.election.epoch,
             self.committed.max(self.committed_at_start)
         );

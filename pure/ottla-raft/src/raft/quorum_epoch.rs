@@ -159,8 +159,9 @@ impl Raft {
             return None;
         }
         if epoch < self.election.epoch || error == ErrorCode::UnknownLeaderEpoch {
-            // A replica without a leader asks others first, and this one again after a pause.
-            return Some(!matches!(self.role, RaftRole::Unattached { .. }));
+            // A replica that fetches asks others first, and this one again after a pause. Its leader may have
+            // lost its disk, and would answer the same at once.
+            return Some(!matches!(self.role, RaftRole::Unattached { .. } | RaftRole::Follower(_)));
         }
         let endpoints = match leader {
             Some(leader) => self.endpoints_of(leader, endpoints),

@@ -4,6 +4,7 @@
 //! The machine is ahead of the image: it includes records that are appended but not committed. It is created from the
 //! image when this node becomes leader, and dropped when the leadership ends.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,6 +87,8 @@ pub(crate) struct ControllerDriver<E: Env> {
     queue: Mutex<Option<mpsc::Receiver<Submission>>>,
     /// The epoch in which this node is the active controller.
     active: watch::Sender<Option<i32>>,
+    /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
+    connected: Mutex<BTreeMap<i32, i64>>,
 }
 
 /// A command for the machine.
@@ -113,7 +116,19 @@ impl<E: Env> ControllerDriver<E> {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let queue = Mutex::new(Some(queue));
         let active = watch::Sender::new(None);
-        Arc::new(Self { env, raft, metadata, config, meters, node, commands, queue, active })
+        let connected = Mutex::default();
+        Arc::new(Self {
+            env,
+            raft,
+            metadata,
+            config,
+            meters,
+            node,
+            commands,
+            queue,
+            active,
+            connected,
+        })
     }
 
     /// Starts the task that follows the quorum's leadership, takes commands and runs the machine's timers.
@@ -136,6 +151,9 @@ impl<E: Env> ControllerDriver<E> {
         request: R,
         version: i16,
     ) -> R::Response {
+        if let Some((broker_id, broker_epoch)) = request.heartbeat_of() {
+            self.note_connected(broker_id, broker_epoch);
+        }
         request.decide(self, version).await
     }
 

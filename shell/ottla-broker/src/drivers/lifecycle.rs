@@ -27,6 +27,7 @@ mod log_reports;
 mod quorum_watch;
 mod registration;
 mod slow_disks;
+mod successor;
 
 /// The broker epoch before the registration.
 const NO_EPOCH: i64 = -1;
@@ -53,7 +54,8 @@ impl std::fmt::Display for LifecycleError {
         match self {
             Self::DuplicateId { node_id } => write!(
                 f,
-                "another live broker has node.id {node_id}; give this node another node.id \
+                "another live broker has node.id {node_id}; give this node another node.id. If its data \
+                 is a copy of that broker's, give it an empty data directory too, or stop that broker \
                  (DUPLICATE_BROKER_REGISTRATION)"
             ),
             Self::OtherCluster { own, theirs } => write!(

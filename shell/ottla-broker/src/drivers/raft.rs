@@ -38,17 +38,20 @@ mod election_file;
 mod endpoints;
 mod fetch;
 pub(crate) mod first_snapshot;
+mod history;
 mod insist;
 mod links;
 mod metadata_log;
 mod open;
 mod outgoing;
 mod quorum_state;
+pub(crate) mod recovery;
 mod voter_logs;
 mod run;
 mod seen;
 mod serve;
 mod snapshot;
+mod twin;
 mod voter_change;
 mod voters;
 
@@ -63,6 +66,7 @@ use links::Links;
 use metadata_log::MetadataLog;
 use seen::AppliedByNode;
 use snapshot::SnapshotFile;
+use twin::TwinCheck;
 
 /// Time limit for the other voters to learn of an orderly stop.
 const RESIGN_MAX: Duration = Duration::from_millis(500);
@@ -98,6 +102,7 @@ pub(crate) struct RaftDriver<E: Env> {
     listener: String,
     own_endpoints: Endpoints,
     links: Links<E>,
+    twin: TwinCheck,
     meters: Arc<NodeMeters>,
     core: Mutex<RaftCore>,
     view: watch::Sender<QuorumView>,
@@ -125,10 +130,12 @@ impl<E: Env> RaftDriver<E> {
         open::open(handles, bound, founds).await
     }
 
-    /// Starts the loop, which idles after [`RaftDriver::resign`], and the task that reports missing voters.
+    /// Starts the loop, which idles after [`RaftDriver::resign`], the task that reports missing voters, and the
+    /// check that this voter is no copy.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task> {
         let run = self.env.spawn_lasting("raft", run::run(Arc::clone(self)));
-        vec![run, self.env.spawn_lasting("voter logs", voter_logs::run(Arc::clone(self)))]
+        let voter_logs = self.env.spawn_lasting("voter logs", voter_logs::run(Arc::clone(self)));
+        vec![run, voter_logs, self.env.spawn("twin", twin::run(Arc::clone(self)))]
     }
 
     /// Watches the state of the quorum.

@@ -37,6 +37,8 @@ mod intruders;
 
 mod most_data;
 
+mod restore;
+
 mod roles;
 
 mod secured;

@@ -234,3 +234,24 @@ fn a_broker_with_zookeeper_is_refused_until_it_is_rebuilt() {
     }
     assert!(storage(&folder, "rebuild -c node", 1).contains("needs no rebuild"));
 }
+
+/// Goal: the commands of "A lost quorum" in the guide work, and refuse what would do harm.
+#[test]
+fn saved_metadata_is_the_base_of_a_new_quorum() {
+    let folder = configured("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data\n");
+    assert!(storage(&folder, "save-metadata saved -c node", 1).contains("not a data directory"));
+    let node = start(&folder);
+    ask(&folder, &node, "topic create kept");
+    ask(&folder, &node, "produce kept");
+    storage(&folder, "save-metadata saved -c node", 1);
+    end(node, "KILL");
+    assert!(storage(&folder, "save-metadata saved -c node", 0).contains("topics=1"));
+    assert!(
+        storage(&folder, "save-metadata saved -c node", 1).contains("cannot write the new file")
+    );
+    assert!(storage(&folder, "recover-quorum node -c node", 1).contains("is not a file of"));
+    assert!(storage(&folder, "recover-quorum saved -c node", 0).contains("epoch=100001 "));
+    let node = start(&folder);
+    assert!(ask(&folder, &node, "topic list").contains("kept"));
+    ask(&folder, &node, "produce kept");
+}

@@ -169,9 +169,10 @@ impl<E: Env> ControllerDriver<E> {
         seed.fill_with(|| self.env.random_u64());
         let mut soft = ControllerSoftState::new(self.node.node_id, self.config.get(), seed);
         soft.cluster_id = Some(Str::copy_from(&self.node.cluster_id));
-        let mut machine = ControllerMachine { epoch, controller, soft, last_offset };
+        let is_founder = controller.image().features.is_empty();
+        let mut machine = ControllerMachine { epoch, controller, soft, last_offset, is_founder };
         // A new cluster has no records yet: write the first ones.
-        if machine.controller.image().features.is_empty() {
+        if is_founder {
             let formatted = self.raft.formatted().await.map_err(|error| {
                 tracing::error!(
                     %error,

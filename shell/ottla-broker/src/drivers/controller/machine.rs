@@ -19,6 +19,8 @@ pub(super) struct ControllerMachine {
     pub(super) soft: ControllerSoftState,
     /// Offset of the last record that the machine's state includes.
     pub(super) last_offset: i64,
+    /// This leadership wrote the first records of the cluster, so the metadata is not from a backup.
+    pub(super) is_founder: bool,
 }
 
 /// Logs decisions once they are committed. A leader that was paused may decide although the cluster has another
@@ -64,6 +66,10 @@ impl<E: Env> ControllerDriver<E> {
         machine.soft.config = self.config.get();
         machine.soft.voters = self.raft.voters();
         machine.soft.kraft_version = self.raft.kraft_version();
+        machine.soft.wall_ms = (!machine.is_founder).then(|| self.env.wall_ms());
+        if let ControllerCommand::RegisterBroker { .. } = command {
+            machine.soft.connected.clone_from(&self.connected.lock());
+        }
         // The quorum appends records of its own between those of the controller.
         let place = self.raft.next_offset();
         machine.controller.skip_to(place);

@@ -21,8 +21,18 @@ fn is_gone(results: &[ProbeResult]) -> bool {
 }
 
 impl<E: Env> ControllerDriver<E> {
+    /// Notes that a heartbeat has arrived. Until its connection ends, another process with this broker's directories
+    /// is a copy.
+    pub(super) fn note_connected(&self, broker_id: i32, broker_epoch: i64) {
+        let image = self.metadata.image();
+        if image.brokers.get(broker_id).is_some_and(|broker| broker.epoch == broker_epoch) {
+            self.connected.lock().insert(broker_id, broker_epoch);
+        }
+    }
+
     /// Checks a broker after the connection of its heartbeats ended.
     pub(crate) fn suspect(self: &Arc<Self>, broker_id: i32, broker_epoch: i64) {
+        self.connected.lock().retain(|id, epoch| (*id, *epoch) != (broker_id, broker_epoch));
         if self.is_active() && broker_id != self.node.node_id {
             let driver = Arc::clone(self);
             drop(self.env.spawn("suspect", check_repeatedly(driver, broker_id, broker_epoch)));

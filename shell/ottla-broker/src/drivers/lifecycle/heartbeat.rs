@@ -137,6 +137,14 @@ async fn reports_due<E: Env>(driver: &LifecycleDriver<E>) {
 /// Sends heartbeats until the node stops. A node that cannot follow the metadata sends none, so that others take over
 /// its partitions.
 pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
+    tokio::select! {
+        biased;
+        () = driver.yield_to_successor() => std::future::pending().await,
+        () = send_all(Arc::clone(&driver)) => {}
+    }
+}
+
+async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
     let mut wants_shutdown = driver.wants_shutdown.subscribe();
     let mut images = driver.metadata.watch_image();
     let mut silent_since = None;

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use ottla_config::FlushMode;
 use ottla_env::Env;
-use ottla_metadata::image::{Features, ListenerEndpoint, MetadataImage, SUPPORTED};
+use ottla_metadata::controller::report_later_logs;
+use ottla_metadata::image::{Features, ListenerEndpoint, MetadataImage, PartitionId, SUPPORTED};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, RawTaggedField, Str, Uuid};
 
 use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
 
@@ -16,6 +17,9 @@ use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Pause after an error that may pass.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Pause after the first DUPLICATE_BROKER_REGISTRATION. The controller may be about to notice the end of this node's
+/// previous process.
+const FIRST_DUPLICATE_PAUSE: Duration = Duration::from_millis(50);
 /// `metadata.version` 3.5-IV0: Kafka reads version 4 of committed offsets since 3.5 (KIP-915).
 const READS_OUR_OFFSETS: i16 = 9;
 
@@ -74,8 +78,11 @@ impl<E: Env> LifecycleDriver<E> {
                         node_id,
                         "another live broker has this node.id. If that is this node from before \
                          its restart, its session times out and this node continues by itself. If \
-                         it is another machine, give this node another node.id"
+                         it is another machine, stop this node: it needs another node.id, and an \
+                         empty data directory if its data is a copy"
                     );
+                    self.env.sleep(FIRST_DUPLICATE_PAUSE).await;
+                    continue;
                 }
                 RegistrationOutcome::OtherCluster => return Err(self.other_cluster_error(None)),
                 RegistrationOutcome::Refused => {
@@ -145,6 +152,8 @@ impl<E: Env> LifecycleDriver<E> {
         let previous = image.brokers.get(self.node.node_id).filter(|previous| {
             survives_crashes && previous.log_dirs.iter().all(|dir| log_dirs.contains(dir))
         });
+        // In the order of their tags.
+        let tagged = [Some(ottla_metadata::log_report::field(&[])), self.later_logs(&image)];
         BrokerRegistrationRequest {
             broker_id: self.node.node_id,
             cluster_id: Str::copy_from(&self.node.cluster_id),
@@ -152,11 +161,20 @@ impl<E: Env> LifecycleDriver<E> {
             listeners: listeners.collect(),
             features: features.chain(idle_features(&image)).collect(),
             rack: config.node.broker_rack.as_deref().map(Str::copy_from),
-            unknown_tagged_fields: vec![ottla_metadata::log_report::field(&[])],
             log_dirs,
             previous_broker_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch),
+            unknown_tagged_fields: tagged.into_iter().flatten().collect(),
             ..Default::default()
         }
+    }
+
+    /// Reports the logs with a later leader epoch than the metadata's, which may come from a backup.
+    fn later_logs(&self, image: &MetadataImage) -> Option<RawTaggedField> {
+        let logs = self.data_dirs.partitions().into_iter().filter_map(|log| {
+            let id = PartitionId { topic_id: log.id().topic_id, partition: log.id().partition };
+            Some((id, log.leader_epoch()?)).filter(|_| id.topic_id != Uuid::ONE)
+        });
+        report_later_logs(image, logs)
     }
 }
 
@@ -223,11 +241,8 @@ pub(super) async fn register_again<E: Env>(driver: &Arc<LifecycleDriver<E>>) {
         "the controller does not know this broker's registration; the broker registers again"
     );
     if let Err(error) = driver.register(driver.patience()).await {
-        tracing::error!(
-            %error,
-            "this broker cannot register again and sends no more heartbeats; fix the cause and \
-             restart it"
-        );
+        // Without a registration it must not serve: the metadata may give its id roles that are another's.
+        driver.env.fail_node(&format!("this broker cannot register again: {error}"));
         std::future::pending::<()>().await;
     }
 }

@@ -29,6 +29,9 @@ impl<E: Env> RaftDriver<E> {
         if let Err(error) = self.check_cluster(request.cluster_id.as_ref()) {
             return refusal(error);
         }
+        if let Some(answer) = self.twin_answer(request) {
+            return answer;
+        }
         let Some(requested) = requested(request, version).filter(|_| version >= RAFT) else {
             return refusal(ErrorCode::InvalidRequest);
         };
@@ -43,11 +46,15 @@ impl<E: Env> RaftDriver<E> {
             max_bytes: request.max_bytes,
             high_watermark: requested.high_watermark,
         };
+        let at = fetch.at;
         let Some(RaftReply::Fetch(reply)) = self.ask(QuorumRequest::Fetch(fetch)).await else {
             return refusal(ErrorCode::BrokerNotAvailable);
         };
         let reply = self.with_records(reply).await;
-        self.fetch_response(reply, version)
+        let mut response = self.fetch_response(reply, version);
+        let history = self.history_answer(&request.unknown_tagged_fields, at).await;
+        response.unknown_tagged_fields.extend(history);
+        response
     }
 
     /// Reads the records that the machine's reply asks for. After a read error the response has Kafka's error code.

@@ -12,6 +12,7 @@ use ottla_raft::{Endpoint, NodeId, RaftEvent};
 use parking_lot::Mutex;
 
 use super::endpoints::host_and_port;
+use super::history::HistoryChecks;
 use super::{RaftDriver, outgoing};
 use crate::drivers::probe::{ProbeResult, probe};
 use crate::security::keyring::{Keyring, PeerRole};
@@ -23,6 +24,7 @@ pub(super) struct Links<E: Env> {
     options: ClientOptions,
     keyring: Arc<Keyring>,
     idle: Mutex<BTreeMap<String, Vec<Connection<E>>>>,
+    pub(super) history: Mutex<HistoryChecks>,
 }
 
 impl<E: Env> Links<E> {
@@ -35,7 +37,7 @@ impl<E: Env> Links<E> {
             request_timeout: limit,
             ..ClientOptions::default()
         };
-        Self { options, keyring, idle: Mutex::default() }
+        Self { options, keyring, idle: Mutex::default(), history: Mutex::default() }
     }
 
     /// Takes an idle connection or opens a new one. Return it with [`Links::give_back`].
@@ -47,7 +49,10 @@ impl<E: Env> Links<E> {
         let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match idle {
             Some(connection) if !connection.is_spent() => Ok(connection),
-            _ => self.keyring.connect(env, PeerRole::Controller, address, &self.options).await,
+            _ => {
+                self.history.lock().forget(address);
+                self.keyring.connect(env, PeerRole::Controller, address, &self.options).await
+            }
         }
     }
 
@@ -74,6 +79,7 @@ impl<E: Env> RaftDriver<E> {
     ) {
         let Some(driver) = self.this.upgrade() else { return };
         let exchange = async move {
+            driver.twin.passed().await;
             let address = host_and_port(&endpoint);
             let limit = driver.links.options.request_timeout;
             let exchange = outgoing::exchange(&driver, &address, request);

@@ -23,6 +23,7 @@ use super::core::RaftCore;
 use super::links::Links;
 use super::metadata_log::MetadataLog;
 use super::seen::AppliedByNode;
+use super::twin::TwinCheck;
 use super::{QuorumView, RaftDriver, endpoints, quorum_state, snapshot, voters};
 use crate::drivers::NodeHandles;
 use crate::drivers::warning_pause::WarningPause;
@@ -191,8 +192,14 @@ fn driver<E: Env>(
     let (listener, own_endpoints) = (start.listener.clone(), start.endpoints.clone());
     let raft = Raft::new(now_ms, start, &mut actions);
     let view = first_view(&raft, &listener);
+    // A copy of the only voter is a cluster of its own: no other voter counts on it.
+    let is_one_of_many = raft.voters().len() > 1 && !own_endpoints.is_empty();
+    let known_at =
+        raft.voters().endpoint(NodeId(node.node_id), &listener).filter(|_| is_one_of_many);
+    let twin = TwinCheck::new(known_at.map(endpoints::host_and_port), env.random_u64());
     let driver = Arc::new_cyclic(|this| RaftDriver {
         meters,
+        twin,
         links: Links::new(node.node_id, Duration::from_millis(limit), keyring),
         env,
         data_dir,

@@ -72,7 +72,7 @@ pub(super) async fn exchange<E: Env>(
         QuorumRequest::Vote(vote) => exchange.vote(&vote).await,
         QuorumRequest::BeginQuorumEpoch(begin) => exchange.begin(&begin).await,
         QuorumRequest::EndQuorumEpoch(end) => exchange.end(&end).await,
-        QuorumRequest::Fetch(fetch) => exchange.fetch(&fetch).await,
+        QuorumRequest::Fetch(fetch) => exchange.fetch(address, &fetch).await,
         QuorumRequest::FetchSnapshot(piece) => exchange.fetch_snapshot(&piece).await,
         QuorumRequest::AddVoter(add) => exchange.add_voter(add).await,
         QuorumRequest::RemoveVoter(remove) => exchange.remove_voter(remove).await,
@@ -178,7 +178,7 @@ impl<E: Env> PeerExchange<'_, E> {
             .map_or(QuorumResponse::Failed, |(answer, _)| QuorumResponse::EndQuorumEpoch(answer)))
     }
 
-    async fn fetch(&self, fetch: &QuorumFetch) -> Result<QuorumResponse, Error> {
+    async fn fetch(&self, address: &str, fetch: &QuorumFetch) -> Result<QuorumResponse, Error> {
         let partition = fetch_request::FetchPartition {
             partition: 0,
             current_leader_epoch: fetch.epoch,
@@ -201,6 +201,7 @@ impl<E: Env> PeerExchange<'_, E> {
                 partitions: vec![partition],
                 ..Default::default()
             }],
+            unknown_tagged_fields: Vec::from_iter(self.driver.history_question(address, fetch.at)),
             ..Default::default()
         };
         if self.connection.version_of::<FetchRequest>()? < REPLICA_STATE_VERSION {
@@ -208,8 +209,13 @@ impl<E: Env> PeerExchange<'_, E> {
         } else {
             request.replica_state.replica_id = fetch.replica.id.0;
         }
-        let response = self.connection.call(&request, NO_EXTRA_TIME).await?;
-        Ok(self.fetched(response))
+        let mut response = self.connection.call(&request, NO_EXTRA_TIME).await?;
+        let tagged = std::mem::take(&mut response.unknown_tagged_fields);
+        let response = self.fetched(response);
+        if let Some(answer) = response.answer() {
+            self.driver.check_history(address, fetch.at, answer.epoch, &tagged).await;
+        }
+        Ok(response)
     }
 
     fn fetched(&self, response: FetchResponse) -> QuorumResponse {

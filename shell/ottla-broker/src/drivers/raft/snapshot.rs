@@ -22,8 +22,8 @@ use crate::log::{DataDir, LogError};
 
 mod write;
 
-pub(super) use write::format;
 pub(crate) use write::write_first;
+pub(super) use write::{encode, format, write_at};
 
 const SUFFIX: &str = ".checkpoint";
 const PART: &str = ".part";
@@ -79,7 +79,10 @@ impl SnapshotFile {
     }
 
     /// Reads all metadata records of the snapshot.
-    async fn records<E: Env>(&self, env: &E) -> Result<Vec<MetadataRecord>, SnapshotError> {
+    pub(super) async fn records<E: Env>(
+        &self,
+        env: &E,
+    ) -> Result<Vec<MetadataRecord>, SnapshotError> {
         let (disk, path) = (env.disk().clone(), self.path.clone());
         let read = move || -> Result<Vec<MetadataRecord>, SnapshotError> {
             let whole = disk.read_file(&path, BYTES_MAX).map_err(SnapshotError::Io)?;
@@ -129,6 +132,19 @@ impl Contents {
         }
         if ended { Ok(contents) } else { Err(SnapshotError::Incomplete) }
     }
+}
+
+/// The metadata records of a whole snapshot.
+pub(super) fn records_of(whole: &Bytes) -> Result<Vec<MetadataRecord>, SnapshotError> {
+    Ok(Contents::of(whole)?.records)
+}
+
+/// The latest snapshot in the folder.
+pub(super) fn latest<E: Env>(
+    env: &E,
+    folder: &Path,
+) -> Result<Option<OffsetAndEpoch>, RaftStartError> {
+    Ok(list(env, folder, 0)?.pop())
 }
 
 fn name(at: OffsetAndEpoch) -> String {

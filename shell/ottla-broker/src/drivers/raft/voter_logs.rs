@@ -1,5 +1,5 @@
 //! Logs why the metadata quorum has no leader if some voters have no data: once for each change, and every ten
-//! minutes.
+//! minutes. Also warns if this node has lost its vote with its disk.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,8 +19,17 @@ const REPEAT_AFTER: Duration = Duration::from_secs(600);
 /// Runs until the node stops.
 pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
     let mut logged: Option<(VoterLogs, ottla_env::MonoTime)> = None;
+    let mut had_no_vote = false;
     driver.env.sleep(FIRST_CHECK).await;
     loop {
+        let has_no_vote = driver.has_other_directory();
+        if !std::mem::replace(&mut had_no_vote, has_no_vote) && has_no_vote {
+            tracing::warn!(
+                "this node cannot vote: the metadata quorum knows its node.id with another disk. If that disk is \
+                 not mounted, mount it and restart. If it was replaced, start this node once with \
+                 controller.quorum.auto.join.enable=true"
+            );
+        }
         let logs = driver.voter_logs();
         let now = driver.env.now();
         let is_repeated =
@@ -48,6 +57,12 @@ pub(super) fn log_admitted(is_founder: bool) {
 }
 
 impl<E: Env> RaftDriver<E> {
+    /// Whether a voter has this node's id and another directory id (KIP-853).
+    fn has_other_directory(&self) -> bool {
+        let raft = &self.core.lock().raft;
+        raft.voters().get(NodeId(self.node.node_id)).is_some() && !raft.is_voter()
+    }
+
     /// The voters without an answer, without data and with data, while the quorum has no leader for that reason.
     pub(super) fn voter_logs(&self) -> Option<VoterLogs> {
         self.core.lock().raft.voter_logs(self.now_ms())

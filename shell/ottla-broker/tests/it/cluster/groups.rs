@@ -62,6 +62,11 @@ async fn committed(cluster: &Cluster, node: &Node<SimEnv>) -> i64 {
     response.topics[0].partitions[0].committed_offset
 }
 
+/// The ids of the three nodes, without the one at this index.
+fn all_but(at: usize) -> Vec<i32> {
+    (0..3).zip(1..).filter(|(seat, _)| *seat != at).map(|(_, id)| id).collect()
+}
+
 /// Starts three nodes, waits until they know each other, and creates topic `t`.
 async fn start(cluster: &Cluster) -> Vec<Node<SimEnv>> {
     let nodes = cluster.start_with(&[FEW]).await;
@@ -101,6 +106,7 @@ fn row_b2_committed_offsets_outlive_two_coordinators() {
         assert_eq!(commit(cluster, &nodes[first], 7).await, ErrorCode::None);
         cluster.kill(first);
         let survivor = &nodes[(first + 1) % 3];
+        cluster.until_live(survivor, &all_but(first)).await;
         let second = until_found(cluster, survivor).await;
         assert_ne!(second, first);
         assert_eq!(committed(cluster, &nodes[second]).await, 7);
@@ -110,6 +116,7 @@ fn row_b2_committed_offsets_outlive_two_coordinators() {
         let back = cluster.try_start(first, &[FEW]).await.unwrap_or_else(|e| panic!("{e}"));
         cluster.until_live(survivor, &[1, 2, 3]).await;
         cluster.kill(second);
+        cluster.until_live(&back, &all_but(second)).await;
         let third = until_found(cluster, &back).await;
         assert_ne!(third, second);
         let serving = if third == first { &back } else { &nodes[third] };

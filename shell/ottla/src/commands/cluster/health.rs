@@ -13,6 +13,8 @@ use crate::output;
 const NAMED_MAX: usize = 10;
 /// A voter with more unread metadata records than this would delay the next election.
 const METADATA_LAG_MAX: i64 = 1_000;
+/// A live voter fetches twice a second. One that is gone falls behind by only two records a second.
+const METADATA_AGE_MAX_MS: i64 = 5_000;
 /// A disk is nearly full if less than a tenth of it and less than 10 GiB are free.
 const FREE_PARTS: u64 = 10;
 const FREE_BYTES_MIN: u64 = 10 << 30;
@@ -40,15 +42,9 @@ fn problems(view: &ClusterStatus) -> Vec<Problem> {
         let wanted = |node: &&NodeStatus| node.broker.as_ref().is_some_and(wanted);
         view.nodes.iter().filter(wanted).map(|node| node.id.to_string()).collect()
     };
-    // A broker that does not answer is reported as such, not as a slow voter.
-    let is_there = |node: &NodeStatus| {
-        node.broker.as_ref().is_none_or(|broker| broker.contact == Contact::Answers)
+    let nodes = |wanted: fn(&NodeStatus) -> bool| -> Vec<String> {
+        view.nodes.iter().filter(|node| wanted(node)).map(|node| node.id.to_string()).collect()
     };
-    let lags = |node: &&NodeStatus| {
-        let lags = node.metadata_lag.is_none_or(|lag| lag > METADATA_LAG_MAX);
-        node.is_voter && is_there(node) && lags
-    };
-    let voters = view.nodes.iter().filter(lags).map(|node| node.id.to_string()).collect();
     let no_quorum =
         if view.quorum.is_none() { vec!["__cluster_metadata-0".to_owned()] } else { vec![] };
     let partitions = &view.partitions;
@@ -78,12 +74,24 @@ fn problems(view: &ClusterStatus) -> Vec<Problem> {
             "nodes answer and are fenced: they start, or their disk or network is in trouble",
             brokers(&|broker| broker.contact == Contact::Answers && !broker.is_unfenced),
         ),
-        ("voters are behind or gone", voters),
+        (
+            "voters cannot vote on a new disk: start them with controller.quorum.auto.join.enable=true",
+            nodes(|node| node.has_lost_vote),
+        ),
+        ("voters are behind or gone", nodes(is_lagging_voter)),
         ("log directories are offline", log_dirs(view, |dir| dir.is_offline)),
         ("disks are nearly full", log_dirs(view, is_nearly_full)),
     ];
     let all = all.into_iter().map(|(problem, places)| Problem { problem, places });
     all.filter(|problem| !problem.places.is_empty()).collect()
+}
+
+/// A broker that does not answer is reported as such, not as a slow voter.
+fn is_lagging_voter(node: &NodeStatus) -> bool {
+    let is_there = node.broker.as_ref().is_none_or(|broker| broker.contact == Contact::Answers);
+    let lags = node.metadata_lag.is_none_or(|lag| lag > METADATA_LAG_MAX)
+        || node.metadata_age_ms.is_some_and(|age_ms| age_ms > METADATA_AGE_MAX_MS);
+    node.is_voter && is_there && lags
 }
 
 /// A broker reports no free space if a directory rejects records.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::TopicPartition;
-use ottla_client::admin::{BrokerListing, Quorum, Reassignment};
+use ottla_client::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use ottla_client::cluster::Partition;
 use ottla_protocol::Str;
 use serde_json::{Value, json};
@@ -25,6 +25,10 @@ pub(super) struct NodeStatus {
     pub(super) replicas: usize,
     /// Metadata records that the node has not read yet; `None` if unknown.
     pub(super) metadata_lag: Option<i64>,
+    /// Time since the node last had the whole metadata log; `None` if unknown.
+    pub(super) metadata_age_ms: Option<i64>,
+    /// The quorum counts a voter with this id, but the node runs on another disk and has no vote (KIP-853).
+    pub(super) has_lost_vote: bool,
 }
 
 /// State of a node as a broker.
@@ -147,8 +151,12 @@ fn unregistered(id: i32) -> NodeStatus {
 fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
     let lead = quorum.voters.iter().find(|voter| voter.id == quorum.leader_id);
     let log_end = lead.map(|leader| leader.log_end_offset).filter(|offset| *offset >= 0);
-    let replicas = quorum.voters.iter().map(|voter| (true, voter));
-    let replicas = replicas.chain(quorum.observers.iter().map(|observer| (false, observer)));
+    let now_ms = lead.map(|leader| leader.last_caught_up_ms).filter(|ms| *ms >= 0);
+    // The leader lists a node once for each disk that it has had. The one that fetched last comes last, and counts.
+    let replicas = quorum.observers.iter().map(|observer| (false, observer));
+    let mut replicas: Vec<(bool, &QuorumReplica)> =
+        replicas.chain(quorum.voters.iter().map(|voter| (true, voter))).collect();
+    replicas.sort_by_key(|(_, replica)| replica.last_caught_up_ms);
     for (is_voter, replica) in replicas {
         // An observer that is no broker is a controller that has not joined the voters.
         let node = nodes.entry(replica.id).or_insert_with(|| {
@@ -157,6 +165,9 @@ fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
             NodeStatus { id: replica.id, address, ..NodeStatus::default() }
         });
         node.is_voter = is_voter;
+        node.has_lost_vote = !is_voter && quorum.voters.iter().any(|voter| voter.id == replica.id);
+        let caught_up_ms = Some(replica.last_caught_up_ms).filter(|ms| *ms >= 0);
+        node.metadata_age_ms = now_ms.zip(caught_up_ms).map(|(now, then)| now - then);
         node.is_quorum_leader = replica.id == quorum.leader_id;
         let known = Some(replica.log_end_offset).filter(|offset| *offset >= 0);
         node.metadata_lag = log_end.zip(known).map(|(end, own)| (end - own).max(0));

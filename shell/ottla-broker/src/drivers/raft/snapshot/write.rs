@@ -113,14 +113,24 @@ pub(crate) fn write_first<E: Env>(
     voters: Option<&VoterSet>,
     records: &[MetadataRecord],
 ) -> std::io::Result<()> {
-    let at = OffsetAndEpoch { offset: end, ..BOOTSTRAP };
+    write_at(env, folder, OffsetAndEpoch { offset: end, ..BOOTSTRAP }, voters, records)
+}
+
+/// Makes the folder of the metadata log, and writes a snapshot into it while the node does not run.
+pub(in super::super) fn write_at<E: Env>(
+    env: &E,
+    folder: &Path,
+    at: OffsetAndEpoch,
+    voters: Option<&VoterSet>,
+    records: &[MetadataRecord],
+) -> std::io::Result<()> {
     let whole = encode(at, env.wall_ms(), voters, records)?;
     env.disk().create_dir_all(folder)?;
     env.disk().replace_file(&folder.join(name(at)), &whole)
 }
 
 /// Encodes a snapshot.
-pub(super) fn encode(
+pub(in super::super) fn encode(
     at: OffsetAndEpoch,
     now_ms: i64,
     set: Option<&VoterSet>,

@@ -151,6 +151,39 @@ fn a_topic_is_below_its_min_insync_replicas() {
     );
 }
 
+/// Goal: the leader lists the node's old disk as voter and the new one as observer, or the reverse once the node has
+/// joined again. Only the first is a problem.
+#[test]
+fn a_voter_has_a_new_disk() {
+    let with_observer_at = |last_caught_up_ms| {
+        let mut answers = answers();
+        let quorum = answers.quorum.as_mut().unwrap();
+        quorum.voters.iter_mut().for_each(|voter| voter.last_caught_up_ms = 100);
+        let directory_id = Uuid::ONE;
+        quorum.observers.push(QuorumReplica {
+            id: 3,
+            directory_id,
+            log_end_offset: 50,
+            last_caught_up_ms,
+        });
+        report(answers).0
+    };
+    let cure = "start them with controller.quorum.auto.join.enable=true";
+    assert_eq!(with_observer_at(101), [format!("voters cannot vote on a new disk: {cure}: 3")]);
+    assert_eq!(with_observer_at(99), NOTHING);
+}
+
+/// Goal: a controller that is no broker is missed after seconds, although it lacks only a few records.
+#[test]
+fn a_voter_has_stopped_fetching() {
+    let mut answers = answers();
+    let voters = &mut answers.quorum.as_mut().unwrap().voters;
+    let gone = QuorumReplica { id: 9, log_end_offset: 38, ..voters[0].clone() };
+    voters.iter_mut().for_each(|voter| voter.last_caught_up_ms = 6_000);
+    voters.push(gone);
+    assert_eq!(report(answers).0, ["voters are behind or gone: 9"]);
+}
+
 #[test]
 fn a_planned_move_is_no_problem() {
     let mut answers = answers();

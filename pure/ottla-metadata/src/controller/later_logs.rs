@@ -1,0 +1,113 @@
+//! A broker registers with logs whose leader epoch is above that of the metadata. Only a controller makes epochs, so the
+//! metadata has gone back in time, and its ISRs are out of date too. The log knows better (ADR 28).
+
+use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_protocol::{RawTaggedField, Uuid};
+
+use super::updates::UpdateProgress;
+use crate::image::{MetadataImage, NO_LEADER, PartitionId, PartitionRegistration, RECOVERED};
+use crate::record::MetadataRecord;
+use crate::snapshot;
+
+/// Clients and other replicas may know epochs that the log does not have. Far more than pass without a record.
+pub const EPOCHS_SKIPPED: i32 = 1000;
+/// Ottla's own tagged field of BrokerRegistration. Kafka's controller ignores it.
+const TAG: u32 = 10_002;
+/// Topic id, partition index and leader epoch.
+const ENTRY_BYTES: usize = 24;
+
+/// The tagged field for the logs that are later than `image`, or unknown to it. `logs` has the last leader epoch of
+/// each. The image may be old: the controller compares again.
+pub fn report_later_logs(
+    image: &MetadataImage,
+    logs: impl Iterator<Item = (PartitionId, i32)>,
+) -> Option<RawTaggedField> {
+    let mut data = Vec::new();
+    for (id, epoch) in logs {
+        let known = image.topics.partition(id.topic_id, id.partition);
+        if epoch > known.map_or(0, |known| known.leader_epoch) {
+            data.extend(id.topic_id.0);
+            data.extend(id.partition.to_be_bytes());
+            data.extend(epoch.to_be_bytes());
+        }
+    }
+    (!data.is_empty()).then(|| RawTaggedField { tag: TAG, data: data.into() })
+}
+
+/// The logs that a registration reports, in order, each partition once.
+pub(super) fn reported(request: &BrokerRegistrationRequest) -> Vec<(PartitionId, i32)> {
+    let Some(field) = request.unknown_tagged_fields.iter().find(|field| field.tag == TAG) else {
+        return Vec::new();
+    };
+    let entry = |bytes: &[u8]| {
+        let (topic_id, rest) = bytes.split_first_chunk()?;
+        let (partition, epoch) = (rest.first_chunk()?, rest.last_chunk()?);
+        let partition = i32::from_be_bytes(*partition);
+        Some((PartitionId { topic_id: Uuid(*topic_id), partition }, i32::from_be_bytes(*epoch)))
+    };
+    let mut logs: Vec<_> = field.data.chunks_exact(ENTRY_BYTES).filter_map(entry).collect();
+    logs.sort_unstable();
+    logs.dedup_by_key(|(id, _)| *id);
+    logs
+}
+
+/// Adds a record for each partition whose log on `broker` is later than the metadata. `records` has the broker's
+/// registration, and grows to `records_max` at most.
+pub(super) fn raise_epochs(
+    image: &MetadataImage,
+    broker: i32,
+    logs: &[(PartitionId, i32)],
+    records: &mut Vec<MetadataRecord>,
+    records_max: usize,
+) -> UpdateProgress {
+    // Compares with the metadata before the registration, which may itself begin the epoch that the log has.
+    let is_later = |(id, epoch): &&(PartitionId, i32)| {
+        let known = image.topics.partition(id.topic_id, id.partition);
+        // The raised epoch must leave room for further elections.
+        known.is_some_and(|known| known.leader_epoch < *epoch)
+            && epoch.checked_add(EPOCHS_SKIPPED * EPOCHS_SKIPPED).is_some()
+    };
+    let mut later = logs.iter().filter(is_later).peekable();
+    if later.peek().is_none() {
+        return UpdateProgress::Complete;
+    }
+    let mut after = image.clone();
+    for record in records.iter() {
+        let applied = after.apply(record);
+        debug_assert_eq!(applied, Ok(()), "the records of this decision can be applied");
+    }
+    for (id, epoch) in later {
+        let Some(known) = after.topics.partition(id.topic_id, id.partition) else { continue };
+        if records.len() >= records_max {
+            return UpdateProgress::More;
+        }
+        let partition = raised(&after, known, broker, *epoch);
+        records.push(snapshot::partition(&after, *id, &partition).into());
+    }
+    UpdateProgress::Complete
+}
+
+/// The broker's replica has all that was committed before `epoch`, and no other is known to. So it is the only one in
+/// sync, and leads once the broker is unfenced.
+fn raised(
+    image: &MetadataImage,
+    known: &PartitionRegistration,
+    broker: i32,
+    epoch: i32,
+) -> PartitionRegistration {
+    let mut next = known.clone();
+    next.leader_epoch = epoch + EPOCHS_SKIPPED;
+    next.partition_epoch = known.partition_epoch.saturating_add(1);
+    let Some(at) = known.replicas.iter().position(|id| *id == broker) else { return next };
+    (next.leader, next.leader_recovery_state) = (NO_LEADER, RECOVERED);
+    next.isr = [broker][..].into();
+    (next.eligible_leader_replicas, next.last_known_elr) = Default::default();
+    // The metadata may name a disk that was replaced since. The broker reports the right one.
+    if let (Some(directory), Some(broker)) =
+        (next.directories.get_mut(at), image.brokers.get(broker))
+        && !broker.has_online_dir(*directory)
+    {
+        *directory = Uuid::ZERO;
+    }
+    next
+}

@@ -1,0 +1,164 @@
+//! Checks that the leader continues the history that this node has. The protocol compares logs by offsets and epochs. A
+//! quorum that starts from a backup, or on empty disks, uses both a second time. So a node compares the content of one
+//! batch whenever it connects to a controller, in a tagged field of Fetch that Kafka ignores (ADR 28).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut};
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::records::batches;
+use ottla_raft::OffsetAndEpoch;
+
+use super::RaftDriver;
+
+/// Empty in a request. An active leader answers with a [`BatchPrint`], or with no bytes if it has none to offer.
+const TAG: u32 = 10_003;
+/// A leader that the majority has replaced resigns within seconds. One that leads an old epoch for this long has a
+/// majority that has forgotten the later ones.
+const BEHIND_MAX: Duration = Duration::from_secs(30);
+/// A longer pause between two answers starts that time anew: the leader's process may have been stopped.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The results of the checks, by the address of the controller.
+#[derive(Debug, Default)]
+pub(super) struct HistoryChecks {
+    /// The process there had this node's last batch.
+    agreed: BTreeSet<String>,
+    /// The first and the latest answer of a leader whose epoch is before that of this node's last batch.
+    behind: BTreeMap<String, (MonoTime, MonoTime)>,
+}
+
+impl HistoryChecks {
+    /// A new connection may lead to another process.
+    pub(super) fn forget(&mut self, address: &str) {
+        self.agreed.remove(address);
+    }
+
+    /// Notes an answer of a leader that is behind. Returns for how long it has been.
+    fn note_behind(&mut self, address: &str, now: MonoTime) -> Duration {
+        let (first, latest) = self.behind.entry(address.to_owned()).or_insert((now, now));
+        if now - *latest > SILENCE_MAX {
+            *first = now;
+        }
+        *latest = now;
+        now - *first
+    }
+}
+
+/// Identifies the batch that holds the record at `offset`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct BatchPrint {
+    offset: i64,
+    epoch: i32,
+    /// Covers the records and their times.
+    crc: u32,
+}
+
+impl BatchPrint {
+    fn encode(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_i64(self.offset);
+        bytes.put_i32(self.epoch);
+        bytes.put_u32(self.crc);
+        bytes
+    }
+
+    fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let (offset, epoch) = (bytes.try_get_i64().ok()?, bytes.try_get_i32().ok()?);
+        Some(Self { offset, epoch, crc: bytes.try_get_u32().ok()? })
+    }
+}
+
+impl<E: Env> RaftDriver<E> {
+    /// The question for a fetch from `at`, unless the process at `address` has answered it.
+    pub(super) fn history_question(
+        &self,
+        address: &str,
+        at: OffsetAndEpoch,
+    ) -> Option<RawTaggedField> {
+        let is_open = at.offset > 0 && !self.links.history.lock().agreed.contains(address);
+        is_open.then(|| RawTaggedField { tag: TAG, data: Default::default() })
+    }
+
+    /// The leader's answer to a replica whose log ends at `at`: its batch with the same offset and epoch, or else the
+    /// latest committed one below that end.
+    pub(super) async fn history_answer(
+        &self,
+        asked: &[RawTaggedField],
+        at: OffsetAndEpoch,
+    ) -> Option<RawTaggedField> {
+        let view = self.view.borrow().clone();
+        if !view.is_me || !asked.iter().any(|field| field.tag == TAG) {
+            return None;
+        }
+        let print = match self.print_below(at.offset).await {
+            Some(print) if print.epoch == at.epoch => Some(print),
+            _ => self.print_below(at.offset.min(view.high_watermark)).await,
+        };
+        Some(RawTaggedField {
+            tag: TAG,
+            data: print.map(BatchPrint::encode).unwrap_or_default().into(),
+        })
+    }
+
+    /// Judges the answer of the leader of `epoch` to a fetch from `at`. If it has another history, this ends the
+    /// driver, so that the machine takes nothing from it.
+    pub(super) async fn check_history(
+        &self,
+        address: &str,
+        at: OffsetAndEpoch,
+        epoch: i32,
+        answered: &[RawTaggedField],
+    ) {
+        let Some(field) = answered.iter().find(|field| field.tag == TAG) else { return };
+        if epoch < at.epoch {
+            let behind = self.links.history.lock().note_behind(address, self.env.now());
+            if behind >= BEHIND_MAX {
+                let proof = format!(
+                    "it leads epoch {epoch}, and this node has records of epoch {}",
+                    at.epoch
+                );
+                return self.refuse_history(address, &proof);
+            }
+        }
+        let Some(theirs) = BatchPrint::decode(&field.data) else { return };
+        // Before the read: a record that is committed later may replace the one that was read.
+        let committed = self.view.borrow().high_watermark.max(self.log.committed);
+        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await else { return };
+        if own != theirs && (own.epoch == theirs.epoch || own.offset < committed) {
+            self.refuse_history(
+                address,
+                &format!("its record at offset {} is another one", own.offset),
+            );
+        } else if own == theirs && own.offset + 1 == at.offset {
+            self.links.history.lock().agreed.insert(address.to_owned());
+        }
+    }
+
+    fn refuse_history(&self, address: &str, proof: &str) {
+        let why = format!(
+            "the active controller at {address} lacks metadata that this node has: {proof}. The controllers were \
+             started from a backup, or without their disks. Do not delete this node's metadata: it may be the \
+             newest copy. Start the controllers with their own disks. If those are lost, stop all nodes and make \
+             a new quorum with `ottla storage save-metadata` and `ottla storage recover-quorum`"
+        );
+        let mut core = self.core.lock();
+        if !core.is_over {
+            self.end_for(&mut core, &why);
+        }
+    }
+
+    /// The batch with the last record below `end`. `None` if the log does not have it.
+    async fn print_below(&self, end: i64) -> Option<BatchPrint> {
+        let (offset, offsets) = (end.checked_sub(1)?, self.log.partition.offsets());
+        if !(offsets.log_start..offsets.log_end).contains(&offset) {
+            return None;
+        }
+        let read = self.log.read(&self.env, offset, 1, i64::MAX).await.ok()?;
+        let (header, _) = batches(&read).next()?.ok()?;
+        let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
+        (header.base_offset..header.next_offset()).contains(&offset).then_some(print)
+    }
+}

@@ -1,0 +1,64 @@
+//! The two steps that replace a lost metadata quorum. Both open the data directories as a start does, so they fail while
+//! the node runs.
+
+use std::path::Path;
+
+use ottla_config::BrokerConfig;
+use ottla_env::Env;
+use ottla_log::data_dir::read_identity;
+use ottla_raft::OffsetAndEpoch;
+
+use crate::broker::open_stopped;
+use crate::drivers::raft::first_snapshot;
+use crate::drivers::raft::recovery::SavedMetadata;
+
+/// Reads the metadata of a stopped controller or broker.
+///
+/// # Errors
+/// A text that says what is missing or damaged.
+pub async fn save_metadata<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+) -> Result<SavedMetadata, String> {
+    let found = read_identity(env.disk(), Path::new(&config.data_dir));
+    if found.map_err(|error| error.to_string())?.is_none() {
+        return Err(format!(
+            "{} is not a data directory: it has no meta.properties. Name the node's directories with --config or --data",
+            config.data_dir
+        ));
+    }
+    let data_dirs = open_stopped(env, config, None).await?;
+    let saved = SavedMetadata::read(env, data_dirs.main()).await;
+    data_dirs.close().await;
+    saved
+}
+
+/// Makes `saved` the metadata of a stopped controller, whose directories are empty or belong to the same cluster.
+/// Returns the offset and the epoch at which the new quorum begins.
+///
+/// # Errors
+/// A text that says what to do instead.
+pub async fn recover_quorum<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    saved: &SavedMetadata,
+) -> Result<OffsetAndEpoch, String> {
+    // Two nodes that each begin a quorum of one would split the cluster.
+    let is_listed = config.quorum.voters.iter().any(|voter| voter.id == config.node_id);
+    if !(config.is_controller() && is_listed || config.founds_quorum()) {
+        return Err("this node cannot begin a quorum. Run the command on each of controller.quorum.voters, or, \
+                    without that list, on the first of controller.quorum.bootstrap.servers"
+            .to_owned());
+    }
+    let data_dirs = open_stopped(env, config, Some(&saved.cluster_id)).await?;
+    let main = data_dirs.main();
+    // Others can join the quorum only if they can connect to this node.
+    let is_reachable = config.controller_listeners().any(|listener| listener.port != 0);
+    let voters = match !is_listed && is_reachable {
+        true => Some(first_snapshot::standalone(env, config, main.directory_id()).await),
+        false => None,
+    };
+    let installed = saved.install(env, main.path(), voters.as_ref());
+    data_dirs.close().await;
+    installed
+}

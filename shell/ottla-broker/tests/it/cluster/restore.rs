@@ -1,0 +1,348 @@
+//! Copies of nodes, controllers from backups, and lost quorums: the steps of `docs/guide/recovery.md`.
+
+use std::path::Path;
+
+use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
+use ottla_config::BrokerConfig;
+use ottla_env::sim::SimDisk;
+use ottla_env::{Disk, FileKind};
+use ottla_protocol::messages::InitProducerIdRequest;
+use ottla_protocol::records::BatchOptions;
+
+use super::*;
+use crate::world::batch;
+
+const TOPIC: &str = "kept";
+const APART: [&str; 3] = ["controller", "broker", "broker"];
+const DATA: &str = "/data";
+
+/// The files of a folder with their bytes, by their path in it. Folders have no bytes.
+type Backup = Vec<(std::path::PathBuf, Option<Vec<u8>>)>;
+
+fn read_tree(disk: &SimDisk, folder: &Path, backup: &mut Backup) {
+    backup.push((folder.to_path_buf(), None));
+    for entry in disk.read_dir(folder).unwrap() {
+        let path = folder.join(entry.name);
+        match entry.kind == FileKind::File {
+            true => backup.push((path.clone(), Some(disk.read_file(&path, u64::MAX).unwrap()))),
+            false => read_tree(disk, &path, backup),
+        }
+    }
+}
+
+impl Cluster {
+    fn backup(&self, at: usize) -> Backup {
+        let mut backup = Vec::new();
+        read_tree(self.seats[at].env().disk(), Path::new(DATA), &mut backup);
+        backup
+    }
+
+    /// Kills the node and replaces its data directory.
+    fn restore(&self, at: usize, backup: &Backup) {
+        self.halt(at);
+        let env = self.seats[at].env();
+        if env.disk().try_exists(Path::new(DATA)).unwrap() {
+            env.disk().remove_dir_all(Path::new(DATA)).unwrap();
+        }
+        for (path, bytes) in backup {
+            match bytes {
+                Some(bytes) => env.disk().replace_file(path, bytes).unwrap(),
+                None => env.disk().create_dir_all(path).unwrap(),
+            }
+        }
+    }
+
+    /// Kills the node, and leaves its machine ready for the next process.
+    fn halt(&self, at: usize) {
+        self.kill(at);
+        self.revive(at);
+    }
+
+    fn config(&self, at: usize) -> BrokerConfig {
+        let settings = self.settings(&self.seats[at]).into_iter();
+        let flags: Vec<_> = settings.map(|(key, value)| Setting::flag(key, value)).collect();
+        BrokerConfig::build(Layers::new(flags)).unwrap()
+    }
+
+    /// Runs a command on the machine of a stopped node.
+    async fn on_machine<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        at: usize,
+        command: impl FnOnce(SimEnv, BrokerConfig) -> F,
+    ) -> T {
+        let (sender, outcome) = oneshot::channel();
+        let running = command(self.seats[at].env(), self.config(at));
+        self.seats[at].env().spawn("command", async move { drop(sender.send(running.await)) });
+        let outcome = outcome.await.unwrap();
+        self.halt(at);
+        outcome
+    }
+
+    /// `ottla storage save-metadata`.
+    async fn save(&self, at: usize) -> SavedMetadata {
+        let saved = self.on_machine(at, async |env, config| save_metadata(&env, &config).await);
+        SavedMetadata::decode(saved.await.unwrap().encode(0).unwrap()).unwrap()
+    }
+
+    /// `ottla storage recover-quorum`.
+    async fn recover(&self, at: usize, saved: &SavedMetadata) -> Result<(), String> {
+        let saved = saved.clone();
+        let recover =
+            async move |env, config| recover_quorum(&env, &config, &saved).await.map(drop);
+        self.on_machine(at, recover).await
+    }
+
+    /// Creates a topic with one partition on these brokers.
+    async fn create_on(&self, node: &Node<SimEnv>, name: &str, broker_ids: &[i32]) {
+        let mut request = create_request(name, -1, -1);
+        let assignment =
+            CreatableReplicaAssignment { broker_ids: broker_ids.to_vec(), ..Default::default() };
+        request.topics[0].assignments = vec![assignment];
+        assert_eq!(self.connect(node).await.call(7, &request).await.topics[0].error_code, 0);
+    }
+
+    /// Waits until the topic has a leader and this many replicas in sync. Returns the leader and its epoch.
+    async fn until_led(&self, node: &Node<SimEnv>, in_sync: usize) -> (i32, i32) {
+        let deadline = self.client.now() + FORMING_MAX;
+        loop {
+            let answer = metadata(&mut self.connect(node).await, &[TOPIC]).await;
+            let partition = &answer.topics[0].partitions[0];
+            if partition.leader_id >= 0 && partition.isr_nodes.len() == in_sync {
+                return (partition.leader_id, partition.leader_epoch);
+            }
+            assert!(self.client.now() < deadline, "{answer:?}");
+            self.client.sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// A new idempotent producer writes one record at `leader`. Returns the producer's id and the record's offset.
+    async fn write_as_new_producer(&self, leader: &Node<SimEnv>) -> (i64, i64) {
+        let mut client = self.connect(leader).await;
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        let producer = client.call(4, &request).await;
+        assert_eq!(producer.error_code, 0);
+        let producer_id = producer.producer_id;
+        let options =
+            BatchOptions { producer_id, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+        let answer = client.produce(9, TOPIC, batch(options, &["value"])).await;
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        (producer_id, answer.base_offset)
+    }
+
+    async fn until_failed(&self, node: &Node<SimEnv>) -> String {
+        self.client.timeout(FORMING_MAX, node.broker.failed()).await.expect("the node ends")
+    }
+
+    /// Starts these nodes at the same time.
+    async fn start_these(&self, seats: &[usize], settings: &[(&str, &str)]) -> Vec<Node<SimEnv>> {
+        let mut nodes = Vec::new();
+        for started in seats.iter().map(|at| self.begin(*at, settings)).collect::<Vec<_>>() {
+            let started = self.client.timeout(FORMING_MAX, started).await.expect("in time");
+            nodes.push(
+                started.expect("the machine is up").unwrap_or_else(|error| panic!("{error}")),
+            );
+        }
+        nodes
+    }
+}
+
+/// Goal: the copy is refused, and the original leads in the same epoch. Once the original's process is gone, the same
+/// directories register at another address without waiting for its session.
+#[test]
+fn a_copy_of_a_running_broker_is_refused() {
+    Cluster::new(81, &APART).run(async |cluster| {
+        let nodes = cluster.start_these(&[0, 1], &[]).await;
+        cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+        cluster.restore(2, &cluster.backup(1));
+        let copy = [("node.id", "2"), ("initial.broker.registration.timeout.ms", "20000")];
+        let refusal = cluster.try_start(2, &copy).await.err().unwrap().to_string();
+        assert!(refusal.contains("node.id 2") && refusal.contains("a copy"), "{refusal}");
+        assert_eq!(cluster.until_led(&nodes[1], 1).await, (2, 0));
+        assert_eq!(cluster.write_as_new_producer(&nodes[1]).await, (0, 0));
+
+        cluster.halt(2);
+        cluster.kill(1);
+        let killed = cluster.client.now();
+        cluster.start_these(&[2], &copy).await;
+        assert!(cluster.client.now() - killed < Duration::from_secs(2));
+    });
+}
+
+#[test]
+fn a_broker_that_was_replaced_while_it_was_cut_off_ends() {
+    Cluster::new(82, &APART).run(async |cluster| {
+        let nodes = cluster.start_these(&[0, 1], &[]).await;
+        cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+        cluster.restore(2, &cluster.backup(1));
+        cluster.sim.cut("n1", "n2");
+        let copy = cluster.start_these(&[2], &[("node.id", "2")]).await;
+        let led = cluster.until_led(&copy[0], 1).await;
+        cluster.sim.heal("n1", "n2");
+        let why = cluster.until_failed(&nodes[1]).await;
+        assert!(why.contains("has registered with node.id 2"), "{why}");
+        assert_eq!(cluster.until_led(&copy[0], 1).await, led);
+    });
+}
+
+#[test]
+fn a_copy_of_a_running_voter_is_refused() {
+    for is_founded in [false, true] {
+        let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
+        Cluster { is_founded, ..Cluster::new(83, &roles) }.run(async |cluster| {
+            let nodes = cluster.start_these(&[0, 1, 2], &[]).await;
+            cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
+            cluster.restore(3, &cluster.backup(2));
+            let ip = cluster.seats[3].env().ip();
+            let listeners = format!("PLAINTEXT://{ip}:{CLIENTS},CONTROLLER://{ip}:{CONTROLLERS}");
+            let copy = [("node.id", "3"), ("process.roles", roles[2]), ("listeners", &listeners)];
+            let refusal = cluster.try_start(3, &copy).await.err().unwrap().to_string();
+            let original = cluster.controller_address(2);
+            assert!(refusal.contains(&format!("has node.id 3, at {original}")), "{refusal}");
+        });
+    }
+}
+
+/// Goal: a broker follows no controller that has forgotten committed metadata. `restarts` decides whether the lost
+/// history has the same epoch as the new one, or a later one. The new log is the longer one, so offsets prove nothing.
+#[test]
+fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
+    for (has_backup, restarts) in [(true, 1), (true, 4), (false, 0), (false, 4)] {
+        Cluster::new(84, &APART[..2]).run(async |cluster| {
+            let mut nodes = cluster.start().await;
+            let backup = if has_backup { cluster.backup(0) } else { Vec::new() };
+            for _ in 0..restarts {
+                cluster.halt(0);
+                nodes[0] = cluster.start_one(0).await;
+            }
+            cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+            cluster.halt(1);
+            cluster.restore(0, &backup);
+            let _controller = cluster.start_one(0).await;
+            cluster.client.sleep(FORMING_MAX).await;
+            let refusal = cluster.try_start(1, &[]).await.err().unwrap().to_string();
+            assert!(
+                refusal.contains("lacks metadata that this node has") && refusal.contains("recover-quorum"),
+                "{refusal}"
+            );
+        });
+    }
+}
+
+/// Goal: the broker has deleted all records that the new controller has, so only the epochs can be compared.
+#[test]
+fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
+    Cluster::new(85, &APART[..2]).run(async |cluster| {
+        let nodes = cluster
+            .start_with(&[("metadata.log.max.record.bytes.between.snapshots", "3000")])
+            .await;
+        cluster.halt(0);
+        let _second_epoch = cluster.start_one(0).await;
+        for number in 0..8 {
+            create(&mut cluster.connect(&nodes[1]).await, &format!("t{number}"), 200, 1).await;
+        }
+        cluster.restore(0, &Vec::new());
+        let _controller = cluster.start_one(0).await;
+        let why = cluster.until_failed(&nodes[1]).await;
+        assert!(why.contains("it leads epoch 1, and this node has records of epoch 2"), "{why}");
+    });
+}
+
+/// Goal: the operator has deleted the brokers' newer metadata. Still no producer id and no epoch is given twice, and
+/// the replica that the old ISR prefers does not lead without the records that it has missed.
+#[test]
+fn nothing_goes_back_with_a_controller_from_a_backup() {
+    Cluster::new(86, &APART).run(async |cluster| {
+        let apart = [("metadata.log.dir", "/metadata")];
+        let _controller = cluster.start_one(0).await;
+        let mut brokers = cluster.start_these(&[1, 2], &apart).await;
+        cluster.create_on(&brokers[0], TOPIC, &[2, 3]).await;
+        let backup = cluster.backup(0);
+        cluster.halt(1);
+        cluster.until_led(&brokers[1], 1).await;
+        for _ in 0..3 {
+            cluster.halt(2);
+            brokers[1] = cluster.start_these(&[2], &apart).await.remove(0);
+        }
+        let (_, old_epoch) = cluster.until_led(&brokers[1], 1).await;
+        assert_eq!(cluster.write_as_new_producer(&brokers[1]).await, (0, 0));
+        for at in [1, 2] {
+            cluster.halt(at);
+            cluster.seats[at].env().disk().remove_dir_all(Path::new("/metadata")).unwrap();
+        }
+        cluster.restore(0, &backup);
+        let _controller = cluster.start_one(0).await;
+        for at in [1, 2] {
+            brokers[at - 1] = cluster.start_these(&[at], &apart).await.remove(0);
+        }
+        let (leader, epoch) = cluster.until_led(&brokers[1], 2).await;
+        assert!(leader == 3 && epoch > old_epoch, "{leader} leads in epoch {epoch}");
+        let (producer_id, offset) = cluster.write_as_new_producer(&brokers[1]).await;
+        assert!(producer_id >= 1000 && offset == 1, "producer {producer_id}, offset {offset}");
+    });
+}
+
+/// Goal: a broker's copy replaces the only controller's, whether that has an empty disk or has run from a backup.
+#[test]
+fn a_quorum_is_recovered_from_a_broker() {
+    for has_backup in [false, true] {
+        Cluster::new(87, &APART).run(async |cluster| {
+            let nodes = cluster.start().await;
+            let backup = if has_backup { cluster.backup(0) } else { Vec::new() };
+            cluster.create_on(&nodes[1], TOPIC, &[2, 3]).await;
+            assert_eq!(cluster.write_as_new_producer(&nodes[1]).await, (0, 0));
+            (1..3).for_each(|at| cluster.halt(at));
+            cluster.restore(0, &backup);
+            if has_backup {
+                let _from_backup = cluster.start_one(0).await;
+                cluster.client.sleep(Duration::from_secs(5)).await;
+                cluster.halt(0);
+            }
+            let saved = cluster.save(2).await;
+            assert!(
+                cluster.recover(1, &saved).await.unwrap_err().contains("cannot begin a quorum")
+            );
+            cluster.recover(0, &saved).await.unwrap();
+            let nodes = cluster.start().await;
+            cluster.assert_continues(&nodes, 2).await;
+            cluster.halt(0);
+            assert!(
+                cluster.recover(0, &saved).await.unwrap_err().contains("save the metadata anew")
+            );
+        });
+    }
+}
+
+/// Goal: one of three voters is left. Listed voters are all recovered; otherwise the first is, and the others join.
+#[test]
+fn a_quorum_is_recovered_from_its_last_voter() {
+    for is_founded in [false, true] {
+        Cluster { is_founded, ..Cluster::combined(88) }.run(async |cluster| {
+            let nodes = cluster.start().await;
+            cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
+            cluster.create_on(&nodes[2], TOPIC, &[3]).await;
+            assert_eq!(cluster.write_as_new_producer(&nodes[2]).await, (0, 0));
+            cluster.halt(2);
+            (0..2).for_each(|at| cluster.restore(at, &Vec::new()));
+            let saved = cluster.save(2).await;
+            for at in 0..3 {
+                assert_eq!(cluster.recover(at, &saved).await.is_ok(), at == 0 || !is_founded);
+            }
+            let nodes = cluster.start().await;
+            cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
+            cluster.assert_continues(&nodes, 1).await;
+        });
+    }
+}
+
+impl Cluster {
+    /// The topic has its one record, and its epoch and the next producer id are above all earlier ones.
+    async fn assert_continues(&self, nodes: &[Node<SimEnv>], replicas: usize) {
+        let (leader, epoch) = self.until_led(&nodes[2], replicas).await;
+        let leader = &nodes[usize::try_from(leader - 1).unwrap()];
+        let (producer_id, offset) = self.write_as_new_producer(leader).await;
+        assert!(
+            epoch >= 1000 && producer_id >= 1000 && offset == 1,
+            "{epoch} {producer_id} {offset}"
+        );
+    }
+}

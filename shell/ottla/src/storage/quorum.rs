@@ -1,0 +1,70 @@
+//! `ottla storage save-metadata` and `ottla storage recover-quorum`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
+use ottla_env::os::{self, OsDisk, OsEnv};
+use ottla_env::{Disk, Env};
+
+use super::StorageSources;
+use crate::{logging, output};
+
+/// Size limit: the file is read into memory as a whole. No real cluster has this much metadata.
+const BYTES_MAX: u64 = 8 << 30;
+
+#[derive(Debug, Args)]
+pub(super) struct MetadataFile {
+    /// The file with the saved metadata.
+    #[arg(value_name = "METADATA_FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    sources: StorageSources,
+}
+
+pub(super) async fn save(env: &OsEnv, flags: &MetadataFile) -> Result<(), String> {
+    logging::start();
+    let _limit = os::raise_file_limit();
+    let saved = save_metadata(env, &flags.sources.load()?).await?;
+    let file = flags.file.display();
+    // An existing file may be a newer copy. The metadata has credentials, so only the owner may read it.
+    let written = saved
+        .encode(env.wall_ms())
+        .and_then(|bytes| OsDisk.create_private_file(&flags.file, &bytes));
+    written.map_err(|error| format!("cannot write the new file {file}: {error}"))?;
+    output::print(&format!(
+        "Saved the metadata of cluster {} to {file}: epoch={} offset={} topics={}\nThe newest copy has the highest \
+         epoch, and among those the highest offset.\n",
+        saved.cluster_id,
+        saved.end.epoch,
+        saved.end.offset,
+        saved.topics()
+    ));
+    Ok(())
+}
+
+pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), String> {
+    logging::start();
+    let _limit = os::raise_file_limit();
+    let config = flags.sources.load()?;
+    let bytes = env.disk().read_file(&flags.file, BYTES_MAX).map_err(|error| error.to_string());
+    let saved = bytes.and_then(SavedMetadata::decode);
+    let saved = saved.map_err(|why| format!("cannot read {}: {why}", flags.file.display()))?;
+    let base = recover_quorum(env, &config, &saved).await?;
+    let next = match config.quorum.voters.len() {
+        0 => {
+            "Start all nodes. This node is the only voter; add the other controllers to the quorum again."
+        }
+        1 => "Start all nodes.",
+        _ => "Run this command with the same file on the other voters, then start all nodes.",
+    };
+    output::print(&format!(
+        "Recovered the metadata of cluster {} on node {}: epoch={} offset={} topics={}\n{next}\n",
+        saved.cluster_id,
+        config.node_id,
+        base.epoch,
+        base.offset,
+        saved.topics()
+    ));
+    Ok(())
+}
