@@ -129,6 +129,9 @@ impl<E: Env> RaftDriver<E> {
         epoch: i32,
         batch: Bytes,
     ) -> Option<RaftWork> {
+        if core.raft.voters().len() > 1 {
+            self.log.store_committed();
+        }
         match self.log.append_own(batch.clone(), epoch, self.env.wall_ms()) {
             Ok(appended) => {
                 assert_eq!(
@@ -154,6 +157,7 @@ impl<E: Env> RaftDriver<E> {
         core: &mut RaftCore,
         mut batches: Vec<MetadataBatch>,
     ) -> Option<RaftWork> {
+        self.log.store_committed();
         while let Some(batch) = batches.first() {
             match self.log.append_fetched(batch.bytes.clone(), batch.epoch, self.env.wall_ms()) {
                 Ok(appended) => {

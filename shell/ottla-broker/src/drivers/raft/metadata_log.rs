@@ -64,6 +64,13 @@ impl<E: Env> MetadataLog<E> {
         }
     }
 
+    /// Stores the high watermark with the next append. After a crash it keeps a leader from a backup from truncating
+    /// committed records.
+    pub(super) fn store_committed(&self) {
+        // The append meets the same error, and handles it.
+        let _ = self.partition.note_high_watermark();
+    }
+
     /// Appends a batch that this node wrote as the leader of `epoch`.
     pub(super) fn append_own(
         &self,

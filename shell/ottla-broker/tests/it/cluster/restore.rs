@@ -203,10 +203,11 @@ fn a_copy_of_a_running_voter_is_refused() {
 }
 
 /// Goal: a broker follows no controller that has forgotten committed metadata. `restarts` decides whether the lost
-/// history has the same epoch as the new one, or a later one. The new log is the longer one, so offsets prove nothing.
+/// history has an earlier epoch than the new one, the same, or a later one.
+/// The new log is the longer one, so offsets prove nothing.
 #[test]
 fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
-    for (has_backup, restarts) in [(true, 1), (true, 4), (false, 0), (false, 4)] {
+    for (has_backup, restarts) in [(true, 0), (true, 1), (true, 4), (false, 0), (false, 4)] {
         Cluster::new(84, &APART[..2]).run(async |cluster| {
             let mut nodes = cluster.start().await;
             let backup = if has_backup { cluster.backup(0) } else { Vec::new() };
@@ -215,13 +216,16 @@ fn a_broker_refuses_a_controller_from_a_backup_or_without_a_disk() {
                 nodes[0] = cluster.start_one(0).await;
             }
             cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+            // Its batch stores that the first topic is committed.
+            cluster.create_on(&nodes[1], "next", &[2]).await;
             cluster.halt(1);
             cluster.restore(0, &backup);
             let _controller = cluster.start_one(0).await;
             cluster.client.sleep(FORMING_MAX).await;
             let refusal = cluster.try_start(1, &[]).await.err().unwrap().to_string();
             assert!(
-                refusal.contains("lacks metadata that this node has") && refusal.contains("recover-quorum"),
+                refusal.contains("Do not delete this node's metadata")
+                    && refusal.contains("recover-quorum"),
                 "{refusal}"
             );
         });
