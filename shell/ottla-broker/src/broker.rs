@@ -548,6 +548,7 @@ fn data_dir_options(
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),
+        aside_retention_ms: config.ottla.aside_retention_ms,
         producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
         handles_max: shares.log_files,
         ..DataDirOptions::new(folder)

@@ -15,7 +15,7 @@ use ottla_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub(crate) use folder::{
-    SegmentWriter, TAIL, doomed_path, finish, list, log_files, shelve, unique_path,
+    AsideWriter, TAIL, doomed_path, finish, list, log_files, read_note, shelve, unique_path,
 };
 pub(crate) use note::{AsideNote, KeptSegment, NOTE};
 

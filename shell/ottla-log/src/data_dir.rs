@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ottla_env::{Disk, Env, Task};
@@ -11,25 +10,23 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 
-use crate::aside::Shelf;
 use crate::checkpoint::{CopyState, encode_name};
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::flusher::{Flusher, run_retention};
-use crate::handles::Handles;
 use crate::handover::{self, KafkaStop};
 use crate::kafka_dir::meta_properties::MetaProperties;
-use crate::ledger::Ledger;
-use crate::loss::Losses;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
-use crate::recovery::{RecoveryCase, RecoveryPlan, SessionStart, Survey, apply, plan, survey};
+use crate::recovery::{
+    FolderReaders, RecoveryCase, RecoveryPlan, SessionStart, Survey, apply, plan, survey,
+};
 use crate::registry::LogRegistry;
 use crate::removal::remove_leftovers;
 use crate::space;
-use crate::volume::{CheckpointCount, CleanerNotes, Volume};
+use crate::volume::Volume;
 use crate::wal::{Wal, WalSession};
 
 mod identity;
@@ -132,29 +129,14 @@ impl<E: Env> DataDir<E> {
         let session = WalSession { directory: directory_id, epoch: old_epoch + 1 };
         let next_number = survey.checkpoint.as_ref().map_or(1, |c| c.header.next_number);
         let wal = Arc::new(Wal::new(env.clone(), &options, session, begin.start_lsn));
-        let handles = Handles::new(env.disk().clone(), options.handles_max);
-        let volume = Arc::new(Volume {
-            env,
-            options,
-            directory_id,
-            wal,
-            handles,
-            dirty: Mutex::default(),
-            deleted_folders: Mutex::default(),
-            awaits_checkpoint: AtomicBool::new(false),
-            checkpoints: CheckpointCount::default(),
-            cleaner: CleanerNotes::default(),
-            is_recovering: AtomicBool::new(true),
-            ledger: Ledger::default(),
-            shelf: Shelf::default(),
-            losses: Losses::default(),
-            taken_in: Mutex::default(),
-        });
+        let volume = Arc::new(Volume::new(env, options, directory_id, wal));
         let registry = Arc::new(LogRegistry::new(next_number));
         let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
         let (files, found) = (&survey.files, &survey.groups);
         space::clear_for_start(volume.env.disk(), &volume.options, files, found, covered);
-        let recovered = apply(&volume, &registry, survey, case, groups, &begin, directory_id)?;
+        let readers =
+            FolderReaders { read_folder: handover::read_folder, reindex: handover::reindex };
+        let recovered = apply(&volume, &registry, survey, case, groups, &begin, readers)?;
         if volume.options.expects_kafka && volume.options.dir_index.is_first() {
             handover::fence(volume.env.disk(), &root)?;
         }

@@ -19,7 +19,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::{
     CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LEADER_EPOCH_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
+    METADATA_FOLDER, RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
 };
 use crate::segment::names::SegmentFileKind;
 
@@ -38,7 +38,6 @@ use folder::DiskFolder;
 pub(crate) use folder::lock;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
-pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
 /// ends before it has touched a log, and its error shows the name.
 const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";

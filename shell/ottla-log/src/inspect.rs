@@ -14,8 +14,9 @@ use crate::aside::{self, AsideLog, log_files};
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
-use crate::handover::{self, METADATA_FOLDER};
+use crate::handover;
 use crate::index::FileView;
+use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::ledger::{Ledger, RemovalReason};
 use crate::loss::{self, Loss, LossStage, merged, without};
@@ -48,6 +49,13 @@ pub struct Inventory {
 /// If the node runs, if a start would refuse the directory, and those of the disk.
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let _lock = handover::lock(disk, root)?;
+    let mut inventory = take_stock(disk, root)?;
+    inventory.losses.retain(|loss| loss.stage != LossStage::Accepted);
+    Ok(inventory)
+}
+
+fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
+    let recorded = loss::read(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
@@ -61,7 +69,7 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
         }
     }
-    let mut findings = compare(disk, root, directory, &mut found, &loss::read(disk, root)?)?;
+    let mut findings = compare(disk, root, directory, &mut found, &recorded)?;
     inventory.losses = findings.fetching;
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
@@ -89,6 +97,7 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         };
         inventory.losses.extend(merged(gaps).into_iter().map(loss));
     }
+    loss::mark_accepted(&mut inventory.losses, &recorded);
     for entry in found
         .entries
         .iter()
@@ -159,16 +168,30 @@ fn offsets_in_files<D: Disk>(
     Ok(merged(present))
 }
 
-/// Accepts the losses that starts have recorded, of one topic or of all. Returns them.
+/// Accepts the losses that [`check`] finds, of one topic or of all. Returns them.
 ///
 /// # Errors
 /// If the node runs, and those of the disk.
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
-    let (accepted, kept): (Vec<_>, Vec<_>) =
-        loss::read(disk, root)?.into_iter().partition(is_meant);
-    loss::write(disk, root, &kept)?;
+    let (mut kept, mut accepted) = (Vec::new(), Vec::new());
+    for mut loss in take_stock(disk, root)?.losses {
+        if is_meant(&loss) && loss.stage != LossStage::Accepted {
+            accepted.push(loss.clone());
+            // That log has no gap.
+            if loss.stage == LossStage::Fetching {
+                continue;
+            }
+            loss.stage = LossStage::Accepted;
+        }
+        kept.push(loss);
+    }
+    // The next start finds these losses on record, so it would not know that they are new.
+    if kept != loss::read(disk, root)? {
+        loss::confess(disk, root)?;
+        loss::write(disk, root, &kept)?;
+    }
     Ok(accepted)
 }
 

@@ -11,6 +11,8 @@ pub mod meta_properties;
 pub mod offset_checkpoint;
 pub mod partition_metadata;
 
+/// The folder of the metadata log.
+pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// `meta.properties`, in every log directory.
 pub const META_PROPERTIES: &str = "meta.properties";
 /// `partition.metadata`, in every partition's folder.

@@ -1,6 +1,7 @@
-//! Records that a directory should have and lacks. The file `ottla.losses` keeps them over restarts, until the replica has
-//! fetched them anew or the operator accepts their loss.
+//! Records that a directory should have and lacks. The file `ottla.losses` keeps them over restarts, until the records
+//! are back or the log start passes them.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,8 @@ pub enum LossStage {
     Gap,
     /// The log has led with this gap since the start, so it does not fetch it anew.
     Served,
+    /// The operator has accepted the gap. It is neither reported nor fetched anew, but files that come back fill it.
+    Accepted,
     /// The replica was cut back to the gap, and fetches from its leader.
     Fetching,
     /// A file vanished while the node ran. Reads fail until the next start makes a gap of it.
@@ -44,6 +47,7 @@ impl fmt::Display for Loss {
         write!(f, "{id} lacks the offsets {from} to {last}: their files are missing in {path}; ")?;
         f.write_str(match self.stage {
             LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla storage accept`",
+            LossStage::Accepted => "their loss is accepted",
             LossStage::Fetching => "the replica is fetching them anew",
             LossStage::Vanished => "put the files back, or restart the node to serve the other records",
         })
@@ -56,6 +60,21 @@ const HEAD: &str =
 const BYTES_MAX: u64 = 1 << 30;
 /// The broker writes this file. Without it, the node registers as after an unclean stop.
 const RUN_FILE: &str = "ottla.run";
+
+/// Marks the gaps that lie within an accepted one of `known`.
+pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
+    let mut accepted: BTreeMap<_, Vec<Range<i64>>> = BTreeMap::new();
+    for loss in known.iter().filter(|loss| loss.stage == LossStage::Accepted) {
+        accepted.entry(&loss.id).or_default().push(loss.offsets.clone());
+    }
+    for loss in losses.iter_mut().filter(|loss| loss.stage == LossStage::Gap) {
+        let covers =
+            |range: &Range<i64>| range.start <= loss.offsets.start && loss.offsets.end <= range.end;
+        if accepted.get(&loss.id).is_some_and(|ranges| ranges.iter().any(covers)) {
+            loss.stage = LossStage::Accepted;
+        }
+    }
+}
 
 /// Reads the losses of a directory.
 pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
@@ -80,7 +99,11 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
         path: root.to_path_buf(),
         offsets: Some(from.parse().ok()?..to.parse().ok()?)
             .filter(|offsets| 0 <= offsets.start && !offsets.is_empty())?,
-        stage: if stage == "fetching" { LossStage::Fetching } else { LossStage::Gap },
+        stage: match stage {
+            "fetching" => LossStage::Fetching,
+            "accepted" => LossStage::Accepted,
+            _ => LossStage::Gap,
+        },
     })
 }
 
@@ -90,7 +113,11 @@ pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(
     for Loss { id, offsets, stage, .. } in
         losses.iter().filter(|loss| loss.stage != LossStage::Vanished)
     {
-        let stage = if *stage == LossStage::Fetching { "fetching" } else { "gap" };
+        let stage = match stage {
+            LossStage::Fetching => "fetching",
+            LossStage::Accepted => "accepted",
+            _ => "gap",
+        };
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
@@ -127,7 +154,8 @@ pub(crate) struct Losses {
 
 #[derive(Debug, Default)]
 struct LossList {
-    all: Vec<Loss>,
+    /// By topic id and partition.
+    by_log: BTreeMap<(Uuid, i32), Vec<Loss>>,
     /// The file is out of date. It may be written once the write-ahead log is stable up to here.
     due_lsn: Option<u64>,
     changes: u64,
@@ -136,17 +164,27 @@ struct LossList {
 impl Losses {
     /// Sets the losses that the file has.
     pub(crate) fn fill(&self, all: Vec<Loss>) {
-        self.is_used.store(!all.is_empty(), Ordering::Release);
-        self.inner.lock().all = all;
+        for loss in all {
+            self.add(loss);
+        }
+        self.inner.lock().due_lsn = None;
     }
 
     /// Whether a log has any loss.
     pub(crate) fn concern(&self, id: &TopicIdPartition) -> bool {
-        self.inner.lock().all.iter().any(|loss| loss.id == *id)
+        self.inner.lock().by_log.contains_key(&(id.topic_id, id.partition))
     }
 
-    pub(crate) fn all(&self) -> Vec<Loss> {
-        self.inner.lock().all.clone()
+    /// The losses for which `is_wanted` returns true.
+    pub(crate) fn matching(&self, is_wanted: impl Fn(&Loss) -> bool) -> Vec<Loss> {
+        self.inner
+            .lock()
+            .by_log
+            .values()
+            .flatten()
+            .filter(|loss| is_wanted(loss))
+            .cloned()
+            .collect()
     }
 
     /// From the first to the last offset in the gaps of a partition.
@@ -155,10 +193,7 @@ impl Losses {
             return None;
         }
         let inner = self.inner.lock();
-        let own = inner
-            .all
-            .iter()
-            .filter(|loss| (loss.id.topic_id, loss.id.partition) == (topic_id, partition));
+        let own = inner.by_log.get(&(topic_id, partition))?.iter();
         let gaps = own.filter(|loss| loss.stage == LossStage::Gap).map(|loss| loss.offsets.clone());
         gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
     }
@@ -166,26 +201,34 @@ impl Losses {
     /// Adds a loss. Returns false if it is known.
     pub(crate) fn add(&self, loss: Loss) -> bool {
         let mut inner = self.inner.lock();
-        let is_same = |known: &Loss| {
-            (&known.id, known.offsets.start, known.stage)
-                == (&loss.id, loss.offsets.start, loss.stage)
-        };
-        let is_new = !inner.all.iter().any(is_same);
+        let own = inner.by_log.entry((loss.id.topic_id, loss.id.partition)).or_default();
+        let is_new = !own
+            .iter()
+            .any(|known| (known.offsets.start, known.stage) == (loss.offsets.start, loss.stage));
         if is_new {
             self.is_used.store(true, Ordering::Release);
-            inner.all.push(loss);
+            own.push(loss);
             inner.changed(0);
         }
         is_new
     }
 
-    /// Changes losses because of the entry at `lsn`. Those for which `keep` returns false end.
-    pub(crate) fn update(&self, lsn: u64, keep: impl FnMut(&mut Loss) -> bool) {
-        let mut inner = self.inner.lock();
-        let before = inner.all.clone();
-        inner.all.retain_mut(keep);
-        if inner.all != before {
+    /// Changes the losses of a log because of the entry at `lsn`. Those for which `keep` returns false end.
+    pub(crate) fn update(
+        &self,
+        id: &TopicIdPartition,
+        lsn: u64,
+        keep: impl FnMut(&mut Loss) -> bool,
+    ) {
+        let (mut inner, key) = (self.inner.lock(), (id.topic_id, id.partition));
+        let Some(before) = inner.by_log.remove(&key) else { return };
+        let mut own = before.clone();
+        own.retain_mut(keep);
+        if own != before {
             inner.changed(lsn);
+        }
+        if !own.is_empty() {
+            inner.by_log.insert(key, own);
         }
     }
 
@@ -202,7 +245,7 @@ impl Losses {
             if inner.due_lsn.is_none_or(|lsn| lsn > stable_lsn) {
                 return Ok(());
             }
-            (inner.all.clone(), inner.changes)
+            (inner.by_log.values().flatten().cloned().collect::<Vec<_>>(), inner.changes)
         };
         write(disk, root, &all)?;
         let mut inner = self.inner.lock();

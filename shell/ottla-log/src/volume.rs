@@ -75,6 +75,32 @@ pub(crate) struct Volume<E: Env> {
 }
 
 impl<E: Env> Volume<E> {
+    /// The volume of a directory whose recovery begins.
+    pub(crate) fn new(
+        env: E,
+        options: DataDirOptions,
+        directory_id: Uuid,
+        wal: Arc<Wal<E>>,
+    ) -> Volume<E> {
+        Volume {
+            handles: Handles::new(env.disk().clone(), options.handles_max),
+            env,
+            options,
+            directory_id,
+            wal,
+            dirty: Mutex::default(),
+            deleted_folders: Mutex::default(),
+            awaits_checkpoint: AtomicBool::new(false),
+            checkpoints: CheckpointCount::default(),
+            cleaner: CleanerNotes::default(),
+            is_recovering: AtomicBool::new(true),
+            ledger: Ledger::default(),
+            shelf: Shelf::default(),
+            losses: Losses::default(),
+            taken_in: Mutex::default(),
+        }
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.options.path
     }

@@ -17,8 +17,8 @@ use crate::output;
 
 mod failure;
 mod login;
-mod record_json;
-mod table;
+pub(crate) mod record_json;
+pub(crate) mod table;
 
 pub(crate) mod acl;
 pub(crate) mod quota;

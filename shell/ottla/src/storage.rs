@@ -13,6 +13,8 @@ use crate::cli::ServerFlags;
 use crate::exit::Exit;
 use crate::{loading, output};
 
+mod aside;
+mod check;
 mod features;
 mod format;
 mod handover;
@@ -30,6 +32,19 @@ enum StorageCommand {
     Format(format::FormatFlags),
     /// Show the directories of a node, and its ids.
     Info(StorageSources),
+    /// Compare the directories of a stopped node with their checkpoints. Changes nothing; exits with 1 if something is missing.
+    Check(StorageSources),
+    /// Accept the loss of the records that a stopped node lacks: it neither reports nor fetches them.
+    Accept {
+        /// Only the losses of this topic.
+        #[arg(long)]
+        topic: Option<String>,
+        #[command(flatten)]
+        sources: StorageSources,
+    },
+    /// List, read, restore and drop logs that are set aside.
+    #[command(subcommand)]
+    Aside(aside::AsideCommand),
     /// Print a new id for a cluster or a directory.
     RandomUuid,
     /// Prepare the directories of a stopped node for Apache Kafka. Ottla can start on them too.
@@ -79,6 +94,11 @@ async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> 
     match command {
         StorageCommand::Format(flags) => format::run(&env, &flags).await?,
         StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),
+        StorageCommand::Check(sources) => return Ok(check::check(&sources.load()?)),
+        StorageCommand::Accept { topic, sources } => {
+            check::accept(&sources.load()?, topic.as_deref())?
+        }
+        StorageCommand::Aside(command) => aside::run(&env, &command)?,
         StorageCommand::Export(sources) => handover::export(&env, &sources.load()?).await?,
         StorageCommand::Stay(sources) => handover::stay(&sources.load()?)?,
         StorageCommand::Rebuild(sources) => rebuild::run(&env, &sources.load()?)?,

@@ -50,6 +50,9 @@ keys! {
         /// log uses at most an eighth of the disk.
         wal_size_max: i64 = "1073741824", at_least(16_777_216), "ottla.wal.size.max",
             ReadOnly, Medium;
+        /// How long a log that is set aside is kept. With -1, it has no time limit. In both cases the oldest ones are
+        /// removed when the disk is short of space.
+        aside_retention_ms: i64 = "604800000", at_least(-1), "ottla.aside.retention.ms", ReadOnly, Medium;
         /// Memory for requests, write buffers and caches together. -1 uses a quarter of the memory of the machine or
         /// container, but at most 1 GiB.
         memory_budget: i64 = "-1", at_least(-1), "ottla.memory.budget", ReadOnly, High;

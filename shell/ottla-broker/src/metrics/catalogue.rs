@@ -283,6 +283,14 @@ catalogue! {
         COMMIT_BYTES: Histogram[dir] = "ottla_wal_commit_bytes";
         /// Always 0: all writes of segments go through the page cache.
         DIRECT_BYTES: Counter[dir] = "ottla_segment_direct_bytes_total";
+        /// Removals and truncations of records.
+        REMOVALS: Counter[dir, reason] = "ottla_log_removals_total";
+        /// Logs that are set aside.
+        ASIDE_LOGS: Gauge[dir] = "ottla_log_aside_logs";
+        /// Bytes of the logs that are set aside.
+        ASIDE_BYTES: Gauge[dir] = "ottla_log_aside_bytes";
+        /// Ranges of offsets whose files are missing.
+        LOSSES: Gauge[dir] = "ottla_log_losses";
         /// Size of the data directory's file system.
         DISK_SIZE: Gauge[dir] = "ottla_disk_size_bytes";
         /// Free space of the data directory's file system.

@@ -103,6 +103,24 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.family(m::DIRECT_BYTES, |page| {
         dirs.iter().for_each(|(path, _)| page.row(&[path], 0_u64));
     });
+    page.family(m::REMOVALS, |page| {
+        for ((path, dir), why) in
+            dirs.iter().flat_map(|dir| ottla_log::RemovalReason::ALL.map(|why| (dir, why)))
+        {
+            page.row(&[path, &why.name()], dir.removals(why));
+        }
+    });
+    page.family(m::ASIDE_LOGS, |page| {
+        dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.aside().len()));
+    });
+    page.family(m::ASIDE_BYTES, |page| {
+        for (path, dir) in &dirs {
+            page.row(&[path], dir.aside().iter().map(|log| log.bytes).sum::<u64>());
+        }
+    });
+    page.family(m::LOSSES, |page| {
+        dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.losses().len()));
+    });
     page.family(m::DISK_REFUSES, |page| {
         dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.takes_no_records()));
     });

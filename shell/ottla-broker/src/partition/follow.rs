@@ -115,7 +115,15 @@ impl<E: Env> HostedPartition<E> {
         let mut role = self.replica.role.lock();
         let ReplicaRole::Follower(follower) = &mut *role else { return None };
         let mut actions = Vec::new();
-        let event = FollowerEvent::Bounds { leader_epoch, log_start, log_end };
+        let missing = self.log.missing();
+        if missing.is_some() && leader_epoch == follower.leader_epoch() {
+            self.log.forget_missing_below(log_start);
+        }
+        // If the leader has deleted the missing records, the log need not be cut. The next fetch uses its new bounds.
+        let event = match self.log.missing() == missing {
+            true => FollowerEvent::Bounds { leader_epoch, log_start, log_end },
+            false => FollowerEvent::Unreachable,
+        };
         follower.handle(now_ms, &self.bounds(), event, &mut actions);
         actions.into_iter().find_map(cut_of)
     }
@@ -130,7 +138,7 @@ impl<E: Env> HostedPartition<E> {
                     let high_watermark = self.log.offsets().high_watermark;
                     tracing::warn!(
                         %partition, high_watermark, epoch,
-                        "this replica deletes its committed records from offset {to} on: the new \
+                        "this replica sets its committed records from offset {to} on aside: the new \
                          leader was elected uncleanly and does not have them"
                     );
                 } else {
@@ -176,6 +184,14 @@ impl<E: Env> HostedPartition<E> {
 
     fn answer(&self, found: &PartitionFetchResponse, own: &LogBounds) -> LeaderResponse {
         match found {
+            // The leader has the offset at which the log's first gap begins, so the log is cut back to it.
+            PartitionFetchResponse::Records { .. } if self.log.missing().is_some() => {
+                let gap = EpochEnd { epoch: 0, end_offset: own.log_end };
+                match own.log_start < own.log_end {
+                    true => LeaderResponse::Diverging { leaders: gap, own: gap },
+                    false => LeaderResponse::Overlapping { log_start: own.log_end },
+                }
+            }
             PartitionFetchResponse::Records { records, log_start, .. }
                 if *log_start >= own.log_end && overlaps(records, own) =>
             {
@@ -230,6 +246,16 @@ impl<E: Env> HostedPartition<E> {
 
     fn bounds(&self) -> LogBounds {
         let offsets = self.log.offsets();
+        if let Some(missing) = self.log.missing() {
+            // The leader counts on every record below the fetch offset, so the log ends at its first gap.
+            return LogBounds {
+                log_start: offsets.log_start.min(missing.start),
+                high_watermark: offsets.high_watermark.min(missing.start),
+                durable_end: missing.start,
+                log_end: missing.start,
+                last_epoch: NO_EPOCH,
+            };
+        }
         LogBounds {
             log_start: offsets.log_start,
             high_watermark: offsets.high_watermark,

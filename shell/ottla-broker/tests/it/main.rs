@@ -19,6 +19,7 @@ mod lessons;
 mod limits;
 mod login;
 mod metadata;
+mod missing;
 mod produce;
 mod producers;
 mod quorum;

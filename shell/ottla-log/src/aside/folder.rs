@@ -88,17 +88,21 @@ pub(crate) fn list<D: Disk>(
         entries.iter().filter(|entry| entry.kind == FileKind::Dir && entry.name.ends_with("-stray"))
     {
         let Ok(parsed) = dir_name::parse(&entry.name) else { continue };
-        let (folder, path) = (root.join(&entry.name), root.join(&entry.name).join(NOTE));
-        let bytes =
-            disk.read_file_if_any(&path, NOTE_BYTES_MAX).map_err(DiskError::at("read", &path))?;
-        notes.push(
-            match AsideNote::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()), &folder) {
-                Some(note) => note,
-                None => AsideNote::of_folder(disk, &folder, &parsed)?,
-            },
-        );
+        let folder = root.join(&entry.name);
+        notes.push(match read_note(disk, &folder)? {
+            Some(note) => note,
+            None => AsideNote::of_folder(disk, &folder, &parsed)?,
+        });
     }
     Ok(notes)
+}
+
+/// `None` if the folder has no whole note.
+pub(crate) fn read_note<D: Disk>(disk: &D, folder: &Path) -> Result<Option<AsideNote>, DiskError> {
+    let path = folder.join(NOTE);
+    let bytes =
+        disk.read_file_if_any(&path, NOTE_BYTES_MAX).map_err(DiskError::at("read", &path))?;
+    Ok(AsideNote::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()), folder))
 }
 
 impl AsideNote {
@@ -146,7 +150,7 @@ pub(crate) fn log_files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(i64, u6
 }
 
 /// Writes batches to new segments without indexes.
-pub(crate) struct SegmentWriter<'a, D: Disk> {
+pub(crate) struct AsideWriter<'a, D: Disk> {
     disk: &'a D,
     folder: &'a Path,
     /// The last segment: its file, its base offset and its size.
@@ -154,9 +158,9 @@ pub(crate) struct SegmentWriter<'a, D: Disk> {
     pub(crate) bytes: u64,
 }
 
-impl<'a, D: Disk> SegmentWriter<'a, D> {
+impl<'a, D: Disk> AsideWriter<'a, D> {
     pub(crate) fn new(disk: &'a D, folder: &'a Path) -> Self {
-        SegmentWriter { disk, folder, last: None, bytes: 0 }
+        AsideWriter { disk, folder, last: None, bytes: 0 }
     }
 
     pub(crate) fn push(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), DiskError> {

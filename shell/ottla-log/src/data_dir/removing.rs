@@ -62,7 +62,7 @@ impl<E: Env> DataDir<E> {
 
     /// The records whose files are missing. Reads no file.
     pub fn losses(&self) -> Vec<Loss> {
-        self.inner.volume.losses.all()
+        self.inner.volume.losses.matching(|loss| loss.stage != LossStage::Accepted)
     }
 
     /// The logs that this start has made from folders that the checkpoint did not know.

@@ -13,7 +13,7 @@ use ottla_protocol::records::batches;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::PartitionLog;
-use crate::aside::{self, AsideLog, AsideNote, AsideReason, KeptSegment, SegmentWriter, TAIL};
+use crate::aside::{self, AsideLog, AsideNote, AsideReason, AsideWriter, KeptSegment, TAIL};
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::{LogError, ReadError};
 use crate::kafka_dir::dir_name::DirRole;
@@ -198,7 +198,7 @@ impl<E: Env> PartitionLog<E> {
         offsets: Range<i64>,
         folder: &Path,
     ) -> Result<u64, DiskError> {
-        let mut writer = SegmentWriter::new(self.volume.env.disk(), folder);
+        let mut writer = AsideWriter::new(self.volume.env.disk(), folder);
         let options =
             ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: offsets.end };
         let mut from = offsets.start;

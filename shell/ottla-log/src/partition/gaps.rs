@@ -24,13 +24,13 @@ impl<E: Env> PartitionLog<E> {
 
     /// Ends the losses below the leader's log start: no replica needs these records.
     pub fn forget_missing_below(&self, log_start: i64) {
-        self.volume.losses.update(0, |loss| loss.id != self.id || loss.offsets.end > log_start);
+        self.volume.losses.update(&self.id, 0, |loss| loss.offsets.end > log_start);
     }
 
     /// The log leads, so its gaps are those of the partition.
     pub(super) fn serve_gaps(&self) {
-        self.volume.losses.update(0, |loss| {
-            if loss.id == self.id && loss.stage != LossStage::Vanished {
+        self.volume.losses.update(&self.id, 0, |loss| {
+            if matches!(loss.stage, LossStage::Gap | LossStage::Fetching) {
                 loss.stage = LossStage::Served;
             }
             true

@@ -42,10 +42,7 @@ impl<E: Env> PartitionLog<E> {
         if !removed.is_empty() {
             self.note_removed(removed, why);
         }
-        self.volume.losses.update(lsn, |loss| {
-            if loss.id != self.id {
-                return true;
-            }
+        self.volume.losses.update(&self.id, lsn, |loss| {
             match part {
                 // The records would be gone by now in any case.
                 RemovedPart::Below(offset) => return offset < loss.offsets.end,
@@ -103,6 +100,6 @@ impl<E: Env> PartitionLog<E> {
     fn end(&self, state: &mut LogState, lsn: u64, has_moved: bool) {
         state.deleted = true;
         state.tail.clear();
-        self.volume.losses.update(lsn, |loss| has_moved || loss.id != self.id);
+        self.volume.losses.update(&self.id, lsn, |_| has_moved);
     }
 }

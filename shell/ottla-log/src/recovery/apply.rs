@@ -20,7 +20,7 @@ use crate::flusher::{sync_all, write_checkpoint};
 use crate::kafka_dir::dir_name::{DirRole, parse};
 use crate::partition::{FlushError, PartitionLog};
 use crate::recovery::compare::compare;
-use crate::recovery::mend::Mending;
+use crate::recovery::mend::{FolderReaders, Mending};
 use crate::recovery::plan::RecoveryCase;
 use crate::recovery::stored::{EntryReplayError, StoredReplay};
 use crate::recovery::survey::Survey;
@@ -57,9 +57,9 @@ pub(crate) fn apply<E: Env>(
     case: RecoveryCase,
     groups: usize,
     begin: &SessionStart,
-    directory: ottla_protocol::Uuid,
+    readers: FolderReaders<E::Disk>,
 ) -> Result<ReplayTotals, OpenError> {
-    let (disk, root) = (volume.env.disk(), volume.path());
+    let (disk, root, directory) = (volume.env.disk(), volume.path(), volume.directory_id);
     let known = crate::loss::read(disk, root)?;
     let mut findings = compare(disk, root, directory, &mut survey, &known)?;
     let Survey {
@@ -90,7 +90,8 @@ pub(crate) fn apply<E: Env>(
     registry.all().iter().try_for_each(|partition| partition.adopt_swaps())?;
     aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
     let follows_crash = case != RecoveryCase::Clean;
-    let mut mending = Mending { volume, registry, findings, follows_crash, taken_in: Vec::new() };
+    let mut mending =
+        Mending { volume, registry, readers, findings, follows_crash, taken_in: Vec::new() };
     mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;
     let Mending { findings, taken_in, .. } = mending;
     if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {

@@ -136,7 +136,13 @@ impl<D: Disk> ComparedLog<'_, D> {
         let listed = record.segments.clone();
         self.relist(record, has_folder)?;
         if record.segments != listed || record.has_folder != has_folder {
-            let new = record.segments.iter().filter(|one| !listed.contains(one));
+            let place = |one: &SegmentRecord| {
+                listed.binary_search_by_key(&one.base_offset, |old| old.base_offset)
+            };
+            let new = record
+                .segments
+                .iter()
+                .filter(|one| !place(one).is_ok_and(|at| listed[at] == **one));
             findings.unindexed.extend(new.map(|one| (record.number, one.base_offset)));
             (record.has_folder, record.index_saved, findings.differs) = (has_folder, false, true);
         }

@@ -1,18 +1,19 @@
 //! Acts on the differences between the checkpoint and the files, once the replay has succeeded: makes the node say that it
 //! has lost records, takes unknown folders in or sets them aside, and writes the list of losses.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_env::{Entry, Env, FileKind};
 use ottla_protocol::Uuid;
 
-use crate::aside::log_files;
+use crate::aside::{log_files, read_note};
 use crate::checkpoint::PartitionRecord;
 use crate::error::DiskError;
 use crate::fault::OpenError;
-use crate::handover;
+use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
@@ -25,6 +26,7 @@ use crate::volume::Volume;
 pub(super) struct Mending<'a, E: Env> {
     pub(super) volume: &'a Arc<Volume<E>>,
     pub(super) registry: &'a LogRegistry<E>,
+    pub(super) readers: FolderReaders<E::Disk>,
     pub(super) findings: Findings,
     /// The last session did not stop in order.
     pub(super) follows_crash: bool,
@@ -32,6 +34,13 @@ pub(super) struct Mending<'a, E: Env> {
     pub(super) taken_in: Vec<u64>,
 }
 
+/// The handover's ways to read files that no checkpoint describes. It builds on recovery, so they come as arguments.
+pub(crate) struct FolderReaders<D> {
+    pub(crate) read_folder: ReadFolder<D>,
+    pub(crate) reindex: fn(&D, &Path, i64) -> Result<(), OpenError>,
+}
+
+type ReadFolder<D> = fn(&D, &Path, &DirName) -> Result<Option<PartitionRecord>, OpenError>;
 type Log<E> = Arc<PartitionLog<E>>;
 
 impl<E: Env> Mending<'_, E> {
@@ -44,15 +53,20 @@ impl<E: Env> Mending<'_, E> {
     ) -> Result<(), OpenError> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let unknown = self.unknown_folders(entries)?;
-        // A replica with a gap is about to be cut back to it, so it must not count as in sync.
-        let is_replicated =
-            |number: &u64| self.registry.by_number(*number).is_some_and(|log| log.is_replicated());
-        let is_new = self.losses()?.iter().any(|loss| !known.contains(loss));
-        if has_lost_groups
-            || is_new
-            || !unknown.is_empty()
-            || self.findings.gaps.keys().any(is_replicated)
-        {
+        let key = |loss: &Loss| {
+            (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
+        };
+        let old: BTreeSet<_> = known.iter().map(key).collect();
+        // A follower with a gap is about to be cut back to it, so it must not count as in sync.
+        let is_replicated = |loss: &Loss| {
+            self.registry
+                .by_id(loss.id.topic_id, loss.id.partition)
+                .is_some_and(|log| log.is_replicated())
+        };
+        let matters = |loss: &Loss| {
+            !old.contains(&key(loss)) || loss.stage == LossStage::Gap && is_replicated(loss)
+        };
+        if has_lost_groups || !unknown.is_empty() || self.losses(known)?.iter().any(matters) {
             loss::confess(disk, root)?;
         }
         for (name, log) in unknown {
@@ -60,23 +74,25 @@ impl<E: Env> Mending<'_, E> {
                 set_unknown_aside(self.volume, &name)?;
             }
         }
-        let losses = self.losses()?;
+        let losses = self.losses(known)?;
         if losses != known {
             loss::write(disk, root, &losses)?;
         }
-        losses.iter().for_each(|loss| tracing::error!(topic_id = %loss.id.topic_id, "{loss}"));
+        for loss in losses.iter().filter(|loss| loss.stage != LossStage::Accepted) {
+            tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
+        }
         self.volume.losses.fill(losses);
         for (number, base_offset) in &self.findings.unindexed {
             if let Some(log) =
                 self.registry.by_number(*number).filter(|log| log.is_sealed(*base_offset))
             {
-                handover::reindex(disk, &log.folder(), *base_offset)?;
+                (self.readers.reindex)(disk, &log.folder(), *base_offset)?;
             }
         }
         Ok(())
     }
 
-    fn losses(&self) -> Result<Vec<Loss>, OpenError> {
+    fn losses(&self, known: &[Loss]) -> Result<Vec<Loss>, OpenError> {
         let mut losses = self.findings.fetching.clone();
         for (number, gaps) in &self.findings.gaps {
             let Some(log) = self.registry.by_number(*number) else { continue };
@@ -88,6 +104,7 @@ impl<E: Env> Mending<'_, E> {
                 losses.push(Loss { id, path, offsets, stage: LossStage::Gap });
             }
         }
+        loss::mark_accepted(&mut losses, known);
         Ok(losses)
     }
 
@@ -111,7 +128,7 @@ impl<E: Env> Mending<'_, E> {
                 Some(log) => log.has_folder() || log.has_only_leftovers(self.follows_crash)?,
                 None => {
                     let (disk, of) = (self.volume.env.disk(), (&*name.topic, name.partition));
-                    entry.name == handover::METADATA_FOLDER
+                    entry.name == METADATA_FOLDER
                         || self.volume.was_deleted(of, FolderOwner::read(disk, &folder)?)
                         || log_files(disk, &folder)?.iter().all(|(_, size)| *size == 0)
                 }
@@ -141,11 +158,18 @@ impl<E: Env> Mending<'_, E> {
         if !is_safe {
             return Ok(false);
         }
-        let mut record = match handover::read_folder(disk, volume.path(), name) {
+        let mut record = match (self.readers.read_folder)(disk, volume.path(), name) {
             Ok(Some(record)) => record,
             Err(error @ OpenError::Disk { .. }) => return Err(error),
             Ok(None) | Err(_) => return Ok(false),
         };
+        // A log that was set aside knows its start.
+        if let Some(note) =
+            read_note(disk, &folder)?.filter(|note| note.log.offsets.start < record.log_end)
+        {
+            record.log_start = record.log_start.max(note.log.offsets.start);
+            record.high_watermark = record.log_start;
+        }
         let found = record.log_start..record.log_end;
         record.number = empty.map_or_else(|| self.registry.take_number(), |log| log.number());
         if let Some(log) = empty

@@ -262,6 +262,7 @@ fn a_folder_that_cannot_be_taken_in_is_set_aside() {
 #[test]
 fn a_set_aside_log_comes_back_with_its_offsets() {
     let node = Node::filled();
+    node.log().delete_records_before(1).unwrap();
     node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
     node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
     let aside = node.dirs.aside().remove(0);
@@ -270,7 +271,7 @@ fn a_set_aside_log_comes_back_with_its_offsets() {
     let node = Node::start(&disk);
     node.write(12..13);
     let node = Node::start(&node.stop(Stop::Killed));
-    assert_eq!((numbers(&node.log()), node.dirs.aside()), (all_but(13, &[]), vec![]));
+    assert_eq!((numbers(&node.log()), node.dirs.aside()), (all_but(13, &[(0, 1)]), vec![]));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use ottla_protocol::records::TimestampType;
 use serde_json::{Map, Value, json};
 
 /// Converts a consumed record.
-pub(super) fn to_json(record: &ConsumedRecord) -> Value {
+pub(crate) fn to_json(record: &ConsumedRecord) -> Value {
     let mut object = Map::new();
     object.insert("topic".to_owned(), json!(&*record.topic));
     object.insert("partition".to_owned(), json!(record.partition));

@@ -3,7 +3,7 @@
 use comfy_table::{Cell, Table, presets};
 
 /// An empty table with this header.
-pub(super) fn table(header: &[&str]) -> Table {
+pub(crate) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(header.iter().map(Cell::new));
@@ -11,7 +11,7 @@ pub(super) fn table(header: &[&str]) -> Table {
 }
 
 /// The table's text, without spaces at the beginning and end of lines.
-pub(super) fn text(table: &Table) -> String {
+pub(crate) fn text(table: &Table) -> String {
     let mut text = String::new();
     for line in table.lines() {
         let line = line.strip_prefix(' ').unwrap_or(&line);

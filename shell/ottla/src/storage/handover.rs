@@ -20,6 +20,7 @@ pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), Str
         node_id,
         expects_kafka: true,
         handles_max: HANDLES_MAX,
+        aside_retention_ms: config.ottla.aside_retention_ms,
         producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
         ..DataDirOptions::new(path)
     });
@@ -43,7 +44,7 @@ pub(super) fn stay(config: &BrokerConfig) -> Result<(), String> {
 }
 
 /// The node that the first directory belongs to. Fails if a directory has no data: its disk may not be mounted.
-fn owner(config: &BrokerConfig) -> Result<i32, String> {
+pub(super) fn owner(config: &BrokerConfig) -> Result<i32, String> {
     let mut node_id = config.node_id;
     for path in super::directories(config).into_iter().rev() {
         let found = read_identity(&OsDisk, path).map_err(|error| error.to_string())?;

@@ -8,6 +8,7 @@ mod cluster;
 mod commands;
 mod config;
 mod data_dir;
+mod missing;
 mod monitoring;
 mod node;
 mod perf;

@@ -11,7 +11,7 @@ const WITH_CONTROLLER: &str = "process.roles=broker,controller\ncontroller.liste
                                listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\nnode.id=1\n";
 
 /// A folder with the configuration file `node`.
-fn configured(settings: &str) -> Folder {
+pub(crate) fn configured(settings: &str) -> Folder {
     let folder = Folder::new();
     folder.file("node", settings);
     folder
@@ -32,24 +32,24 @@ fn unpacked(name: &str, settings: &str) -> Folder {
 }
 
 /// All output of `ottla storage`, which must exit with `code`.
-fn storage(folder: &Folder, words: &str, code: i32) -> String {
+pub(crate) fn storage(folder: &Folder, words: &str, code: i32) -> String {
     let ended = finish(ottla(folder).arg("storage").args(words.split_whitespace()));
     assert_eq!(ended.code, Some(code), "{words}: {ended:?}");
     ended.out + &ended.err
 }
 
-fn start(folder: &Folder) -> Node {
+pub(crate) fn start(folder: &Folder) -> Node {
     Node::start(ottla(folder).args(["-c", "node"]))
 }
 
 /// Ends a node, and returns its log.
-fn end(node: Node, signal: &str) -> String {
+pub(crate) fn end(node: Node, signal: &str) -> String {
     node.signal(signal);
     node.wait().err
 }
 
 /// The output of a client's command. Its input is the line "new".
-fn ask(folder: &Folder, node: &Node, words: &str) -> String {
+pub(crate) fn ask(folder: &Folder, node: &Node, words: &str) -> String {
     let input = std::fs::File::open(folder.path().join(folder.file("input", "new\n"))).unwrap();
     let mut command = ottla(folder);
     command.args(words.split(' ')).env("OTTLA_BOOTSTRAP", node.address.to_string());

@@ -1,0 +1,73 @@
+//! `ottla storage check` and `ottla storage accept`.
+
+use std::fmt::Write;
+
+use ottla_config::BrokerConfig;
+use ottla_env::os::OsDisk;
+use ottla_log::data_dir::read_identity;
+use ottla_log::inspect::{self, Inventory};
+
+use crate::exit::Exit;
+use crate::output;
+
+/// Describes each directory. Fails if one lacks something or cannot be read.
+pub(super) fn check(config: &BrokerConfig) -> Exit {
+    let mut exit = Exit::Done;
+    for root in super::directories(config) {
+        let found = match read_identity(&OsDisk, root) {
+            Ok(None) => {
+                Err("it has no meta.properties: it is new, or its disk is not mounted".to_owned())
+            }
+            known => {
+                known.and_then(|_| inspect::check(&OsDisk, root)).map_err(|error| error.to_string())
+            }
+        };
+        if !found.as_ref().is_ok_and(|found| found.losses.is_empty()) {
+            exit = Exit::Failed;
+        }
+        let text = found.map_or_else(|problem| format!("{problem}\n"), |found| describe(&found));
+        output::print(&format!("{}: {text}", root.display()));
+    }
+    exit
+}
+
+fn describe(found: &Inventory) -> String {
+    let stop = if found.is_clean {
+        "stopped in order"
+    } else {
+        "not stopped in order: a start replays the write-ahead log"
+    };
+    let mut text = match found.has_checkpoint {
+        true => format!("logs={}, bytes={}, {stop}\n", found.logs, found.bytes),
+        false => {
+            "no checkpoint to compare with: the directory is new, or Apache Kafka's\n".to_owned()
+        }
+    };
+    // Writing to a string cannot fail.
+    for loss in &found.losses {
+        let _ = writeln!(text, "  missing: {loss}");
+    }
+    for path in &found.unknown {
+        let _ =
+            writeln!(text, "  unknown: {}; a start takes it in or sets it aside", path.display());
+    }
+    for log in &found.aside {
+        let _ = writeln!(text, "  aside: {log}");
+    }
+    text
+}
+
+pub(super) fn accept(config: &BrokerConfig, topic: Option<&str>) -> Result<(), String> {
+    super::handover::owner(config)?;
+    let mut text = String::new();
+    for root in super::directories(config) {
+        for loss in inspect::accept(&OsDisk, root, topic).map_err(|error| error.to_string())? {
+            let (from, last) = (loss.offsets.start, loss.offsets.end - 1);
+            let _ =
+                writeln!(text, "Accepted the loss of the offsets {from} to {last} of {}.", loss.id);
+        }
+    }
+    let none = "There is no loss to accept.\n";
+    output::print(if text.is_empty() { none } else { &text });
+    Ok(())
+}
