@@ -41,6 +41,13 @@ impl Layers {
         }
     }
 
+    /// The same settings with one more, which wins for its key.
+    #[must_use]
+    pub fn with_setting(mut self, setting: Setting) -> Self {
+        Arc::make_mut(&mut self.fixed).entry(setting.key.clone()).or_default().insert(0, setting);
+        self
+    }
+
     /// All startup settings of a key. The first one wins.
     pub fn settings_of(&self, key: &str) -> &[Setting] {
         self.fixed.get(key).map_or(&[], Vec::as_slice)

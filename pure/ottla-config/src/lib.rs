@@ -73,7 +73,7 @@ pub use layers::Layers;
 pub use listener::{Advertised, NodeListener, SecurityProtocol};
 pub use replication::{ReplicaSelector, ThrottledReplicas};
 pub use setting::{Setting, SettingOrigin};
-pub use snapshot::{BrokerConfig, ConfigError, Remark, data_dir, remarks};
+pub use snapshot::{BrokerConfig, ConfigError, Remark, data_dir, metadata_dir_choices, remarks};
 pub use value::{
     ClassName, CleanupPolicy, CompressionType, ConfigValue, FlushMode, Password, TimestampType,
 };

@@ -1,5 +1,6 @@
 //! Typed configuration of a node. A snapshot never changes: a new dynamic value leads to a new one.
 
+mod dynamic;
 mod rules;
 
 use std::fmt;
@@ -366,6 +367,13 @@ fn node_id(layers: &Layers, node: &NodeConfig) -> i32 {
 /// Directory of the metadata log and of the node's other state. Empty if no directory is set.
 pub fn data_dir(layers: &Layers) -> String {
     data_dirs(layers).main
+}
+
+/// The directories among which the metadata log may be: those of `log.dirs`, unless `metadata.log.dir` is set.
+pub fn metadata_dir_choices(layers: &Layers) -> Vec<String> {
+    let is_chosen = layers.set_value("metadata.log.dir").is_some_and(|dir| !dir.trim().is_empty());
+    let ConfiguredDirs { main, others, .. } = data_dirs(layers);
+    std::iter::once(main).chain(others.into_iter().filter(|_| !is_chosen)).collect()
 }
 
 /// Data directories of a node.

@@ -14,6 +14,7 @@ mod encoder;
 mod api_key;
 mod error_code;
 pub mod acl;
+pub mod findings;
 mod message;
 /// Every message and record, generated from `schema/` by `cargo xtask codegen`.
 #[path = "generated/mod.rs"]

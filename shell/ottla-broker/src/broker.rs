@@ -31,6 +31,7 @@ use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::raft::{RaftDriver, RaftStartError};
 use crate::drivers::replica::ReplicaDriver;
 use crate::format::{self, Beginning, FormatError};
+use crate::home::find_metadata;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{self, DataDirOptions, DataDirs, OpenError};
 use crate::metrics::Monitor;
@@ -161,7 +162,8 @@ impl<E: Env> Broker<E> {
     }
 
     async fn start_parts(claim: Claim, env: E, layers: Layers) -> Result<Broker<E>, StartError> {
-        let config = BrokerConfig::build(layers).map_err(StartError::Config)?;
+        let config =
+            BrokerConfig::build(find_metadata(env.disk(), layers)).map_err(StartError::Config)?;
         let keyring = open_keyring(&env, &config).map_err(StartError::Config)?;
         audit::check(&env, &config).map_err(StartError::Config)?;
         let cell = ConfigCell::new(config.clone(), keyring);
@@ -212,7 +214,6 @@ impl<E: Env> Broker<E> {
                 }
             }
         }
-        node.partitions.opened();
         crew.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         crew.drivers.push(node.moves.start());
         crew.drivers.extend(cleaner::start(&node.handles()));
@@ -407,11 +408,7 @@ async fn create_parts<E: Env>(
 ) -> Result<Arc<Node<E>>, StartError> {
     let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
     let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
-    let identity = NodeIdentity {
-        node_id: config.get().node_id,
-        cluster_id: Arc::from(data_dirs.main().cluster_id()),
-        directory_id: data_dirs.main().directory_id(),
-    };
+    let identity = NodeIdentity::new(&env, data_dirs.main());
     let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
     let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
     let office = Office::new(env.clone(), identity.node_id, config.clone());
@@ -544,6 +541,8 @@ fn data_dir_options(
         },
         node_id: config.node_id,
         cluster_id: cluster_id.map(str::to_owned),
+        is_controller: config.is_controller(),
+        lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),

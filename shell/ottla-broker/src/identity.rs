@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ottla_config::BrokerConfig;
 use ottla_env::{Env, Task};
+use ottla_log::DataDir;
+use ottla_log::data_dir::random_id;
 use ottla_protocol::Uuid;
 use tokio::sync::watch;
 
@@ -28,6 +30,20 @@ pub(crate) struct NodeIdentity {
     pub(crate) node_id: i32,
     pub(crate) cluster_id: Arc<str>,
     pub(crate) directory_id: Uuid,
+    /// A random id of this process.
+    pub(crate) incarnation_id: Uuid,
+}
+
+impl NodeIdentity {
+    /// The ids of a new process on the directory of the metadata log.
+    pub(crate) fn new<E: Env>(env: &E, main: &DataDir<E>) -> NodeIdentity {
+        NodeIdentity {
+            node_id: main.node_id(),
+            cluster_id: Arc::from(main.cluster_id()),
+            directory_id: main.directory_id(),
+            incarnation_id: random_id(env),
+        }
+    }
 }
 
 /// The current configuration. Readers get a snapshot. A change of a dynamic setting replaces it.

@@ -26,6 +26,8 @@ mod loggers;
 
 mod telemetry;
 
+mod home;
+
 mod format;
 
 mod partition;
@@ -52,6 +54,7 @@ pub mod fuzzing;
 pub use broker::{Broker, Claim, StartError, check_security};
 pub use drivers::lifecycle::LifecycleError;
 pub use format::FormatError;
+pub use home::find_metadata;
 pub use loggers::Loggers;
 pub use metrics::{Dialects, Monitor, PageOptions, metrics_reference};
 pub use security::sources::security_towards_brokers;

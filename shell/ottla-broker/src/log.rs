@@ -4,9 +4,9 @@ pub(crate) use ottla_log::error::DiskError;
 pub(crate) use ottla_log::producers::{ProducerState, TransactionGuard, TransactionRule};
 pub(crate) use ottla_log::validate::RecordError;
 pub(crate) use ottla_log::{
-    AppendError, AppendOptions, Appended, BatchOrigin, Cleaning, CleaningError, CleaningHold,
-    CleaningLimits, CleaningNeed, DataDir, DataDirOptions, DataDirs, Failed, FileRange, FileRun,
-    FlushMode, Headway, LogConfig, LogError, Mark, MovedOffset, Offsets, OpenError, PartitionLog,
-    ProgressListener, ReadError, ReadOptions, ReadOutcome, ReadView, Sendable, Slices,
-    TimestampedOffset, TopicIdPartition,
+    AppendError, AppendOptions, Appended, AsideReason, BatchOrigin, Cleaning, CleaningError,
+    CleaningHold, CleaningLimits, CleaningNeed, DataDir, DataDirOptions, DataDirs, Failed,
+    FileRange, FileRun, FlushMode, Headway, LogConfig, LogError, Mark, MovedOffset, Offsets,
+    OpenError, PartitionLog, ProgressListener, ReadError, ReadOptions, ReadOutcome, ReadView,
+    RemovalReason, RunStage, Sendable, Slices, TimestampedOffset, TopicIdPartition,
 };

@@ -166,6 +166,14 @@ pub trait Disk: Clone + Send + Sync + 'static {
         LARGE_WRITE_BYTES
     }
 
+    /// The time at which a file was made, in nanoseconds since 1970. `None` if the file system does not keep it.
+    ///
+    /// # Errors
+    /// Those of stat(2).
+    fn created_ns(&self, _path: &Path) -> io::Result<Option<u128>> {
+        Ok(None)
+    }
+
     /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
     /// uses a simulated disk.
     fn is_shared(&self) -> bool {

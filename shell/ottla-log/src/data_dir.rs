@@ -15,7 +15,7 @@ use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::flusher::{Flusher, run_retention};
-use crate::handover::{self, KafkaStop};
+use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
 use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
@@ -70,8 +70,6 @@ struct DataDirInner<E: Env> {
     names: Mutex<TopicNames>,
     tasks: Mutex<Vec<Task>>,
     lock: Mutex<Option<<E::Disk as Disk>::Lock>>,
-    /// Set if this start has adopted the directory.
-    adopted: Option<KafkaStop>,
 }
 
 impl<E: Env> Drop for DataDirInner<E> {
@@ -103,7 +101,7 @@ impl<E: Env> DataDir<E> {
         let options = options.on_disk_of(total);
         let identity = identify(&env, &options)?;
         let directory_id = identity.directory_id.unwrap_or(Uuid::ZERO);
-        let (survey, adopted) = survey_as_own(env.disk(), &options, directory_id)?;
+        let survey = survey_as_own(env.disk(), &options, directory_id)?;
         let (case, groups, end_lsn, lost_groups) = match plan(&survey) {
             RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
                 (case, groups, end_lsn, lost_groups)
@@ -147,7 +145,7 @@ impl<E: Env> DataDir<E> {
             replayed_bytes: recovered.bytes,
             lost_groups,
         };
-        let data_dir = DataDir::start(volume, registry, identity, session, lock, adopted);
+        let data_dir = DataDir::start(volume, registry, identity, session, lock);
         Ok((data_dir, report))
     }
 
@@ -157,7 +155,6 @@ impl<E: Env> DataDir<E> {
         identity: MetaProperties,
         session: WalSession,
         lock: <E::Disk as Disk>::Lock,
-        adopted: Option<KafkaStop>,
     ) -> DataDir<E> {
         let mut tasks = Vec::new();
         let writer = run_needed(&volume, "ottla-wal", volume.wal.clone().run_writer());
@@ -175,8 +172,7 @@ impl<E: Env> DataDir<E> {
         let names = Mutex::new(names);
         let (tasks, lock) = (Mutex::new(tasks), Mutex::new(Some(lock)));
         let directory_id = session.directory;
-        let inner =
-            DataDirInner { volume, registry, identity, directory_id, names, tasks, lock, adopted };
+        let inner = DataDirInner { volume, registry, identity, directory_id, names, tasks, lock };
         DataDir { inner: Arc::new(inner) }
     }
 
@@ -184,8 +180,14 @@ impl<E: Env> DataDir<E> {
         &self.inner.volume.env
     }
 
-    pub(crate) fn follows_kafkas_crash(&self) -> bool {
-        self.inner.adopted == Some(KafkaStop::Crash)
+    pub(crate) fn options(&self) -> &DataDirOptions {
+        &self.inner.volume.options
+    }
+
+    /// Whether [`DataDir::close`] has put all entries into synced segments and a checkpoint.
+    pub(crate) fn is_closed_in_order(&self) -> bool {
+        let wal = &self.inner.volume.wal;
+        wal.check().is_ok() && wal.is_sealed() && wal.checkpointed_lsn() >= wal.next_lsn()
     }
 
     /// Whether the directory came from Apache Kafka, and the node was not told to stay.
@@ -485,15 +487,23 @@ fn survey_as_own<D: Disk>(
     disk: &D,
     options: &DataDirOptions,
     directory_id: Uuid,
-) -> Result<(Survey, Option<KafkaStop>), OpenError> {
+) -> Result<Survey, OpenError> {
     let mut found = survey(disk, &options.path, directory_id)?;
     let is_new = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::New, .. });
-    let adopted = if is_new { handover::adopt(disk, options, directory_id)? } else { None };
-    if adopted.is_some() {
+    if is_new && handover::adopt(disk, options, directory_id)? {
         found = survey(disk, &options.path, directory_id)?;
     }
     if let Some(checkpoint) = found.checkpoint.as_ref().filter(|_| options.expects_kafka) {
         handover::settle(disk, &options.path, checkpoint)?;
     }
-    Ok((found, adopted))
+    // The groups of the write-ahead log are valid only with the id that they were written with.
+    let written_as = found.checkpoint.as_ref().map(|checkpoint| checkpoint.header.directory);
+    let is_clean = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::Clean, .. });
+    if let Some(id) = written_as.filter(|id| *id != directory_id && !is_clean) {
+        let what = format!(
+            "it was written as directory {id}, and was not closed in order; set directory.id={id} in its meta.properties"
+        );
+        return Err(OpenError::Foreign { path: options.path.clone(), what });
+    }
+    Ok(found)
 }

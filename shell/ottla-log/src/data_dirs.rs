@@ -22,6 +22,17 @@ use crate::partition::PartitionLog;
 mod aside;
 mod by_hand;
 mod hand_back;
+mod last_run;
+mod note;
+mod remember;
+mod roll_call;
+mod roster;
+mod twins;
+
+pub use last_run::{IntactRun, RunStage};
+pub use roll_call::metadata_home;
+use roll_call::{FoundDir, RollCall};
+use twins::{finish_moves, settle_duplicates};
 
 /// Limit for partitions that have a preferred directory and do not exist yet.
 const PREFERRED_MAX: usize = 100_000;
@@ -63,13 +74,19 @@ pub struct DataDirs<E: Env> {
     /// Preferred directories of partitions that do not exist yet. Creations and moves hold this lock, so that they run
     /// one by one.
     preferred_dirs: Arc<Mutex<BTreeMap<(Str, i32), Uuid>>>,
+    intact_run: Option<IntactRun>,
+    /// The broker epoch of this run, once it is noted. Held while the notes are written.
+    noted_epoch: Arc<Mutex<Option<i64>>>,
 }
 
 impl<E: Env> Clone for DataDirs<E> {
     fn clone(&self) -> DataDirs<E> {
-        let (dirs, preferred_dirs) = (Arc::clone(&self.dirs), Arc::clone(&self.preferred_dirs));
-        let DataDirs { is_first_apart, has_offline_dirs, .. } = *self;
-        DataDirs { dirs, is_first_apart, has_offline_dirs, preferred_dirs }
+        DataDirs {
+            dirs: Arc::clone(&self.dirs),
+            preferred_dirs: Arc::clone(&self.preferred_dirs),
+            noted_epoch: Arc::clone(&self.noted_epoch),
+            ..*self
+        }
     }
 }
 
@@ -78,15 +95,28 @@ impl<E: Env> DataDirs<E> {
     /// cannot be read, the node starts without it. With `is_first_apart`, the first directory gets no partitions.
     ///
     /// # Errors
-    /// Those of [`DataDir::open`]. Also if a partition exists in two directories.
+    /// Those of [`DataDir::open`]. Also if the directories are not those that the node had; see `roll_call`.
     pub fn open(
+        env: &E,
+        mut options: Vec<DataDirOptions>,
+        is_first_apart: bool,
+    ) -> Result<DataDirs<E>, OpenError> {
+        let mut call = call_roll(env, &mut options)?;
+        let mut dirs = DataDirs::open_each(env, options, is_first_apart, call.unreadable > 0)?;
+        dirs.note_members(&call);
+        call.read_runs_again(env.disk());
+        dirs.intact_run = call.intact_run().filter(|_| !dirs.has_offline_dirs);
+        Ok(dirs)
+    }
+
+    fn open_each(
         env: &E,
         options: Vec<DataDirOptions>,
         is_first_apart: bool,
+        mut has_offline_dirs: bool,
     ) -> Result<DataDirs<E>, OpenError> {
         let count = options.len().max(1);
         let mut dirs: Vec<DataDir<E>> = Vec::with_capacity(count);
-        let mut has_offline_dirs = false;
         for options in options {
             let dir_index = DirIndex::new(dirs.len());
             let path = options.path.clone();
@@ -96,11 +126,7 @@ impl<E: Env> DataDirs<E> {
             match DataDir::open(env.clone(), options) {
                 Ok((dir, _recovered)) => dirs.push(dir),
                 Err(error @ OpenError::Disk { .. }) if !dirs.is_empty() => {
-                    let path = path.display();
-                    tracing::error!(
-                        %path, %error,
-                        "cannot open a log directory: its partitions are offline; repair the disk, then restart the node"
-                    );
+                    report_offline(&path, &error);
                     has_offline_dirs = true;
                 }
                 Err(error) => return Err(error),
@@ -108,9 +134,15 @@ impl<E: Env> DataDirs<E> {
         }
         by_hand::settle_hand_moves(&dirs);
         finish_moves(&dirs, has_offline_dirs);
-        refuse_duplicates(&dirs)?;
-        let preferred_dirs = Arc::default();
-        Ok(DataDirs { dirs: dirs.into(), is_first_apart, has_offline_dirs, preferred_dirs })
+        settle_duplicates(&dirs)?;
+        Ok(DataDirs {
+            dirs: dirs.into(),
+            is_first_apart,
+            has_offline_dirs,
+            preferred_dirs: Arc::default(),
+            intact_run: None,
+            noted_epoch: Arc::default(),
+        })
     }
 
     /// The directory with the metadata log.
@@ -163,12 +195,6 @@ impl<E: Env> DataDirs<E> {
             last = all => last,
         };
         format!("{}: {failed}", dir.path().display())
-    }
-
-    /// Whether the replica in `directory` may exist on a disk that is missing now. The node must not create an empty
-    /// log in its place.
-    pub fn is_out_of_reach(&self, directory: Uuid) -> bool {
-        self.has_offline_dirs() && !self.online().contains(&directory)
     }
 
     /// Whether a directory could not be opened, or has failed since.
@@ -387,62 +413,31 @@ impl<E: Env> DataDirs<E> {
     }
 }
 
-/// Finishes moves that a crash interrupted: deletes logs that a copy has replaced, and copies of partitions that do not
-/// exist. Deletions that fail are left to the next start.
-fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) {
-    // A node with one directory has no moves to finish.
-    for dir in dirs.iter().filter(|_| dirs.len() > 1) {
-        for partition in dir.partitions() {
-            let id = partition.id();
-            let mut others =
-                dirs.iter().filter_map(|other| other.partition(id.topic_id, id.partition));
-            let log_end = partition.offsets().log_end;
-            // The other log replaced this one only after it had all of its records.
-            let took_over = |other: Arc<PartitionLog<E>>| {
-                other.copying().follows(partition.copying())
-                    && other.offsets().log_end >= log_end
-                    && other.missing().is_none()
-            };
-            if others.any(took_over) {
-                tracing::info!(
-                    partition = %id, path = %dir.path().display(),
-                    "deletes the old log of a partition that was moved to another directory"
-                );
-                forget(dir, id);
+/// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
+fn call_roll<E: Env>(env: &E, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
+    let mut call = RollCall { found: Vec::new(), unreadable: 0 };
+    for one in std::mem::take(options) {
+        match FoundDir::look(env.disk(), &one.path).map_err(|error| error.advised(env.disk())) {
+            Ok(found) => {
+                call.found.push(found);
+                options.push(one);
             }
+            Err(error @ OpenError::Disk { .. }) if !options.is_empty() => {
+                report_offline(&one.path, &error);
+                call.unreadable += 1;
+            }
+            Err(error) => return Err(error),
         }
     }
-    let has_original = |id: &TopicIdPartition| {
-        dirs.iter().any(|dir| dir.partition(id.topic_id, id.partition).is_some())
-    };
-    for dir in dirs.iter().filter(|_| !has_offline_dirs) {
-        for copy in dir.copies().iter().filter(|copy| !has_original(copy.id())) {
-            forget(dir, copy.id());
-        }
-    }
+    options.first().map_or(Ok(()), |first| call.judge(first))?;
+    Ok(call)
 }
 
-fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition) {
-    let is_copy = dir.copy(id.topic_id, id.partition).is_some();
-    let why = if is_copy { RemovalReason::CopyCancelled } else { RemovalReason::Moved };
-    if let Err(error) = dir.delete_partition(id.topic_id, id.partition, why) {
-        tracing::warn!(partition = %id, %error, "cannot delete a log that was moved; the next start retries it");
-    }
-}
-
-/// Refuses to start if a partition exists in two directories: we cannot tell which log is current.
-fn refuse_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
-    for (at, dir) in dirs.iter().enumerate().skip(1) {
-        for partition in dir.partitions() {
-            let id = partition.id();
-            let has_it = |other: &&DataDir<E>| other.partition(id.topic_id, id.partition).is_some();
-            if let Some(other) = dirs[..at].iter().find(has_it) {
-                let what = format!("the partition {id} also exists in {}", other.path().display());
-                return Err(OpenError::Duplicate { path: dir.path().to_path_buf(), what });
-            }
-        }
-    }
-    Ok(())
+fn report_offline(path: &Path, error: &OpenError) {
+    tracing::error!(
+        path = %path.display(), %error,
+        "cannot open a log directory: its partitions are offline; repair the disk, then restart the node"
+    );
 }
 
 #[cfg(test)]

@@ -193,7 +193,7 @@ pub enum OpenError {
         /// How to solve the problem, if the disk knows.
         advice: Option<String>,
     },
-    /// A partition also exists in another directory of the node.
+    /// A partition also exists in another directory of the node, and cannot be set aside.
     Duplicate { path: PathBuf, what: String },
 }
 
@@ -226,12 +226,9 @@ impl fmt::Display for OpenError {
                     .into_iter()
                     .try_for_each(|advice| write!(f, ". The data is not the cause: {advice}"))
             }
-            OpenError::Duplicate { path, what } => write!(
-                f,
-                "{}: {what}; we cannot tell which log is current. Compare them with the other replicas or a backup, move \
-                 the folder of the older one away, and restart the node",
-                path.display()
-            ),
+            OpenError::Duplicate { path, what } => {
+                write!(f, "{}: {what}; remove that cause and restart the node", path.display())
+            }
         }
     }
 }

@@ -32,7 +32,7 @@ mod leftovers;
 mod segments;
 mod zookeeper;
 
-pub(crate) use adopt::{KafkaStop, adopt, read_folder};
+pub(crate) use adopt::{adopt, read_folder};
 pub(crate) use export::export;
 use folder::DiskFolder;
 pub(crate) use folder::lock;

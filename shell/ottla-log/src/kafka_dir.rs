@@ -15,6 +15,8 @@ pub mod partition_metadata;
 pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
 /// `meta.properties`, in every log directory.
 pub const META_PROPERTIES: &str = "meta.properties";
+/// Ottla's addition to it: the other directories of the node.
+pub const ROSTER: &str = "ottla.node";
 /// `partition.metadata`, in every partition's folder.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// `leader-epoch-checkpoint`, in every partition's folder.

@@ -50,7 +50,7 @@ pub use aside::{AsideLog, AsideReason};
 pub use cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
 pub use config::LogConfig;
 pub use data_dir::{DataDir, RecoveryReport};
-pub use data_dirs::{DataDirs, Mark};
+pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError};
 pub use headway::Headway;
 pub use ledger::RemovalReason;

@@ -58,8 +58,8 @@ const FILE_NAME: &str = "ottla.losses";
 const HEAD: &str =
     "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion 1\n";
 const BYTES_MAX: u64 = 1 << 30;
-/// The broker writes this file. Without it, the node registers as after an unclean stop.
-const RUN_FILE: &str = "ottla.run";
+/// Has the node's last run. Without it, the node registers as after an unclean stop.
+pub(crate) const RUN_FILE: &str = "ottla.run";
 
 /// Marks the gaps that lie within an accepted one of `known`.
 pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {

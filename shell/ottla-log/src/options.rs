@@ -75,6 +75,10 @@ pub struct DataDirOptions {
     pub node_id: i32,
     /// The cluster's id. `None` takes the one in `meta.properties`, or a random one in a new directory.
     pub cluster_id: Option<String>,
+    /// This node may vote, so its metadata log is more than a copy.
+    pub is_controller: bool,
+    /// `ottla.log.dirs.lost`: ids of directories whose data is gone for good, or `*` for all that are missing.
+    pub lost_directories: Vec<String>,
     /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
     pub expects_kafka: bool,
     /// Size of one preallocated file of the write-ahead log.
@@ -111,6 +115,11 @@ pub struct DataDirOptions {
 }
 
 impl DataDirOptions {
+    pub(crate) fn is_lost(&self, directory: Uuid) -> bool {
+        let id = directory.to_string();
+        self.lost_directories.iter().any(|lost| lost == "*" || *lost == id)
+    }
+
     /// Default options.
     pub fn new(path: impl Into<PathBuf>) -> DataDirOptions {
         DataDirOptions {
@@ -119,6 +128,8 @@ impl DataDirOptions {
             flush: FlushMode::Wal,
             node_id: 1,
             cluster_id: None,
+            is_controller: true,
+            lost_directories: Vec::new(),
             expects_kafka: false,
             wal_file_bytes: 64 << 20,
             wal_cap_bytes: 1 << 30,

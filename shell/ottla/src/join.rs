@@ -19,7 +19,7 @@ use ottla_env::os::{self, OsEnv};
 use ottla_env::{Disk, Env, Stream};
 use ottla_log::OpenError;
 use ottla_log::error::DiskError;
-use ottla_log::kafka_dir::META_PROPERTIES;
+use ottla_log::kafka_dir::{META_PROPERTIES, ROSTER};
 
 /// File with the settings of a node that has joined.
 const FILE: &str = "joined.properties";
@@ -114,6 +114,7 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
         _ => Ok(()),
     };
     for folder in std::iter::once(&config.data_dir).chain(&config.more_data_dirs) {
+        removed(&Path::new(folder).join(ROSTER))?;
         removed(&Path::new(folder).join(META_PROPERTIES))?;
     }
     // Remove this file last: while it exists, the next start can finish the removal.

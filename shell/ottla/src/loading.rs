@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use ottla_broker::find_metadata;
 use ottla_config::parse::text::{self, Unmarked};
 use ottla_config::parse::{self, environment, environment::Environment};
 use ottla_config::{Layers, Setting, SettingOrigin, implied};
@@ -53,7 +54,7 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     let secured = image_security::add_settings(&OsDisk, &environment.security, &mut settings);
     notes.extend(secured.map_err(|error| vec![error])?);
     // Settings from the cluster have the lowest priority.
-    let given = Layers::new(settings.clone());
+    let given = find_metadata(&OsDisk, Layers::new(settings.clone()));
     let (joined, joining) = join::settings(flags.join.as_deref(), &given)?;
     let all = joined.into_iter().chain(settings).collect();
     let image = container::is_image().then_some(container::VARIABLE);
@@ -68,7 +69,8 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
         .chain(quoted)
         .chain(of_image)
         .collect();
-    let (layers, as_kafka) = (Layers::new(implied.settings), flags.as_kafka || image.is_some());
+    let layers = find_metadata(&OsDisk, Layers::new(implied.settings));
+    let as_kafka = flags.as_kafka || image.is_some();
     let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
     if zookeeper.is_some() {
         notes.retain(|note| !note.contains("ZOOKEEPER_CONNECT is not needed"));

@@ -90,6 +90,10 @@ keys! {
         /// lost their data for good. Each is an id, or an address from controller.quorum.bootstrap.servers. This works
         /// for one start only, with the flag `--begin-without`.
         begin_without: Vec<String> = "", Check::Any, "ottla.begin.without", ReadOnly, Low;
+        /// Ids of log directories whose data is gone for good. Without this key, a node that lacks one of its directories
+        /// refuses to start, and replicas that were in it stay offline until another replica leads. `*` stands for every
+        /// missing directory, and suits disks that are meant to be lost with their container.
+        log_dirs_lost: Vec<String> = "", Check::Any, "ottla.log.dirs.lost", ReadOnly, Low;
     }
     shared {
         /// Whether OAUTHBEARER accepts tokens without a signature, on listeners without

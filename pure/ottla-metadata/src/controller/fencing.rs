@@ -46,6 +46,22 @@ pub(super) fn fence(
     records.push(fence_record(broker).into());
 }
 
+/// Fences a broker that stops. The record says that it has asked to, also if it had no leadership to hand over: its next
+/// registration must come from a disk that knows this.
+pub(super) fn fence_for_stop(
+    image: &MetadataImage,
+    soft: &mut ControllerSoftState,
+    broker: &BrokerRegistration,
+    records: &mut Vec<MetadataRecord>,
+) {
+    leave(image, soft, broker.id, records);
+    let mut record = fence_record(broker);
+    if !broker.in_controlled_shutdown {
+        record.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
+    }
+    records.push(record.into());
+}
+
 /// Unfences the broker and elects leaders for partitions without one.
 pub(super) fn unfence(
     image: &MetadataImage,

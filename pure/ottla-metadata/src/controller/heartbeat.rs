@@ -143,9 +143,8 @@ fn change(
     match next {
         // The broker is fenced already.
         BrokerPhase::ShutdownNow if broker.fenced => {}
-        BrokerPhase::Fenced | BrokerPhase::ShutdownNow => {
-            fencing::fence(image, soft, broker, records)
-        }
+        BrokerPhase::ShutdownNow => fencing::fence_for_stop(image, soft, broker, records),
+        BrokerPhase::Fenced => fencing::fence(image, soft, broker, records),
         BrokerPhase::Unfenced => fencing::unfence(image, soft, broker, records),
         BrokerPhase::ControlledShutdown => fencing::begin_shutdown(image, soft, broker, records),
     }

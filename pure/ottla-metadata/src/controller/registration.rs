@@ -7,7 +7,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::RegisterBrokerRecord;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, RawTaggedField, Str};
 
 use super::later_logs;
 use super::refusal::Refusal;
@@ -19,6 +19,9 @@ use crate::record::MetadataRecord;
 
 /// First version in which brokers send the epoch of their last clean shutdown (KIP-966).
 const VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
+/// Far above the tags that Kafka gives out.
+const CRASHED_TAG: u32 = 10_000;
+
 /// A registration request with its version.
 pub(super) struct RegistrationCommand {
     pub(super) request: BrokerRegistrationRequest,
@@ -44,8 +47,7 @@ pub(super) fn register(
     let sends_reports = log_report::read(&request.unknown_tagged_fields).is_some();
     if same.is_none() && !planted(Plant::FormerLifeStaysInSync) {
         let detects = version >= VERSION_WITH_PREVIOUS_EPOCH;
-        let previous = request.previous_broker_epoch;
-        let is_clean = !detects || existing.is_some_and(|broker| broker.epoch == previous);
+        let is_clean = !detects || existing.is_some_and(|broker| has_all_records(broker, &request));
         // Without eligible replicas and without reports, only the ISR remembers which replica had the most.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
@@ -73,6 +75,19 @@ pub(super) fn register(
         unfence_at_once(image, soft, id, broker_epoch, &mut records);
     }
     ControllerDecision { records, reply: ControllerReply::Registered { broker_epoch } }
+}
+
+/// The field with which a broker says that its disk knows nothing of a stop. Apache Kafka ignores it.
+pub fn crashed_field() -> RawTaggedField {
+    RawTaggedField { tag: CRASHED_TAG, data: Default::default() }
+}
+
+/// Whether the disks of the new process are those of the registered one, at its end. A disk that knows nothing of a
+/// stop that the broker has asked for is a backup.
+fn has_all_records(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
+    let has_crashed = request.unknown_tagged_fields.contains(&crashed_field());
+    existing.epoch == request.previous_broker_epoch
+        && !(has_crashed && existing.in_controlled_shutdown)
 }
 
 fn check(

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -14,6 +15,7 @@ use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::context::RequestContext;
+use super::findings::findings;
 use crate::log::{self, DataDir};
 use crate::node::Node;
 use crate::partition::registry::{HostedPartition, HostedTopic};
@@ -48,7 +50,10 @@ pub(crate) async fn handle<E: Env>(
             ..DescribeLogDirsResult::default()
         });
     }
-    DescribeLogDirsResponse { results, ..Default::default() }
+    let is_asked = NodeFinding::among(&request.unknown_tagged_fields).is_some();
+    let field = is_asked.then(|| NodeFinding::field(&findings(node)));
+    let unknown_tagged_fields = field.into_iter().collect();
+    DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
 }
 
 /// Free and total bytes of a directory's file system. While the directory rejects records, it reports no free space.

@@ -28,6 +28,7 @@ mod incremental_alter_configs;
 mod list_config_resources;
 pub(crate) mod api_versions;
 mod delete_records;
+mod findings;
 mod describe_log_dirs;
 mod describe_producers;
 pub(crate) mod fetch;

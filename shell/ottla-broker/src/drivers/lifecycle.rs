@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_config::FlushMode;
 use ottla_env::{Env, Task};
-use ottla_protocol::{ErrorCode, Uuid};
+use ottla_protocol::ErrorCode;
 use tokio::sync::watch;
 
 use super::NodeHandles;
@@ -16,7 +16,7 @@ use super::channel::ControllerChannel;
 use super::metadata::{MetadataDriver, MetadataError};
 use super::raft::RaftDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
-use crate::log::DataDirs;
+use crate::log::{DataDirs, RunStage};
 
 mod closure;
 mod controllers;
@@ -84,8 +84,6 @@ pub(crate) struct LifecycleDriver<E: Env> {
     raft: Arc<RaftDriver<E>>,
     metadata: Arc<MetadataDriver<E>>,
     channel: Arc<ControllerChannel<E>>,
-    /// A random id of this process.
-    incarnation_id: Uuid,
     /// The real port of each listener.
     bound: Vec<(String, SocketAddr)>,
     broker_epoch: watch::Sender<i64>,
@@ -108,8 +106,6 @@ impl<E: Env> LifecycleDriver<E> {
         channel: Arc<ControllerChannel<E>>,
     ) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, data_dirs, .. } = handles.clone();
-        let mut incarnation = [0; 16];
-        env.fill_random(&mut incarnation);
         Arc::new(Self {
             env,
             node,
@@ -118,7 +114,6 @@ impl<E: Env> LifecycleDriver<E> {
             raft: Arc::clone(channel.raft()),
             metadata,
             channel,
-            incarnation_id: Uuid::from_random(incarnation),
             bound: bound.to_vec(),
             broker_epoch: watch::Sender::new(NO_EPOCH),
             other_cluster: watch::Sender::new(None),
@@ -169,6 +164,12 @@ impl<E: Env> LifecycleDriver<E> {
         Ok(self.env.spawn_lasting("heartbeats", heartbeat::run(Arc::clone(self))))
     }
 
+    /// Notes on the disks that this broker runs in its epoch. Its next start tells the controller.
+    async fn note_run(&self, stage: RunStage) {
+        let (data_dirs, epoch) = (self.data_dirs.clone(), self.broker_epoch());
+        let _stopped = self.env.run_blocking(move || data_dirs.note_run(epoch, stage)).await;
+    }
+
     /// Waits until the controllers turn out to belong to another cluster.
     async fn until_other_cluster(&self) -> LifecycleError {
         let mut other = self.other_cluster.subscribe();
@@ -211,6 +212,7 @@ impl<E: Env> LifecycleDriver<E> {
         if !others || !hands_over || is_silent {
             return;
         }
+        self.note_run(RunStage::Stopping).await;
         self.wants_shutdown.send_replace(true);
         let mut may_shut_down = self.may_shut_down.subscribe();
         let agreed =

@@ -1,9 +1,9 @@
 //! Follows the metadata log: replays every committed record into the image, carries it out on this node, and then
 //! publishes the image. It never publishes uncommitted records, and never skips a record.
 //!
-//! When an image is published, this node has already opened its partitions and applied its settings.
+//! When an image is published, this node has already applied its settings and, if the image has the registration of this
+//! process, opened its partitions.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,7 +13,6 @@ use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::Controller;
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
-use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, batches};
 use tokio::sync::{Mutex, watch};
 
@@ -59,8 +58,6 @@ struct MetadataProgress {
 struct Loader {
     /// The committed state. It is a controller machine, because that supports metadata transactions.
     machine: Controller,
-    /// Topics deleted before the first image: their logs may still be on this node, and must be deleted.
-    removed_topics: BTreeSet<Uuid>,
     /// Records of an open metadata transaction. They take effect when it ends.
     uncommitted_transaction: Vec<MetadataRecord>,
     is_loaded: bool,
@@ -201,13 +198,13 @@ impl<E: Env> MetadataDriver<E> {
                 return Err(MetadataError::Batch { offset: from, error });
             }
         }
-        // The high watermark is the log start until a leader has reported one. The snapshot alone may be older than the
-        // logs on this node: it would take the log of a topic that was created again for that of a deleted one.
+        // The high watermark is the log start until a leader has reported one. The snapshot alone may be far older than
+        // the log that follows it.
         let offsets = log.offsets();
         let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
         if high_watermark > 0 && is_current && !loader.is_loaded {
             let image = Arc::new(loader.machine.image().clone());
-            self.replica.open(&image, &loader.removed_topics).await?;
+            self.replica.apply_broker_config(&image);
             loader.is_loaded = true;
             self.publish(loader, image);
         }
@@ -230,6 +227,7 @@ impl<E: Env> MetadataDriver<E> {
             }
             let carried_out = loader.replay(log_reader::records_of(&header, &batch)?)?;
             loader.machine.skip_to(header.next_offset());
+            self.replica.witness(loader.machine.image(), &carried_out);
             if loader.is_loaded {
                 let image = Arc::new(loader.machine.image().clone());
                 self.replica.apply(&image, &carried_out).await?;
@@ -278,15 +276,6 @@ impl Loader {
                 }
                 _ => in_effect.push(record),
             }
-        }
-        for record in &in_effect {
-            if let MetadataRecord::RemoveTopic(record) = record {
-                self.removed_topics.insert(record.topic_id);
-            }
-        }
-        if self.is_loaded {
-            // The replica driver deletes their logs as it applies this batch.
-            self.removed_topics.clear();
         }
         Ok(in_effect)
     }

@@ -1,22 +1,29 @@
 //! Applies the metadata image to this node: creates, opens and deletes logs, and puts settings into force. It gets
 //! every batch of committed records before the new image is published.
+//!
+//! Until the image has the registration of this process, it may be older than the logs on this node. So long the node
+//! leads nothing, follows nobody and removes no record.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::MetadataImage;
-use ottla_protocol::Uuid;
+use parking_lot::Mutex;
 
 use super::NodeHandles;
 use super::fetchers::Fetchers;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{DataDirs, LogError};
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
+use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
 
 mod effects;
 mod log_config;
+mod settings;
+mod strays;
+
+use effects::RecordEffects;
+use strays::RemovalProofs;
 
 /// The replicas of this node, and its dynamic settings.
 pub(crate) struct ReplicaDriver<E: Env> {
@@ -25,6 +32,10 @@ pub(crate) struct ReplicaDriver<E: Env> {
     config: ConfigCell,
     node: NodeIdentity,
     fetchers: Arc<Fetchers<E>>,
+    /// `None` once this node has taken its roles.
+    proofs: Mutex<Option<RemovalProofs>>,
+    /// Dynamic keys of brokers whose values are invalid on this node.
+    invalid_keys: Mutex<Vec<String>>,
 }
 
 impl<E: Env> ReplicaDriver<E> {
@@ -32,7 +43,8 @@ impl<E: Env> ReplicaDriver<E> {
         let NodeHandles { env, identity: node, config, data_dirs, meters } = handles.clone();
         let office = Arc::clone(registry.office());
         let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), office, meters);
-        Arc::new(Self { data_dirs, registry, config, node, fetchers })
+        let (proofs, invalid_keys) = (Mutex::new(Some(RemovalProofs::default())), Mutex::default());
+        Arc::new(Self { data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
     }
 
     /// Stops all fetchers.
@@ -40,23 +52,12 @@ impl<E: Env> ReplicaDriver<E> {
         self.fetchers.stop().await;
     }
 
-    /// Applies the first image of this process: puts the cluster's settings into force, deletes the logs of deleted
-    /// topics, and opens every partition that has a replica here. A partition without a log gets an empty one: the
-    /// previous process died after the partition was assigned and before it created the log.
-    pub(crate) async fn open(
-        &self,
-        image: &Arc<MetadataImage>,
-        removed_topics: &BTreeSet<Uuid>,
-    ) -> Result<(), LogError> {
-        self.apply_broker_config(image);
-        self.note_brokers(image);
-        self.clear_strays(image, removed_topics).await?;
-        let mut assigned = Vec::new();
-        for topic in image.topics.iter() {
-            assigned.extend(self.assign(image, topic, topic.partitions.keys().copied()).await?);
+    /// Notes a batch of committed records that may remove replicas, also before the first image.
+    pub(crate) fn witness(&self, image: &MetadataImage, records: &[MetadataRecord]) {
+        if let Some(proofs) = self.proofs.lock().as_mut().filter(|_| self.config.get().is_broker())
+        {
+            proofs.note(self.node.node_id, image, records);
         }
-        self.fetchers.follow(image, assigned);
-        Ok(())
     }
 
     /// Applies a batch of records. `image` includes them.
@@ -65,58 +66,61 @@ impl<E: Env> ReplicaDriver<E> {
         image: &Arc<MetadataImage>,
         records: &[MetadataRecord],
     ) -> Result<(), LogError> {
-        let assigned = self.carry_out(image, records).await?;
+        let effects = RecordEffects::of(records, self.node.node_id);
+        if effects.broker_settings {
+            self.apply_broker_config(image);
+        }
+        let me = image.brokers.get(self.node.node_id);
+        let is_registered = me.is_some_and(|me| me.incarnation_id == self.node.incarnation_id);
+        let proofs = self.proofs.lock().take_if(|_| is_registered);
+        let has_roles = self.proofs.lock().is_none();
+        let assigned = match proofs {
+            Some(proofs) => self.take_roles(image, &proofs).await?,
+            None if has_roles => self.carry_out(image, effects).await?,
+            None => return Ok(()),
+        };
         self.fetchers.follow(image, assigned);
         Ok(())
+    }
+
+    /// Opens every partition that has a replica here. A partition without a log gets an empty one, unless its log may be
+    /// on a missing disk: it was assigned while this node was down.
+    async fn take_roles(
+        &self,
+        image: &MetadataImage,
+        proofs: &RemovalProofs,
+    ) -> Result<Vec<Assigned<E>>, LogError> {
+        self.note_brokers(image);
+        self.clear_strays(image, proofs).await?;
+        let mut assigned = Vec::new();
+        for topic in image.topics.iter() {
+            assigned.extend(self.assign(image, topic, topic.partitions.keys().copied()).await?);
+        }
+        self.registry.opened();
+        let absent = self.registry.absent(image);
+        if let Some((example, directory)) = absent.first() {
+            tracing::error!(
+                replicas = absent.len(), example, %directory,
+                "replicas of this node are in a directory that it lacks, and stay offline until another replica leads. \
+                 Mount that disk and restart the node. If its data is lost for good, start once with \
+                 ottla.log.dirs.lost={directory}"
+            );
+        }
+        Ok(assigned)
+    }
+
+    /// Repeats a change of logs until the write-ahead log has room for it.
+    async fn with_space<T>(&self, change: impl Fn() -> Result<T, LogError>) -> Result<T, LogError> {
+        loop {
+            match change() {
+                Err(LogError::Busy) => self.data_dirs.wait_for_space().await,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Fetches into the replica's new log, after a move to another data directory.
     pub(crate) fn refetch(&self, partition: &Arc<HostedPartition<E>>) {
         self.fetchers.refetch(partition);
-    }
-
-    /// Handles logs of partitions that are not in the image. The log of a deleted topic is deleted, because the
-    /// topic's name may be in use again. Any other log is kept but not served: if the metadata log were lost,
-    /// deleting would lose all data of the cluster.
-    async fn clear_strays(
-        &self,
-        image: &MetadataImage,
-        removed_topics: &BTreeSet<Uuid>,
-    ) -> Result<(), LogError> {
-        for partition in self.data_dirs.partitions() {
-            let id = partition.id();
-            let is_known = image.topics.partition(id.topic_id, id.partition).is_some();
-            if id.topic_id == Uuid::ONE || is_known {
-                continue;
-            }
-            let (topic, partition) = (&id.topic, id.partition);
-            // If another topic has the name, this one was deleted.
-            let is_replaced = image.topics.contains(topic);
-            if !removed_topics.contains(&id.topic_id) && !is_replaced {
-                tracing::warn!(
-                    %topic, topic_id = %id.topic_id, partition,
-                    "found the log of a topic that is not in the cluster's metadata; clients \
-                     cannot read it, but its files are kept"
-                );
-                continue;
-            }
-            loop {
-                match self.data_dirs.delete_partition(
-                    id.topic_id,
-                    partition,
-                    ottla_log::RemovalReason::TopicDeleted,
-                ) {
-                    Ok(_) => break,
-                    Err(LogError::Busy) => self.data_dirs.wait_for_space().await,
-                    Err(error) => return Err(error),
-                }
-            }
-            tracing::info!(
-                %topic, topic_id = %id.topic_id, partition,
-                "deleted the log of a topic that was deleted from the cluster while this node was \
-                 down"
-            );
-        }
-        Ok(())
     }
 }

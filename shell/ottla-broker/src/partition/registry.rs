@@ -14,7 +14,7 @@ use ottla_replica::PartitionState;
 use parking_lot::{Mutex, RwLock};
 
 use super::office::{Office, PartitionKey};
-use crate::log::{DataDirs, LogConfig, LogError, TopicIdPartition};
+use crate::log::{AsideReason, DataDirs, LogConfig, LogError, RemovalReason, TopicIdPartition};
 use crate::meters::TopicMeters;
 
 pub(crate) use super::hosted::{HostedPartition, TopicSettings};
@@ -223,7 +223,7 @@ impl<E: Env> PartitionRegistry<E> {
         topics.by_id.insert(topic.id, topic);
     }
 
-    /// Creates or opens the log of a partition. Deletes a log that a deleted topic of the same name left behind.
+    /// Creates or opens the log of a partition. Sets aside the log of another topic of the same name.
     fn open(
         &self,
         id: &TopicIdPartition,
@@ -234,15 +234,8 @@ impl<E: Env> PartitionRegistry<E> {
                 for stale in self.data_dirs.partitions() {
                     let stale = stale.id();
                     if stale.topic == id.topic && stale.partition == id.partition {
-                        tracing::info!(
-                            partition = %stale, topic_id = %stale.topic_id,
-                            "deleting the log of a deleted topic, because a new topic has its name"
-                        );
-                        self.data_dirs.delete_partition(
-                            stale.topic_id,
-                            stale.partition,
-                            ottla_log::RemovalReason::TopicDeleted,
-                        )?;
+                        let why = AsideReason::NameTaken;
+                        self.data_dirs.set_aside(stale.topic_id, stale.partition, why)?;
                     }
                 }
                 self.data_dirs.create_partition(id, Arc::clone(config))?
@@ -253,19 +246,15 @@ impl<E: Env> PartitionRegistry<E> {
     }
 
     fn remove(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {
-        self.delete(partition)?;
+        self.delete(partition, RemovalReason::ReplicaRemoved)?;
         partition.close(ErrorCode::NotLeaderOrFollower);
         Ok(())
     }
 
     /// Deletes the log of a partition. If its data directory is offline, the log stays there until the directory is
     /// back.
-    fn delete(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {
-        match self.data_dirs.delete_partition(
-            partition.topic_id(),
-            partition.index(),
-            ottla_log::RemovalReason::TopicDeleted,
-        ) {
+    fn delete(&self, partition: &HostedPartition<E>, why: RemovalReason) -> Result<(), LogError> {
+        match self.data_dirs.delete_partition(partition.topic_id(), partition.index(), why) {
             Err(LogError::Failed(_)) if !partition.log.dir_index().is_first() => Ok(()),
             outcome => outcome,
         }
@@ -285,7 +274,7 @@ impl<E: Env> PartitionRegistry<E> {
         let Some(topic) = self.topic_by_id(topic_id) else { return Ok(Vec::new()) };
         let mut gone = Vec::new();
         for partition in topic.partitions() {
-            self.delete(partition)?;
+            self.delete(partition, RemovalReason::TopicDeleted)?;
             gone.push(Assigned::Gone(Arc::clone(partition)));
         }
         self.topics.write().forget(topic_id);

@@ -11,6 +11,7 @@ mod cluster;
 mod compaction;
 mod deletes;
 mod directories;
+mod disks;
 mod failing;
 mod fetch;
 mod full_disk;

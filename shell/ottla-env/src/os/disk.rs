@@ -133,6 +133,11 @@ impl Disk for OsDisk {
         Ok((free, found.f_blocks.saturating_mul(found.f_frsize)))
     }
 
+    fn created_ns(&self, path: &Path) -> io::Result<Option<u128>> {
+        let created = uninterrupted(|| fs::metadata(path))?.created().ok();
+        Ok(created.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map(|at| at.as_nanos()))
+    }
+
     fn is_shared(&self) -> bool {
         true
     }

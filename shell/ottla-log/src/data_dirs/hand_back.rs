@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use ottla_env::Env;
 
-use super::{DataDirs, finish_moves, forget};
-use crate::data_dir::DataDir;
+use super::twins::{finish_moves, forget};
+use super::{DataDirs, call_roll};
 use crate::fault::OpenError;
 use crate::handover;
+use crate::ledger::RemovalReason;
 use crate::options::DataDirOptions;
 
 impl<E: Env> DataDirs<E> {
@@ -18,6 +19,7 @@ impl<E: Env> DataDirs<E> {
     /// Those of [`DataDirs::open`], and of the disk. The export can be repeated, and Ottla can still start.
     pub async fn export(env: &E, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
         let roots: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
+        call_roll(env, &mut options.clone())?;
         let mut own = Vec::new();
         for one in options {
             if handover::is_ottlas(env.disk(), &one.path)? {
@@ -29,15 +31,10 @@ impl<E: Env> DataDirs<E> {
                         it, and export again";
             return Err(OpenError::Foreign { path: other.path.clone(), what: what.to_owned() });
         }
-        let dirs = DataDirs::open(env, own, false)?;
+        let dirs = DataDirs::open_each(env, own, false, false)?;
         dirs.end_moves();
         dirs.close_each().await;
         handover::export(env.disk(), &roots).map_err(|error| error.advised(env.disk()))
-    }
-
-    /// Whether this start has adopted logs that Kafka left by a crash. They may lack acknowledged records.
-    pub fn follows_kafkas_crash(&self) -> bool {
-        self.iter().any(DataDir::follows_kafkas_crash)
     }
 
     /// Stops all directories in order; see [`DataDir::close`]. Exports them if they came from Kafka, until the node is
@@ -48,6 +45,7 @@ impl<E: Env> DataDirs<E> {
             self.end_moves();
         }
         self.close_each().await;
+        self.note_stopped().await;
         let exported = match is_on_trial {
             Ok(false) => return,
             Ok(true) => self.export_closed().await,
@@ -90,7 +88,9 @@ impl<E: Env> DataDirs<E> {
         }
         finish_moves(&self.dirs, false);
         for dir in self.iter() {
-            dir.copies().iter().for_each(|copy| forget(dir, copy.id()));
+            dir.copies()
+                .iter()
+                .for_each(|copy| forget(dir, copy.id(), RemovalReason::CopyCancelled));
         }
     }
 }

@@ -3,12 +3,15 @@
 use std::path::Path;
 
 use ottla_env::sim::{Sim, SimEnv};
+use ottla_env::{Disk, Env};
+use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Str, Uuid};
 
-use super::{DataDirs, Mark};
+use super::{DataDirs, IntactRun, Mark, RunStage};
+use crate::aside::AsideReason;
 use crate::config::LogConfig;
 use crate::fault::OpenError;
-use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
+use crate::options::{AppendOptions, DataDirOptions, DirIndex, FlushMode, TopicIdPartition};
 
 fn options(folder: &str) -> DataDirOptions {
     DataDirOptions {
@@ -82,30 +85,109 @@ fn a_separate_metadata_directory_gets_no_partitions() {
     });
 }
 
-/// Goal: a start is refused if a partition is in two directories, or if a directory belongs to another node.
+/// Goal: a start is refused if a directory belongs to another node.
 #[test]
-fn directories_that_contradict_each_other_are_refused() {
+fn a_directory_of_another_node_is_refused() {
     let sim = Sim::new(3);
     let env = sim.node("n");
     sim.block_on(async {
-        for folder in ["/a", "/b"] {
-            let dirs = open(&env, &[folder], false);
-            assert_eq!(create(&dirs, 0), 0);
-            dirs.close().await;
-        }
-        let both = || vec![options("/a"), options("/b")];
-        let twin = DataDirs::open(&env, both(), false).err().expect("t-0 is in both directories");
-        assert!(matches!(twin, OpenError::Duplicate { .. }), "{twin}");
-        assert!(twin.to_string().contains("/a"), "{twin}");
-        let mut foreign = both();
-        foreign.truncate(1);
-        foreign.push(DataDirOptions { node_id: 9, ..options("/other") });
-        let opened = DataDirs::open(&env, foreign, false).unwrap();
-        opened.close().await;
-        let mut foreign = both();
-        foreign[1].path = Path::new("/other").to_path_buf();
-        let error =
-            DataDirs::open(&env, foreign, false).err().expect("the directory belongs to node 9");
-        assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
+        let foreign = vec![DataDirOptions { node_id: 9, ..options("/other") }];
+        DataDirs::open(&env, foreign, false).unwrap().close().await;
+        open(&env, &["/a"], false).close().await;
+        let error = refusal(&env, &["/a", "/other"]);
+        assert!(error.contains("it belongs to node 9"), "{error}");
+    });
+}
+
+fn refusal(env: &SimEnv, folders: &[&str]) -> String {
+    let options = folders.iter().map(|folder| options(folder)).collect();
+    let error = DataDirs::open(env, options, false).err().expect("the start is refused");
+    assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
+    error.to_string()
+}
+
+fn append(dirs: &DataDirs<SimEnv>, count: usize) {
+    let log = dirs.partition(Uuid([7; 16]), 1).unwrap();
+    for _ in 0..count {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.push(1, None, Some(b"value"), &[]);
+        log.append(batch.build(), &AppendOptions::client(0, 0)).unwrap();
+    }
+}
+
+/// Goal: if a disk that was given up comes back, the log that has come further stays, and the other is set aside.
+#[test]
+fn a_partition_in_two_directories_keeps_its_longer_log() {
+    let sim = Sim::new(4);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let dirs = open(&env, &["/a", "/b"], false);
+        assert_eq!([create(&dirs, 0), create(&dirs, 1)], [0, 1]);
+        append(&dirs, 1);
+        dirs.close().await;
+        assert!(refusal(&env, &["/a"]).contains("List it again"));
+        let lost = DataDirOptions { lost_directories: vec!["*".into()], ..options("/a") };
+        let dirs = DataDirs::open(&env, vec![lost], false).unwrap();
+        create(&dirs, 1);
+        append(&dirs, 2);
+        dirs.note_run(5, RunStage::Running);
+        dirs.close().await;
+
+        let dirs = open(&env, &["/a", "/b"], false);
+        assert_eq!(dirs.partition(Uuid([7; 16]), 1).unwrap().offsets().log_end, 2);
+        let aside: Vec<_> = dirs.aside().into_iter().map(|log| (log.reason, log.offsets)).collect();
+        assert_eq!((aside, dirs.intact_run()), (vec![(AsideReason::Duplicate, 0..1)], None));
+        dirs.close().await;
+    });
+}
+
+/// Goal: a node names its last epoch only if no record can be lost.
+#[test]
+fn a_run_is_intact_after_a_stop_or_a_durable_crash() {
+    let rows = [
+        (FlushMode::Wal, true, Some(RunStage::Stopped)),
+        (FlushMode::Wal, false, Some(RunStage::Running)),
+        (FlushMode::None, true, Some(RunStage::Stopped)),
+        (FlushMode::None, false, None),
+    ];
+    for (flush, is_orderly, expected) in rows {
+        let sim = Sim::new(5);
+        let env = sim.node("n");
+        sim.block_on(async {
+            let both = ["/a", "/b"].map(|folder| DataDirOptions { flush, ..options(folder) });
+            let dirs = DataDirs::open(&env, both.into(), false).unwrap();
+            assert_eq!(dirs.intact_run(), None);
+            dirs.note_run(5, RunStage::Running);
+            assert_eq!([create(&dirs, 0), create(&dirs, 1)], [0, 1]);
+            append(&dirs, 1);
+            if is_orderly {
+                dirs.close().await;
+            }
+            sim.power_cut("n");
+            drop(dirs);
+            // The setting of the last run counts, not that of this one.
+            let found = open(&sim.restart("n"), &["/a", "/b"], false).intact_run();
+            assert_eq!(
+                found,
+                expected.map(|stage| IntactRun { broker_epoch: 5, stage }),
+                "{flush:?}"
+            );
+        });
+    }
+}
+
+/// Goal: one directory from an older backup makes the whole node doubtful.
+#[test]
+fn directories_of_different_runs_are_not_intact() {
+    let sim = Sim::new(6);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let (dirs, file) = (open(&env, &["/a", "/b"], false), Path::new("/b/ottla.run"));
+        dirs.note_run(5, RunStage::Running);
+        let old = env.disk().read_file(file, 1000).unwrap();
+        dirs.note_run(6, RunStage::Running);
+        dirs.close().await;
+        env.disk().replace_file(file, &old).unwrap();
+        assert_eq!(open(&env, &["/a", "/b"], false).intact_run(), None);
     });
 }

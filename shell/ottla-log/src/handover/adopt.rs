@@ -25,26 +25,18 @@ use crate::segment::names::{FileStage, SegmentFileKind};
 /// Kafka makes this folder if tiered storage is on.
 const TIERED_FOLDER: &str = "remote-log-index-cache";
 
-/// How Kafka left a directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum KafkaStop {
-    Orderly,
-    /// The logs may lack records that Kafka had acknowledged.
-    Crash,
-}
-
-/// Adopts a directory without a checkpoint. `None` if it has nothing of Kafka's.
+/// Adopts a directory without a checkpoint. Returns false if it has nothing of Kafka's.
 pub(crate) fn adopt<D: Disk>(
     disk: &D,
     options: &DataDirOptions,
     directory: Uuid,
-) -> Result<Option<KafkaStop>, OpenError> {
+) -> Result<bool, OpenError> {
     let root = DiskFolder::new(disk, &options.path);
     let names = root.names()?;
     let is_kafkas =
         |name: &String| dir_name::parse(name).is_ok() || KAFKAS_FILES.contains(&&**name);
     if !names.iter().any(is_kafkas) {
-        return Ok(None);
+        return Ok(false);
     }
     let is_first = options.dir_index.is_first();
     let folders = folders(&root, &names)?;
@@ -80,9 +72,7 @@ pub(crate) fn adopt<D: Disk>(
     if logs > 0 {
         tracing::info!(path = %root.path().display(), logs, "adopted a data directory of Apache Kafka");
     }
-    // Kafka leaves no sign of an orderly stop in a directory that has only the metadata log.
-    let is_whole = offsets.is_clean || logs <= u64::from(is_first);
-    Ok(Some(if is_whole { KafkaStop::Orderly } else { KafkaStop::Crash }))
+    Ok(true)
 }
 
 /// Reads a folder that no checkpoint describes. Only the end of its last segment may be torn. The record has no number.

@@ -66,6 +66,8 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
                 root.remove_folder(&name)?;
             }
         }
+        // Kafka may give the node other directories.
+        root.remove(kafka_dir::ROSTER)?;
         root.sync()?;
         root.remove(FILE_NAME)?;
     }

@@ -167,7 +167,7 @@ fn a_crash_during_an_adoption_loses_nothing() {
     let expected = found(&disk).unwrap();
     assert_eq!(expected.len(), 14);
     interrupt_kafka(&disk);
-    crash_everywhere(&disk, &expected, || assert!(open(&disk).unwrap().1.follows_kafkas_crash()));
+    crash_everywhere(&disk, &expected, || assert_eq!(open(&disk).unwrap().1.intact_run(), None));
 }
 
 /// The disk of an adopted node that was killed with records in its write-ahead logs, and its state.
@@ -231,7 +231,7 @@ fn flushed_records_are_not_read_and_never_cut() {
     let disk = kafkas_disk("stopped");
     let log = &files(&disk, "load-1", ".log")[0];
     disk.flip_bit(log, 65, 0).unwrap();
-    assert!(!open(&disk.after(&LossPlan::kill())).unwrap().1.follows_kafkas_crash());
+    open(&disk.after(&LossPlan::kill())).unwrap();
     disk.remove_file(&log.with_extension("index")).unwrap();
     let before = read(&disk, log);
     assert!(matches!(open(&disk), Err(OpenError::Corrupt { path, .. }) if path == *log));

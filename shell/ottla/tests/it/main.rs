@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod data_dir;
 mod missing;
+mod disks;
 mod monitoring;
 mod node;
 mod perf;

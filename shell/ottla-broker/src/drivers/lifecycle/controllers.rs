@@ -22,7 +22,7 @@ pub(super) async fn register<E: Env>(driver: Arc<LifecycleDriver<E>>) {
     loop {
         let is_known = |image: &Arc<ottla_metadata::image::MetadataImage>| {
             let known = image.controllers.get(driver.node.node_id);
-            known.is_some_and(|known| known.incarnation_id == driver.incarnation_id)
+            known.is_some_and(|known| known.incarnation_id == driver.node.incarnation_id)
         };
         // Before the first image there are no features.
         let is_due = |image: &Arc<ottla_metadata::image::MetadataImage>| {
@@ -76,7 +76,7 @@ fn request<E: Env>(
     });
     ControllerRegistrationRequest {
         controller_id: driver.node.node_id,
-        incarnation_id: driver.incarnation_id,
+        incarnation_id: driver.node.incarnation_id,
         listeners: listeners.collect(),
         features: features.collect(),
         ..Default::default()

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::FlushMode;
 use ottla_env::Env;
-use ottla_metadata::controller::report_later_logs;
+use ottla_metadata::controller::{crashed_field, report_later_logs};
 use ottla_metadata::image::{Features, ListenerEndpoint, MetadataImage, PartitionId, SUPPORTED};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
 use ottla_protocol::{ErrorCode, RawTaggedField, Str, Uuid};
 
 use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
+use crate::log::RunStage;
 
 /// Time limit for one attempt.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -65,6 +65,7 @@ impl<E: Env> LifecycleDriver<E> {
             match outcome_of(code) {
                 RegistrationOutcome::Registered => {
                     self.broker_epoch.send_replace(epoch);
+                    self.note_run(RunStage::Running).await;
                     tracing::info!(node_id, epoch, "registered this broker with the controller");
                     warn_of_features(&self.metadata.image());
                     return Ok(());
@@ -145,25 +146,24 @@ impl<E: Env> LifecycleDriver<E> {
         let config = self.config.get();
         let image = self.metadata.image();
         let log_dirs = self.data_dirs.online();
-        // A log that survives a crash makes every stop an orderly one (KIP-966), if this process has all data
-        // directories of the previous one.
-        let survives_crashes =
-            config.ottla.flush != FlushMode::None && !self.data_dirs.follows_kafkas_crash();
-        let previous = image.brokers.get(self.node.node_id).filter(|previous| {
-            survives_crashes && previous.log_dirs.iter().all(|dir| log_dirs.contains(dir))
-        });
-        // In the order of their tags.
-        let tagged = [Some(ottla_metadata::log_report::field(&[])), self.later_logs(&image)];
+        // A log that survives a crash makes that crash as good as an orderly stop (KIP-966).
+        let previous = self.data_dirs.intact_run();
+        let crashed =
+            previous.is_some_and(|run| run.stage == RunStage::Running).then(crashed_field);
+        let reports = Some(ottla_metadata::log_report::field(&[]));
+        let mut tagged: Vec<_> =
+            [crashed, reports, self.later_logs(&image)].into_iter().flatten().collect();
+        tagged.sort_by_key(|field| field.tag);
         BrokerRegistrationRequest {
             broker_id: self.node.node_id,
             cluster_id: Str::copy_from(&self.node.cluster_id),
-            incarnation_id: self.incarnation_id,
+            incarnation_id: self.node.incarnation_id,
             listeners: listeners.collect(),
             features: features.chain(idle_features(&image)).collect(),
             rack: config.node.broker_rack.as_deref().map(Str::copy_from),
             log_dirs,
-            previous_broker_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch),
-            unknown_tagged_fields: tagged.into_iter().flatten().collect(),
+            previous_broker_epoch: previous.map_or(NO_EPOCH, |run| run.broker_epoch),
+            unknown_tagged_fields: tagged,
             ..Default::default()
         }
     }

@@ -12,7 +12,7 @@ impl<E: Env> LifecycleDriver<E> {
         let node_id = self.node.node_id;
         // A fenced registration may be the late request of a process that is gone.
         let succeeds = |broker: &&BrokerRegistration| {
-            broker.incarnation_id != self.incarnation_id
+            broker.incarnation_id != self.node.incarnation_id
                 && broker.epoch > self.broker_epoch()
                 && !broker.fenced
         };

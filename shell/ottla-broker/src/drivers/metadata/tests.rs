@@ -1,7 +1,8 @@
 use ottla_protocol::messages::{
-    AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, RemoveTopicRecord,
-    TopicRecord,
+    AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, TopicRecord,
 };
+
+use ottla_protocol::Uuid;
 
 use super::*;
 
@@ -37,13 +38,4 @@ fn an_aborted_transaction_has_no_effect() {
     let abort = AbortTransactionRecord::default().into();
     assert_eq!(replay(&mut loader, vec![begin(), topic(1), abort, topic(2)]), [topic(2)]);
     assert!(!loader.machine.image().topics.contains("topic-1"));
-}
-
-#[test]
-fn topics_deleted_before_the_first_image_are_remembered() {
-    let mut loader = Loader::default();
-    let removed = Uuid::from_u128(1);
-    let remove = || RemoveTopicRecord { topic_id: removed, ..Default::default() }.into();
-    replay(&mut loader, vec![topic(1), remove()]);
-    assert_eq!(loader.removed_topics, BTreeSet::from([removed]));
 }

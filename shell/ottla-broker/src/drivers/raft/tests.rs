@@ -21,11 +21,7 @@ pub(super) async fn quorum_of_one_with(env: &SimEnv, flush: FlushMode) -> Arc<Ra
     let config = BrokerConfig::build(Layers::new(flags.to_vec())).expect("the settings are valid");
     let options = DataDirOptions { node_id: 1, flush, ..DataDirOptions::new("/data") };
     let data_dirs = DataDirs::open(env, vec![options], false).expect("the disk works");
-    let identity = NodeIdentity {
-        node_id: 1,
-        cluster_id: Arc::from(data_dirs.main().cluster_id()),
-        directory_id: data_dirs.main().directory_id(),
-    };
+    let identity = NodeIdentity::new(env, data_dirs.main());
     let keyring = crate::security::keyring::Keyring::open(env, &config).unwrap();
     let config = ConfigCell::new(config, keyring);
     let handles =

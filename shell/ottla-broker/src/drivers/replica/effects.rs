@@ -2,7 +2,6 @@
 //! after the records are committed and before the new image is published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
@@ -11,26 +10,24 @@ use ottla_protocol::Uuid;
 use ottla_replica::IsrMember;
 
 use super::ReplicaDriver;
-use super::log_config::log_config;
 use crate::log::LogError;
-use crate::partition::registry::{Assigned, TopicSettings};
-use crate::users;
+use crate::partition::registry::Assigned;
 
 /// The work that a batch of records causes on this node. Work that several records cause is listed once.
 #[derive(Debug, Default, PartialEq)]
-struct RecordEffects {
+pub(super) struct RecordEffects {
     /// New and changed partitions, by topic.
     partitions: BTreeMap<Uuid, BTreeSet<i32>>,
     removed_topics: BTreeSet<Uuid>,
     configured_topics: BTreeSet<String>,
     /// The dynamic settings of this broker or of all brokers changed.
-    broker_settings: bool,
+    pub(super) broker_settings: bool,
     /// Brokers were registered, unregistered, fenced or unfenced, or changed their registration.
     brokers: bool,
 }
 
 impl RecordEffects {
-    fn of(records: &[MetadataRecord], node_id: i32) -> Self {
+    pub(super) fn of(records: &[MetadataRecord], node_id: i32) -> Self {
         let mut effects = Self::default();
         for record in records {
             match record {
@@ -77,17 +74,19 @@ impl<E: Env> ReplicaDriver<E> {
     pub(super) async fn carry_out(
         &self,
         image: &MetadataImage,
-        records: &[MetadataRecord],
+        effects: RecordEffects,
     ) -> Result<Vec<Assigned<E>>, LogError> {
-        let effects = RecordEffects::of(records, self.node.node_id);
         if effects.broker_settings {
-            self.apply_broker_config(image);
             self.configure_topics(image.topics.iter().map(|topic| &**topic), image);
         }
         if effects.brokers {
             self.note_brokers(image);
         }
         let mut assigned = Vec::new();
+        // Removals come first, because a new topic may have the name of a removed one.
+        for id in effects.removed_topics {
+            assigned.extend(self.with_space(|| self.registry.remove_topic(id)).await?);
+        }
         for (id, indexes) in &effects.partitions {
             if let Some(topic) = image.topics.by_id(*id) {
                 assigned.extend(self.assign(image, topic, indexes.iter().copied()).await?);
@@ -96,9 +95,6 @@ impl<E: Env> ReplicaDriver<E> {
         let configured = effects.configured_topics.iter();
         let configured = configured.filter_map(|name| image.topics.get(name));
         self.configure_topics(configured.map(|topic| &**topic), image);
-        for id in effects.removed_topics {
-            assigned.extend(self.remove(id).await?);
-        }
         Ok(assigned)
     }
 
@@ -129,59 +125,7 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<Vec<Assigned<E>>, LogError> {
         let settings = self.topic_settings(image, topic);
         let indexes: Vec<i32> = indexes.collect();
-        loop {
-            match self.registry.assign(topic, &indexes, &settings) {
-                Err(LogError::Busy) => self.data_dirs.wait_for_space().await,
-                outcome => return outcome,
-            }
-        }
-    }
-
-    async fn remove(&self, topic: Uuid) -> Result<Vec<Assigned<E>>, LogError> {
-        loop {
-            match self.registry.remove_topic(topic) {
-                Err(LogError::Busy) => self.data_dirs.wait_for_space().await,
-                outcome => return outcome,
-            }
-        }
-    }
-
-    /// Puts the cluster's dynamic settings into force. They override those that this node was started with.
-    pub(super) fn apply_broker_config(&self, image: &MetadataImage) {
-        let own = (**image.configs.broker(self.node.node_id)).clone();
-        let all = (**image.configs.all_brokers()).clone();
-        let changed = self.config.get().with_dynamic(own, all);
-        match changed.and_then(|config| users::check(&config).map(|()| config)) {
-            Ok(config) => self.config.set(config),
-            Err(errors) => {
-                let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-                tracing::warn!(
-                    errors = errors.join("; "),
-                    "the cluster's new dynamic settings are invalid on this node, so it keeps the old \
-                     ones; correct them with kafka-configs"
-                );
-            }
-        }
-    }
-
-    fn configure_topics<'a>(
-        &self,
-        topics: impl Iterator<Item = &'a TopicImage>,
-        image: &MetadataImage,
-    ) {
-        for topic in topics {
-            self.registry.configure(topic.id, &self.topic_settings(image, topic));
-        }
-    }
-
-    fn topic_settings(&self, image: &MetadataImage, topic: &TopicImage) -> TopicSettings {
-        let overrides = image.configs.topic(&topic.name);
-        let config = self.config.get().topic_config(overrides);
-        TopicSettings {
-            log: Arc::new(log_config(&config)),
-            throttled_leaders: config.leader_replication_throttled_replicas,
-            throttled_followers: config.follower_replication_throttled_replicas,
-        }
+        self.with_space(|| self.registry.assign(topic, &indexes, &settings)).await
     }
 }
 

@@ -85,7 +85,8 @@ fn a_broker_with_a_replaced_disk_copies_the_replica_with_the_most_data() {
             let env = cluster.seats[index_of(LEADER)].env();
             env.disk().remove_dir_all(Path::new("/data")).unwrap();
             for id in order {
-                nodes.push(cluster.start_one(index_of(id)).await);
+                let lost = [("ottla.log.dirs.lost", if id == LEADER { "*" } else { "" })];
+                nodes.push(cluster.try_start(index_of(id), &lost).await.unwrap());
             }
             until(cluster, COMPLETE, COMPLETE, 3).await;
             assert_eq!(write(cluster, COMPLETE).await, 2);

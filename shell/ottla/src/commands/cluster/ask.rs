@@ -12,6 +12,7 @@ use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, TopicPartit
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
+use ottla_protocol::findings::NodeFinding;
 use tokio::sync::mpsc;
 
 use super::CommandResult;
@@ -52,6 +53,7 @@ pub(super) struct LogDir {
 pub(super) struct NodeAnswers {
     pub(super) contact: Option<Contact>,
     pub(super) log_dirs: Vec<LogDir>,
+    pub(super) findings: Vec<NodeFinding>,
     /// The node was decommissioned and takes no new replicas.
     pub(super) is_closed: bool,
 }
@@ -236,11 +238,8 @@ async fn ask_node(round: Arc<AskRound>, id: i32, address: String) {
     let (log_dirs, is_closed) =
         tokio::join!(questions::log_dirs(&connection), questions::is_closed(&connection, id));
     let contact = Some(Contact::Answers);
-    let own = NodeAnswers {
-        contact,
-        log_dirs: log_dirs.unwrap_or_default(),
-        is_closed: is_closed.unwrap_or_default(),
-    };
+    let (log_dirs, findings) = log_dirs.unwrap_or_default();
+    let own = NodeAnswers { contact, log_dirs, findings, is_closed: is_closed.unwrap_or_default() };
     let _late = round.reports.send(NodeReport::Node(id, own)).await;
     report_cluster(round, connection).await;
 }

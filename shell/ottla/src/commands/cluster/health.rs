@@ -1,5 +1,7 @@
 //! `ottla cluster health`: lists problems, the worst first, and exits with a number that scripts can test.
 
+use std::collections::BTreeMap;
+
 use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
 
@@ -22,7 +24,7 @@ const FREE_BYTES_MIN: u64 = 10 << 30;
 /// One kind of problem, and the nodes, partitions or directories that have it.
 #[derive(Debug, PartialEq, Eq)]
 struct Problem {
-    problem: &'static str,
+    problem: String,
     places: Vec<String>,
 }
 
@@ -82,8 +84,20 @@ fn problems(view: &ClusterStatus) -> Vec<Problem> {
         ("log directories are offline", log_dirs(view, |dir| dir.is_offline)),
         ("disks are nearly full", log_dirs(view, is_nearly_full)),
     ];
-    let all = all.into_iter().map(|(problem, places)| Problem { problem, places });
-    all.filter(|problem| !problem.places.is_empty()).collect()
+    let all = all.into_iter().map(|(problem, places)| Problem { problem: problem.into(), places });
+    all.chain(findings(view)).filter(|problem| !problem.places.is_empty()).collect()
+}
+
+/// The problems that the nodes have found themselves, such as missing records.
+fn findings(view: &ClusterStatus) -> impl Iterator<Item = Problem> {
+    let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for node in &view.nodes {
+        for finding in node.broker.iter().flat_map(|broker| &broker.findings) {
+            let place = format!("{}:{}", node.id, finding.place);
+            kinds.entry(finding.problem.clone()).or_default().push(place);
+        }
+    }
+    kinds.into_iter().map(|(problem, places)| Problem { problem, places })
 }
 
 /// A broker that does not answer is reported as such, not as a slow voter.
@@ -148,7 +162,7 @@ fn text(problems: &[Problem], notes: &[String]) -> String {
             if more > 0 {
                 named.push_str(&format!(" and {more} more"));
             }
-            table.add_row([problem.places.len().to_string(), problem.problem.to_owned(), named]);
+            table.add_row([problem.places.len().to_string(), problem.problem.clone(), named]);
         }
         text.push_str(&table::text(&table));
     }

@@ -7,6 +7,7 @@ use ottla_client::TopicPartition;
 use ottla_client::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use ottla_client::cluster::Partition;
 use ottla_protocol::Str;
+use ottla_protocol::findings::NodeFinding;
 use serde_json::{Value, json};
 
 use super::ask::{ClusterAnswers, Contact, LogDir, NodeAnswers};
@@ -40,6 +41,7 @@ pub(super) struct BrokerStatus {
     /// The broker was decommissioned and takes no new replicas.
     pub(super) is_closed: bool,
     pub(super) log_dirs: Vec<LogDir>,
+    pub(super) findings: Vec<NodeFinding>,
 }
 
 /// Partitions by problem.
@@ -127,6 +129,7 @@ fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
         contact: own.contact.unwrap_or(Contact::Silent),
         is_closed: own.is_closed,
         log_dirs: own.log_dirs,
+        findings: own.findings,
     };
     NodeStatus {
         id: broker.id,
@@ -144,6 +147,7 @@ fn unregistered(id: i32) -> NodeStatus {
         contact: Contact::Gone,
         is_closed: false,
         log_dirs: Vec::new(),
+        findings: Vec::new(),
     };
     NodeStatus { id, broker: Some(gone), ..NodeStatus::default() }
 }

@@ -9,6 +9,7 @@ use ottla_client::{Connection, Error, TopicPartition};
 use ottla_env::os::OsEnv;
 use ottla_metadata::image::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use ottla_protocol::Str;
+use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
@@ -69,9 +70,12 @@ pub(super) async fn moving(
     Ok(moving)
 }
 
-/// The log directories, without the partitions in them.
-pub(super) async fn log_dirs(peer: &NodeConnection) -> AskResult<Vec<LogDir>> {
-    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
+/// The log directories, without the partitions in them, and the problems that the node itself has found.
+pub(super) async fn log_dirs(peer: &NodeConnection) -> AskResult<(Vec<LogDir>, Vec<NodeFinding>)> {
+    // Versions before 2 have no tagged fields.
+    let has_tags = peer.version_of::<DescribeLogDirsRequest>()? >= 2;
+    let unknown_tagged_fields = has_tags.then(|| NodeFinding::field(&[])).into_iter().collect();
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     let answer = peer.call(&request, Duration::ZERO).await?;
     let bytes = |count: i64| u64::try_from(count).ok();
     let dirs = answer.results.into_iter().map(|dir| LogDir {
@@ -79,7 +83,7 @@ pub(super) async fn log_dirs(peer: &NodeConnection) -> AskResult<Vec<LogDir>> {
         is_offline: dir.error_code != 0,
         space: bytes(dir.usable_bytes).zip(bytes(dir.total_bytes)),
     });
-    Ok(dirs.collect())
+    Ok((dirs.collect(), NodeFinding::among(&answer.unknown_tagged_fields).unwrap_or_default()))
 }
 
 /// Whether the broker takes no new replicas.

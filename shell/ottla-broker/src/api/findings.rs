@@ -1,0 +1,43 @@
+//! The problems of this node that no request of Kafka shows, for `ottla cluster health`.
+
+use ottla_env::Env;
+use ottla_protocol::findings::NodeFinding;
+
+use crate::log::AsideReason;
+use crate::node::Node;
+
+/// Limit for the findings of one kind in an answer.
+const FINDINGS_MAX: usize = 1000;
+
+pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
+    let image = node.metadata.image();
+    let mut findings = Vec::new();
+    let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
+        let finding = |place| NodeFinding { problem: problem.to_owned(), place };
+        findings.extend(places.take(FINDINGS_MAX).map(finding));
+    };
+    let absent = node.partitions.absent(&image).into_iter();
+    add(
+        "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",
+        &mut absent.map(|(partition, directory)| format!("{partition} (in {directory})")),
+    );
+    let losses = node.data_dirs.losses().into_iter();
+    add(
+        "replicas lack records whose files are gone: see `ottla storage check`",
+        &mut losses.map(|loss| {
+            format!("{} (offsets {} to {})", loss.id, loss.offsets.start, loss.offsets.end - 1)
+        }),
+    );
+    // Such a folder was no log of this node, or has been a stray of Kafka's all along.
+    let aside = node.data_dirs.aside().into_iter();
+    let aside = aside.filter(|log| log.reason != AsideReason::Unexplained);
+    add(
+        "logs are set aside: see `ottla storage aside list`",
+        &mut aside.map(|log| format!("{}-{} ({})", log.topic, log.partition, log.reason.name())),
+    );
+    add(
+        "dynamic settings are invalid and have no effect: correct them with kafka-configs",
+        &mut node.replica.invalid_settings(&image).into_iter(),
+    );
+    findings
+}

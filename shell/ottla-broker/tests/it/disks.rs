@@ -1,0 +1,201 @@
+//! Mistakes and repairs of an operator between two starts of a broker: other disks, backups, and old metadata.
+
+use std::path::Path;
+use std::time::Duration;
+
+use ottla_env::sim::{Sim, SimDisk};
+use ottla_env::{Disk, FileKind};
+use ottla_protocol::Str;
+use ottla_protocol::messages::DeleteTopicsRequest;
+
+use crate::metadata::set;
+
+mod site;
+
+use site::{Site, TOPIC};
+
+/// Frequent snapshots of the metadata.
+const SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.bytes.between.snapshots", "10000");
+
+fn copy(disk: &SimDisk, from: &Path, to: &Path) {
+    disk.create_dir_all(to).unwrap();
+    for entry in disk.read_dir(from).unwrap() {
+        let (from, to) = (from.join(&entry.name), to.join(&entry.name));
+        match entry.kind {
+            FileKind::Dir => copy(disk, &from, &to),
+            _ => disk.replace_file(&to, &disk.read_file(&from, u64::MAX).unwrap()).unwrap(),
+        }
+    }
+}
+
+async fn delete_topic(site: &Site<'_>) {
+    let topic_names = vec![Str::from(TOPIC)];
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: 5000, ..Default::default() };
+    assert_eq!(site.client(1).await.call(5, &request).await.responses[0].error_code, 0);
+}
+
+/// Goal: a broker takes no role from a snapshot, which may be older than its logs. Method: the last snapshot has an
+/// earlier topic of the same name, and the broker must fetch it.
+#[test]
+fn an_old_snapshot_removes_no_log() {
+    let sim = Sim::new(1);
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 2, &[SNAPSHOTS, ("metadata.log.dir", "/meta")]).await;
+        site.create(TOPIC, &[2], &[]).await;
+        site.fill_snapshots(2).await;
+        delete_topic(&site).await;
+        site.create(TOPIC, &[2], &[]).await;
+        site.produce("paid").await;
+        site.stop(2).await;
+        site.disk(2).remove_dir_all(Path::new("/meta")).unwrap();
+        site.restart(2, &[]).await.unwrap();
+        assert_eq!(site.values().await, ["paid"]);
+        assert_eq!(site.findings(2).await, [""; 0]);
+    });
+}
+
+/// Goal: a replaced disk catches up, although the last snapshot names its broker as the leader.
+#[test]
+fn an_empty_log_gets_no_epoch_from_an_old_snapshot() {
+    let sim = Sim::new(2);
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 3, &[SNAPSHOTS]).await;
+        site.create(TOPIC, &[3, 2], &[]).await;
+        site.produce("old").await;
+        site.stop(3).await;
+        site.restart(3, &[]).await.unwrap();
+        site.until(|partition| partition.isr_nodes.len() == 2).await;
+        site.produce("new").await;
+        site.fill_snapshots(2).await;
+        site.stop(2).await;
+        site.disk(2).remove_dir_all(Path::new("/data")).unwrap();
+        site.restart(2, &[]).await.unwrap();
+        site.until(|partition| partition.isr_nodes.len() == 2).await;
+        site.stop(3).await;
+        assert_eq!(site.values().await, ["old", "new"]);
+    });
+}
+
+/// Goal: the log of a topic that was deleted while its broker was away goes only by the committed record. If a snapshot
+/// hides that, the log is set aside and reported.
+#[test]
+fn a_log_without_a_topic_needs_a_record_to_go() {
+    for (snapshots, expected) in [(0, &[][..]), (3, &["t-0 (not_in_metadata)"])] {
+        let sim = Sim::new(3);
+        sim.block_on(async {
+            let mut site = Site::start(&sim, 2, &[SNAPSHOTS]).await;
+            site.create(TOPIC, &[2], &[]).await;
+            site.produce("old").await;
+            site.stop(2).await;
+            delete_topic(&site).await;
+            site.fill_snapshots(snapshots).await;
+            site.create(TOPIC, &[2, 1], &[]).await;
+            site.restart(2, &[]).await.unwrap();
+            site.produce("new").await;
+            assert_eq!(site.values().await, ["new"]);
+            sim.sleep(Duration::from_secs(1)).await;
+            assert_eq!(site.findings(2).await, expected);
+        });
+    }
+}
+
+/// Goal: the only replica of a partition gets no empty log while its disk is not mounted, unless the operator gives the
+/// disk up.
+#[test]
+fn a_broker_without_its_disk_makes_no_empty_log() {
+    let sim = Sim::new(4);
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 2, &[]).await;
+        site.create(TOPIC, &[2], &[]).await;
+        site.produce("old").await;
+        site.stop(2).await;
+        site.restart(2, &[("log.dirs", "/mount-point")]).await.unwrap();
+        sim.sleep(Duration::from_secs(60)).await;
+        assert_eq!(site.until(|_| true).await.leader_id, -1);
+        let findings = site.findings(2).await;
+        assert!(matches!(&findings[..], [one] if one.starts_with("t-0 (in ")), "{findings:?}");
+        site.stop(2).await;
+        site.restart(2, &[]).await.unwrap();
+        assert_eq!(site.values().await, ["old"]);
+
+        site.stop(2).await;
+        site.restart(2, &[("log.dirs", "/new"), ("ottla.log.dirs.lost", "*")]).await.unwrap();
+        site.produce("new").await;
+        assert_eq!(site.values().await, ["new"]);
+    });
+}
+
+/// Goal: a broker from a backup does not lead while intact replicas are down, whether the backup was taken while it ran
+/// or not. It was the last to stop.
+#[test]
+fn a_restored_broker_does_not_lead() {
+    for is_hot in [false, true] {
+        let sim = Sim::new(5);
+        sim.block_on(async {
+            let mut site = Site::start(&sim, 4, &[]).await;
+            site.create(TOPIC, &[4, 3, 2], &[("min.insync.replicas", "2")]).await;
+            site.produce("old").await;
+            if !is_hot {
+                site.stop(4).await;
+            }
+            copy(&site.disk(4), Path::new("/data"), Path::new("/backup"));
+            if !is_hot {
+                site.restart(4, &[]).await.unwrap();
+            }
+            site.until(|partition| partition.isr_nodes.len() == 3).await;
+            site.produce("new").await;
+            for id in [2, 3, 4] {
+                site.stop(id).await;
+            }
+            site.restart(4, &[("log.dirs", "/backup")]).await.unwrap();
+            sim.sleep(Duration::from_secs(5)).await;
+            assert_eq!(site.until(|_| true).await.leader_id, -1, "hot: {is_hot}");
+            site.restart(3, &[]).await.unwrap();
+            site.until(|partition| partition.isr_nodes.len() == 2).await;
+            assert_eq!(site.values().await, ["old", "new"], "hot: {is_hot}");
+        });
+    }
+}
+
+/// Goal: a crash costs a broker with a durable log no trust: it leads again while the other replica is down.
+#[test]
+fn a_broker_leads_again_after_a_crash() {
+    let sim = Sim::new(6);
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 3, &[]).await;
+        site.create(TOPIC, &[3, 2], &[]).await;
+        site.stop(2).await;
+        site.produce("alone").await;
+        site.cut_power(3);
+        site.restart(3, &[]).await.unwrap();
+        assert_eq!(site.values().await, ["alone"]);
+    });
+}
+
+/// Goal: a dynamic setting that is invalid on a node does not take the cluster's retention out of force.
+#[test]
+fn one_bad_setting_leaves_the_others_in_force() {
+    let sim = Sim::new(7);
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 1, &[("log.retention.check.interval.ms", "500")]).await;
+        let mut client = site.client(1).await;
+        let listeners = site.listeners(1, "PLAINTEXT");
+        for request in [set(4, "", "log.retention.ms", "-1"), set(4, "1", "listeners", &listeners)]
+        {
+            assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
+        }
+        site.create(TOPIC, &[1], &[]).await;
+        site.produce("old").await;
+        site.stop(1).await;
+        let renamed = [
+            ("listeners", &*site.listeners(1, "INTERNAL")),
+            ("inter.broker.listener.name", "INTERNAL"),
+            ("listener.security.protocol.map", "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            ("log.retention.ms", "1"),
+        ];
+        site.restart(1, &renamed).await.unwrap();
+        sim.sleep(Duration::from_secs(30)).await;
+        assert_eq!(site.values().await, ["old"]);
+        assert_eq!(site.findings(1).await, ["listeners"]);
+    });
+}

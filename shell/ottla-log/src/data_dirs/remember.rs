@@ -1,0 +1,99 @@
+//! Writes what the directories of a node remember about it: the roster, and the progress of this run.
+//!
+//! A write that fails only costs knowledge: an older file names an older epoch, which the controller does not trust. So
+//! a full disk does not keep the node from starting or stopping.
+
+use ottla_env::Env;
+use ottla_protocol::Uuid;
+
+use super::DataDirs;
+use super::last_run::{IntactRun, LastRun, RunStage};
+use super::roll_call::RollCall;
+use super::roster::{Roster, RosterEntry};
+use crate::data_dir::DataDir;
+use crate::options::FlushMode;
+
+impl<E: Env> DataDirs<E> {
+    /// The run before this start. `None` if the node may have lost records since: by a crash with `flush=none`, or
+    /// because a directory or file is new, missing or from a backup.
+    pub fn intact_run(&self) -> Option<IntactRun> {
+        self.intact_run
+    }
+
+    /// Whether the operator has declared that the data of a directory is gone for good.
+    pub fn is_lost(&self, directory: Uuid) -> bool {
+        self.main().options().is_lost(directory)
+    }
+
+    /// Notes in each directory that the node runs with this broker epoch. Blocks.
+    pub fn note_run(&self, broker_epoch: i64, stage: RunStage) {
+        let mut noted = self.noted_epoch.lock();
+        *noted = Some(broker_epoch);
+        let is_empty = |dir: &&DataDir<E>| {
+            stage == RunStage::Stopped && dir.is_closed_in_order() && dir.partitions_count() == 0
+        };
+        let run = LastRun {
+            broker_epoch,
+            stage,
+            is_durable: self.main().options().flush != FlushMode::None,
+            empty: self.iter().filter(is_empty).map(DataDir::directory_id).collect(),
+        };
+        let is_true = |dir: &&DataDir<E>| match stage {
+            RunStage::Running | RunStage::Stopping => dir.failed().is_none(),
+            RunStage::Stopped => dir.is_closed_in_order(),
+        };
+        for dir in self.iter().filter(is_true) {
+            if let Err(error) = run.write(dir.env().disk(), dir.path()) {
+                tracing::warn!(
+                    %error,
+                    "cannot note this run in a log directory; after the next start its replicas may have to wait for \
+                     others before they lead"
+                );
+            }
+        }
+    }
+
+    /// Notes the orderly end of a run that [`DataDirs::note_run`] has noted. The directories are closed.
+    pub(super) async fn note_stopped(&self) {
+        let Some(broker_epoch) = *self.noted_epoch.lock() else { return };
+        let dirs = self.clone();
+        let note = move || dirs.note_run(broker_epoch, RunStage::Stopped);
+        let _stays_stopping = self.main().env().run_blocking(note).await;
+    }
+
+    /// Writes the roster to each directory that has another one.
+    pub(super) fn note_members(&self, call: &RollCall) {
+        let entry =
+            |dir: &DataDir<E>| RosterEntry { id: dir.directory_id(), path: dir.path().into() };
+        let mut members: Vec<RosterEntry> = self.iter().map(entry).collect();
+        let before = call.roster();
+        // A directory that is offline still belongs to the node.
+        let known = before.iter().flat_map(|roster| &roster.members);
+        let offline = known.filter(|member| {
+            self.has_offline_dirs
+                && !self.is_lost(member.id)
+                && self.iter().all(|dir| dir.directory_id() != member.id)
+        });
+        members.extend(offline.cloned());
+        let mut roster = Roster {
+            generation: before.map_or(0, |before| before.generation),
+            cluster_id: self.main().cluster_id().to_owned(),
+            node_id: self.main().node_id(),
+            members,
+            is_first_apart: self.is_first_apart,
+        };
+        roster.generation += u64::from(before != Some(&roster));
+        for dir in self.iter() {
+            let found = call.found.iter().find(|found| found.path == dir.path());
+            let own = found.and_then(|found| found.roster.as_ref());
+            if own.is_none_or(|(_, own)| *own != roster)
+                && let Err(error) = roster.write(dir.env().disk(), dir.path(), dir.directory_id())
+            {
+                tracing::warn!(%error, "cannot note this node's directories; the next start retries it");
+            }
+        }
+        for RosterEntry { id, path } in call.missing().filter(|member| !roster.has(member.id)) {
+            tracing::warn!(%id, path = %path.display(), "this node goes on without a directory that it had");
+        }
+    }
+}

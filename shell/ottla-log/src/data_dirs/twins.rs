@@ -1,0 +1,84 @@
+//! Leaves one log of each partition at a start, if several directories have one.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+
+use crate::aside::AsideReason;
+use crate::data_dir::DataDir;
+use crate::fault::OpenError;
+use crate::ledger::RemovalReason;
+use crate::loss::confess;
+use crate::options::TopicIdPartition;
+use crate::partition::PartitionLog;
+
+/// Finishes moves that a crash interrupted: deletes logs that a copy has replaced. A copy without an original is set
+/// aside, because the original may have been on a lost disk. Steps that fail are left to the next start.
+pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) {
+    // A node with one directory has no moves to finish.
+    for dir in dirs.iter().filter(|_| dirs.len() > 1) {
+        for partition in dir.partitions() {
+            let log_end = partition.offsets().log_end;
+            // The other log replaced this one only after it had all of its records.
+            let took_over = |(_, other): (_, Arc<PartitionLog<E>>)| {
+                other.copying().follows(partition.copying())
+                    && other.offsets().log_end >= log_end
+                    && other.missing().is_none()
+            };
+            if logs_of(dirs, partition.id()).any(took_over) {
+                forget(dir, partition.id(), RemovalReason::Moved);
+            }
+        }
+    }
+    for dir in dirs.iter().filter(|_| !has_offline_dirs) {
+        for copy in dir.copies().iter().filter(|copy| logs_of(dirs, copy.id()).next().is_none()) {
+            let id = copy.id();
+            if let Err(error) = dir.set_aside(id.topic_id, id.partition, AsideReason::UnknownFolder)
+            {
+                tracing::warn!(partition = %id, %error, "cannot set aside the copy of a log that is gone; the next start retries it");
+            }
+        }
+    }
+}
+
+pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: RemovalReason) {
+    if let Err(error) = dir.delete_partition(id.topic_id, id.partition, why) {
+        tracing::warn!(partition = %id, %error, "cannot delete a log that was moved; the next start retries it");
+    }
+}
+
+/// Keeps the log that has come furthest, and sets the others aside. They are from a backup, or from a disk that was given
+/// up and is back. The kept one may lack records too, so the node says that it may have lost some.
+///
+/// # Errors
+/// If a log cannot be set aside.
+pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
+    let progress = |log: &PartitionLog<E>| {
+        let epoch = log.last_epoch().map(|last| last.epoch);
+        (log.missing().is_none(), epoch, log.offsets().log_end)
+    };
+    for dir in dirs.iter().filter(|_| dirs.len() > 1) {
+        for log in dir.partitions() {
+            let id = log.id();
+            let mut others = logs_of(dirs, id).filter(|(_, other)| !Arc::ptr_eq(other, &log));
+            let Some((kept, _)) = others.find(|(_, other)| progress(other) >= progress(&log))
+            else {
+                continue;
+            };
+            confess(kept.env().disk(), kept.path())?;
+            dir.set_aside(id.topic_id, id.partition, AsideReason::Duplicate).map_err(|error| {
+                let other = kept.path().display();
+                let what = format!("{id} also exists in {other}, and cannot be set aside: {error}");
+                OpenError::Duplicate { path: dir.path().to_path_buf(), what }
+            })?;
+        }
+    }
+    Ok(())
+}
+
+fn logs_of<'a, E: Env>(
+    dirs: &'a [DataDir<E>],
+    id: &'a TopicIdPartition,
+) -> impl Iterator<Item = (&'a DataDir<E>, Arc<PartitionLog<E>>)> {
+    dirs.iter().filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)))
+}

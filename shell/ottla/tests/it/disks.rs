@@ -1,0 +1,112 @@
+//! The steps of `docs/guide/recovery.md` for the directories of a single node, and for its backup.
+
+use std::process::Command;
+
+use crate::node::{Ended, Folder, Node, finish, ottla};
+
+fn server(folder: &Folder, dirs: &str, more: &[&str]) -> Command {
+    let mut command = ottla(folder);
+    command.args(["server", "--listen", "127.0.0.1:0", "--data", dirs]).args(more);
+    command
+}
+
+fn run(folder: &Folder, node: &Node, words: &[&str]) -> Ended {
+    finish(ottla(folder).args(words).args(["-b", &node.address.to_string(), "--timeout", "15"]))
+}
+
+fn stop(node: Node) {
+    node.signal("TERM");
+    assert_eq!(node.wait().code, Some(0));
+}
+
+fn shell(folder: &Folder, line: &str) {
+    let ended = finish(Command::new("sh").args(["-ec", line]).current_dir(folder.path()));
+    assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+}
+
+fn produce(folder: &Folder, node: &Node, topic: &str, value: &str) {
+    let (binary, address) = (env!("CARGO_BIN_EXE_ottla"), node.address);
+    shell(folder, &format!("echo {value} | '{binary}' produce {topic} -b {address}"));
+}
+
+/// A stopped node in `a,b`. Its topic `one` is in `b`, and `two` is in `a`.
+fn two_disks() -> Folder {
+    let folder = Folder::new();
+    let node = Node::start(&mut server(&folder, "a,b", &[]));
+    for topic in ["one", "two"] {
+        assert_eq!(run(&folder, &node, &["topic", "create", topic]).code, Some(0));
+        produce(&folder, &node, topic, "paid");
+    }
+    stop(node);
+    shell(&folder, "test -d b/one-0; test -d a/two-0");
+    folder
+}
+
+/// Starts the node, and returns the records of both topics.
+fn read(folder: &Folder, dirs: &str, more: &[&str]) -> [String; 2] {
+    let node = Node::start(&mut server(folder, dirs, more));
+    let found = ["one", "two"].map(|topic| run(folder, &node, &["consume", topic, "-e"]).out);
+    stop(node);
+    found
+}
+
+fn refusal(folder: &Folder, dirs: &str, more: &[&str]) -> String {
+    let ended = finish(&mut server(folder, dirs, more));
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    ended.err
+}
+
+#[test]
+fn the_order_and_the_paths_of_directories_do_not_matter() {
+    let folder = two_disks();
+    assert_eq!(read(&folder, "b,a", &[]), ["paid\n"; 2]);
+    shell(&folder, "mv a moved");
+    assert_eq!(read(&folder, "new,b,moved", &[]), ["paid\n"; 2]);
+    // The new directory never had a log, so the node does not miss it.
+    assert_eq!(read(&folder, "moved,b", &[]), ["paid\n"; 2]);
+    let elsewhere = refusal(&folder, "moved,b", &["--set", "metadata.log.dir=m"]);
+    assert!(elsewhere.contains("Set metadata.log.dir=moved"), "{elsewhere}");
+}
+
+#[test]
+fn a_missing_directory_stops_the_start_until_it_is_back_or_given_up() {
+    let folder = two_disks();
+    assert!(refusal(&folder, "a", &[]).contains("List it again"));
+    assert!(refusal(&folder, "b", &[]).contains("had the metadata log in this directory"));
+    shell(&folder, "mv b disk; mkdir b");
+    let unmounted = refusal(&folder, "a,b", &[]);
+    assert!(unmounted.contains("Mount its disk"), "{unmounted}");
+    shell(&folder, "rmdir b; mv disk b");
+    assert_eq!(read(&folder, "a,b", &[]), ["paid\n"; 2]);
+
+    shell(&folder, "rm -r b");
+    let cure = unmounted.split([' ', ':']).find(|word| word.starts_with("ottla.log.dirs.lost="));
+    assert_eq!(read(&folder, "a,b", &["--set", cure.unwrap()]), ["", "paid\n"]);
+    assert_eq!(read(&folder, "a,b", &[]), ["", "paid\n"]);
+}
+
+#[test]
+fn a_directory_keeps_its_identity() {
+    let folder = two_disks();
+    shell(&folder, "cp -a b copy");
+    assert!(refusal(&folder, "a,b,copy", &[]).contains("list only one of them"));
+    shell(&folder, "rm b/meta.properties");
+    let removed = refusal(&folder, "a,b", &[]);
+    let lines = removed.split_once("meta.properties: ").unwrap().1.split_once(". To").unwrap().0;
+    folder.file("b/meta.properties", &lines.replace(", ", "\n"));
+    assert_eq!(read(&folder, "a,b", &[]), ["paid\n"; 2]);
+}
+
+#[test]
+fn a_backup_of_a_single_node_is_restored() {
+    let folder = two_disks();
+    shell(&folder, "tar --sparse -cf backup.tar a b");
+    let node = Node::start(&mut server(&folder, "a,b", &[]));
+    produce(&folder, &node, "one", "later");
+    stop(node);
+    shell(&folder, "rm -r a b; tar -xf backup.tar --exclude ottla.run");
+    let node = Node::start(&mut server(&folder, "a,b", &[]));
+    produce(&folder, &node, "one", "next");
+    assert_eq!(run(&folder, &node, &["consume", "one", "-e"]).out, "paid\nnext\n");
+    assert_eq!(run(&folder, &node, &["cluster", "health"]).out, "healthy\n");
+}
