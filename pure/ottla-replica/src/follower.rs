@@ -41,6 +41,9 @@ pub enum LeaderResponse {
     Records { high_watermark: i64, log_start: i64, is_empty: bool },
     /// The leader's log starts at the fetch offset, inside a batch that begins below the end of our records.
     Overlapping { log_start: i64 },
+    /// The leader has compacted records away that we never had, so long after our last one that it may also have dropped
+    /// tombstones or markers for our records.
+    Outdated { log_start: i64 },
     /// The logs diverge below the fetch offset. `leaders` is the newest epoch that the leader has up to ours. `own` is
     /// the same epoch in our log, or the newest one before it.
     Diverging { leaders: EpochEnd, own: EpochEnd },
@@ -204,7 +207,9 @@ impl Follower {
             LeaderResponse::Records { log_start, .. } if self.may_differ_below(log, log_start) => {
                 self.restart(log_start, out);
             }
-            LeaderResponse::Overlapping { log_start } => self.restart(log_start, out),
+            LeaderResponse::Overlapping { log_start } | LeaderResponse::Outdated { log_start } => {
+                self.restart(log_start, out);
+            }
             LeaderResponse::Records { high_watermark, log_start, is_empty } => {
                 (self.phase, self.backoffs) = (FollowerPhase::Fetching, 0);
                 if !is_empty {

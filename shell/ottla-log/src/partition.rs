@@ -16,6 +16,7 @@ mod hold;
 mod lookup;
 mod moving;
 mod remove;
+mod outdated;
 mod replay;
 mod role;
 mod scan;

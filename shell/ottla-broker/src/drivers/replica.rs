@@ -60,6 +60,15 @@ impl<E: Env> ReplicaDriver<E> {
         }
     }
 
+    /// Sets aside the logs that a fetched snapshot lacks. It hides the records that have removed them, and it may come
+    /// from a backup. Call this before [`ReplicaDriver::apply`].
+    pub(crate) async fn doubt_snapshot(&self, image: &MetadataImage) -> Result<(), LogError> {
+        if self.proofs.lock().is_some() {
+            return Ok(());
+        }
+        self.clear_strays(image, &RemovalProofs::default()).await
+    }
+
     /// Applies a batch of records. `image` includes them.
     pub(crate) async fn apply(
         &self,

@@ -1,10 +1,12 @@
 //! Applies the leader's response to a follower's log. Truncation may take long: the fetcher does it on a blocking
 //! thread, and reports when it is done.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::records::BatchHeader;
+use ottla_protocol::records::{BatchHeader, batches};
 use ottla_replica::follower::{EpochEnd, FollowerAction, FollowerEvent, LeaderResponse};
 use ottla_replica::{FetchPoint, Follower, LogBounds};
 
@@ -44,8 +46,17 @@ pub(crate) struct AppliedFetch {
 /// A change of the log that blocks, because it reads or deletes files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
-    Truncate { to: i64, below_high_watermark: bool },
-    Restart { at: i64 },
+    Truncate {
+        to: i64,
+        below_high_watermark: bool,
+    },
+    Restart {
+        at: i64,
+    },
+    /// A restart, after which the leader sends its version of the same offsets.
+    Renew {
+        at: i64,
+    },
     LogStart(i64),
 }
 
@@ -84,8 +95,8 @@ impl<E: Env> HostedPartition<E> {
         let before = follower.clone();
         let mut actions = Vec::new();
         let bounds = self.bounds();
-        let event = FollowerEvent::Answered { point, answer: self.answer(found, &bounds) };
-        follower.handle(now_ms, &bounds, event, &mut actions);
+        let answer = self.answer(found, &bounds);
+        follower.handle(now_ms, &bounds, FollowerEvent::Answered { point, answer }, &mut actions);
         let mut taken = AppliedFetch::default();
         for action in actions {
             if let Err(error) = self.carry_out_follower(action, found, follower, &mut taken) {
@@ -100,6 +111,9 @@ impl<E: Env> HostedPartition<E> {
                 }
                 return Err(error);
             }
+        }
+        if let (LeaderResponse::Outdated { .. }, Some(Cut::Restart { at })) = (answer, taken.cut) {
+            taken.cut = Some(Cut::Renew { at });
         }
         Ok(taken)
     }
@@ -157,6 +171,14 @@ impl<E: Env> HostedPartition<E> {
                 );
                 self.log.restart_following(epoch, at)
             }
+            Cut::Renew { at } => {
+                tracing::info!(
+                    %partition, at, epoch,
+                    "this replica fetches its compacted log anew: it was behind for longer than \
+                     delete.retention.ms, so the leader may have dropped tombstones that it needs"
+                );
+                self.log.renew_following(epoch, at)
+            }
             Cut::LogStart(offset) => {
                 let offset = offset.min(self.log.offsets().high_watermark);
                 self.log.delete_records_before(offset).map(|deleted| deleted.lsn)
@@ -197,6 +219,11 @@ impl<E: Env> HostedPartition<E> {
             {
                 LeaderResponse::Overlapping { log_start: *log_start }
             }
+            PartitionFetchResponse::Records { records, high_watermark, log_start }
+                if self.is_outdated(records, *high_watermark, own) =>
+            {
+                LeaderResponse::Outdated { log_start: *log_start }
+            }
             PartitionFetchResponse::Records { records, high_watermark, log_start } => {
                 LeaderResponse::Records {
                     high_watermark: *high_watermark,
@@ -211,6 +238,20 @@ impl<E: Env> HostedPartition<E> {
             PartitionFetchResponse::OutOfRange => LeaderResponse::OutOfRange,
             PartitionFetchResponse::Refused => LeaderResponse::Refused,
         }
+    }
+
+    /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log. A copy from the
+    /// start has the leader's own records, so it is never outdated.
+    fn is_outdated(&self, records: &Bytes, high_watermark: i64, own: &LogBounds) -> bool {
+        let copies_whole_log = &self.replica.copies_whole_log;
+        let is_behind = own.log_end < high_watermark;
+        if !is_behind || own.log_start == own.log_end {
+            copies_whole_log.store(is_behind, Ordering::Relaxed);
+            return false;
+        }
+        !copies_whole_log.load(Ordering::Relaxed)
+            && self.log.may_miss_tombstones()
+            && has_holes(records, own.log_end)
     }
 
     fn carry_out_follower(
@@ -270,6 +311,14 @@ impl<E: Env> HostedPartition<E> {
 fn overlaps(records: &[u8], log: &LogBounds) -> bool {
     log.log_start < log.log_end
         && BatchHeader::parse(records).is_ok_and(|first| first.base_offset < log.log_end)
+}
+
+/// Whether these batches lack an offset between `from` and their end.
+fn has_holes(records: &Bytes, mut from: i64) -> bool {
+    batches(records).map_while(Result::ok).any(|(header, _)| {
+        let expected = std::mem::replace(&mut from, header.next_offset());
+        header.base_offset > expected || header.records_count <= header.last_offset_delta
+    })
 }
 
 fn cut_of(action: FollowerAction) -> Option<Cut> {

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_env::sim::{Sim, SimDisk};
-use ottla_env::{Disk, FileKind};
+use ottla_env::{Disk, Env, FileKind};
 use ottla_protocol::Str;
 use ottla_protocol::messages::DeleteTopicsRequest;
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, records};
 
 use crate::metadata::set;
 
@@ -197,5 +198,46 @@ fn one_bad_setting_leaves_the_others_in_force() {
         sim.sleep(Duration::from_secs(30)).await;
         assert_eq!(site.values().await, ["old"]);
         assert_eq!(site.findings(1).await, ["listeners"]);
+    });
+}
+
+/// Goal: a follower that was down while a key was deleted, and until its tombstone was gone, does not bring the key back.
+#[test]
+fn a_follower_that_missed_a_tombstone_revives_no_key() {
+    let sim = Sim::new(8);
+    let clock = sim.node("clock");
+    sim.block_on(async {
+        let mut site = Site::start(&sim, 3, &[("log.cleaner.backoff.ms", "100")]).await;
+        let compacted = [
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "100"),
+            ("delete.retention.ms", "100"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        site.create(TOPIC, &[2, 3], &compacted).await;
+        let put = |key: &str, value: Option<&[u8]>| {
+            let mut batch = BatchBuilder::new(BatchOptions::default());
+            batch.push(clock.wall_ms(), Some(key.as_bytes()), value, &[]);
+            batch.build()
+        };
+        let has_alice = |bytes| {
+            batches(&bytes).map(Result::unwrap).any(|(header, bytes)| {
+                let mut all = records(&header, &bytes, 1 << 20).unwrap().into_iter();
+                all.any(|record| record.unwrap().key.as_deref() == Some(b"alice"))
+            })
+        };
+        site.send(put("alice", Some(b"secret"))).await;
+        site.stop(3).await;
+        site.send(put("alice", None)).await;
+        let mut rounds = 0..100;
+        while has_alice(site.batches().await) {
+            assert!(rounds.next().is_some(), "the leader keeps the tombstone");
+            site.send(put("bob", Some(b"x"))).await;
+        }
+        site.restart(3, &[]).await.unwrap();
+        site.until(|partition| partition.isr_nodes.len() == 2).await;
+        site.stop(2).await;
+        assert!(!has_alice(site.batches().await));
+        assert_eq!(site.findings(3).await, [""; 0]);
     });
 }

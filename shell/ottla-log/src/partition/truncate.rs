@@ -118,7 +118,11 @@ impl<E: Env> PartitionLog<E> {
         self.restart_in(Some(epoch), offset)
     }
 
-    fn restart_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
+    pub(super) fn restart_in(
+        self: &Arc<Self>,
+        epoch: Option<i32>,
+        offset: i64,
+    ) -> Result<u64, LogError> {
         let _files = self.files.lock();
         let mut state = self.state.lock();
         check_exists(&state)?;

@@ -71,6 +71,7 @@ impl<E: Env> MetadataDriver<E> {
             let image = Arc::new(loader.machine.image().clone());
             let mut changes = deletions(&before, &image);
             changes.extend(records);
+            self.replica.doubt_snapshot(&image).await?;
             self.replica.apply(&image, &changes).await?;
             self.publish(loader, image);
         }

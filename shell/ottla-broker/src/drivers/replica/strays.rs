@@ -90,6 +90,10 @@ impl<E: Env> ReplicaDriver<E> {
             match self.with_space(clear).await {
                 // The node goes on without that directory, and a later start finds the log again.
                 Err(LogError::Failed(_)) if !log.dir_index().is_first() => {}
+                Err(error @ LogError::Refused { .. }) => tracing::warn!(
+                    partition = %id, %error,
+                    "cannot set aside a log that is no replica of this node; the next start retries it"
+                ),
                 outcome => outcome?,
             }
         }

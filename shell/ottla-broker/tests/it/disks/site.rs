@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_broker::{Broker, StartError};
 use ottla_config::{Layers, Setting};
 use ottla_env::sim::{Sim, SimDisk, SimEnv};
@@ -166,10 +167,13 @@ impl<'a> Site<'a> {
 
     /// Produces a record with `acks=all`, and retries until it is acknowledged.
     pub(crate) async fn produce(&self, value: &str) {
+        self.send(batch(BatchOptions::default(), &[value])).await;
+    }
+
+    pub(crate) async fn send(&self, records: Bytes) {
         let deadline = self.sim.now() + PATIENCE;
         loop {
-            let records = batch(BatchOptions::default(), &[value]);
-            let answer = self.leader().await.produce(9, TOPIC, records).await;
+            let answer = self.leader().await.produce(9, TOPIC, records.clone()).await;
             if answer.error_code == 0 {
                 return;
             }
@@ -179,6 +183,10 @@ impl<'a> Site<'a> {
 
     /// The values of all committed records.
     pub(crate) async fn values(&self) -> Vec<String> {
+        values(self.batches().await)
+    }
+
+    pub(crate) async fn batches(&self) -> Bytes {
         let partitions =
             vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
         let topics = vec![FetchTopic { topic: Str::from(TOPIC), partitions, ..Default::default() }];
@@ -190,7 +198,7 @@ impl<'a> Site<'a> {
         let answer =
             self.leader().await.call(11, &request).await.responses[0].partitions[0].clone();
         assert_eq!(answer.error_code, 0);
-        values(answer.records.unwrap_or_default())
+        answer.records.unwrap_or_default()
     }
 
     /// The places of the problems that a node reports to `ottla cluster health`.
