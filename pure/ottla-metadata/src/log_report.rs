@@ -2,8 +2,9 @@
 //! travel in a tagged field of BrokerHeartbeat, which Apache Kafka ignores. BrokerRegistration has the field without
 //! reports: it says that the broker sends them.
 //!
-//! Each report has 44 bytes, big-endian: topic id, partition, the partition's leader epoch, the epoch of the last
-//! record, log start offset, log end offset. A log end offset of -1 stands for a replica that is offline.
+//! Each report has 45 bytes, big-endian: topic id, partition, the partition's leader epoch, the epoch of the last
+//! record, log start offset, log end offset, and 1 if the log has a gap. A log end offset of -1 stands for a replica
+//! that is offline.
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_protocol::{RawTaggedField, Uuid};
@@ -15,8 +16,8 @@ pub const REPORTS_MAX: usize = 5_000;
 
 /// Far above Kafka's own tags, which count from 0. Another layout needs another tag.
 const TAG: u32 = 20_308;
-const REPORT_BYTES: usize = 44;
-const OFFLINE: LogExtent = LogExtent { last_epoch: -1, log_start: -1, log_end: -1 };
+const REPORT_BYTES: usize = 45;
+const OFFLINE: LogExtent = LogExtent { last_epoch: -1, log_start: -1, log_end: -1, has_gap: false };
 
 /// The state of one replica while its partition has no leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +36,9 @@ pub struct LogExtent {
     pub last_epoch: i32,
     pub log_start: i64,
     pub log_end: i64,
+    /// Files of the log are missing, and the operator has not accepted that. The log keeps its end, so the other
+    /// numbers overstate it.
+    pub has_gap: bool,
 }
 
 /// The tagged field with these reports.
@@ -48,6 +52,7 @@ pub fn field(reports: &[LogReport]) -> RawTaggedField {
         data.put_i32(log.last_epoch);
         data.put_i64(log.log_start);
         data.put_i64(log.log_end);
+        data.put_u8(log.has_gap.into());
     }
     RawTaggedField { tag: TAG, data: Bytes::from(data) }
 }
@@ -62,7 +67,8 @@ pub fn read(fields: &[RawTaggedField]) -> Option<Vec<LogReport>> {
         let topic_id = Uuid::from_u128(bytes.get_u128());
         let id = PartitionId { topic_id, partition: bytes.get_i32() };
         let (leader_epoch, last_epoch) = (bytes.get_i32(), bytes.get_i32());
-        let log = LogExtent { last_epoch, log_start: bytes.get_i64(), log_end: bytes.get_i64() };
+        let (log_start, log_end) = (bytes.get_i64(), bytes.get_i64());
+        let log = LogExtent { last_epoch, log_start, log_end, has_gap: bytes.get_u8() != 0 };
         LogReport { id, leader_epoch, log: (log.log_end >= 0).then_some(log) }
     };
     Some(data.chunks(REPORT_BYTES).map(report).collect())
@@ -75,7 +81,12 @@ mod tests {
     #[test]
     fn reports_are_read_as_written_and_damaged_ones_are_not() {
         let id = PartitionId { topic_id: Uuid::from_u128(7), partition: 3 };
-        let log = LogExtent { last_epoch: i32::MAX - 1, log_start: 1 << 31, log_end: 1 << 40 };
+        let log = LogExtent {
+            last_epoch: i32::MAX - 1,
+            log_start: 1 << 31,
+            log_end: 1 << 40,
+            has_gap: true,
+        };
         let reports = [Some(log), None].map(|log| LogReport { id, leader_epoch: i32::MAX, log });
         let mut written = field(&reports);
         assert_eq!(read(std::slice::from_ref(&written)), Some(reports.to_vec()));

@@ -8,6 +8,7 @@ use ottla_plant::{Plant, planted};
 use super::leaders::Leaders;
 use super::reported_logs::ReplicaReport;
 use crate::image::{PartitionId, PartitionRegistration};
+use crate::log_report::LogExtent;
 
 /// The replicas that an election must compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,16 +31,44 @@ pub(super) enum Winner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Holding {
     Nothing,
+    /// The files of all its records are missing. It only knows this end of its log.
+    Emptied(i64),
     /// Its broker sends no reports.
     Unknown,
     /// A later epoch wins over a longer log, because its leader has replaced the end of that log.
     Records {
         last_epoch: i32,
         log_end: i64,
+        is_whole: bool,
         log_start: Reverse<i64>,
     },
     /// Its broker sends no reports, and it was the last leader. Apache Kafka elects this one.
     LastLeader,
+}
+
+impl Holding {
+    fn of(log: LogExtent) -> Self {
+        let LogExtent { last_epoch, log_start, log_end, has_gap } = log;
+        match log_end {
+            0 => Self::Nothing,
+            _ if has_gap && log_start == log_end => Self::Emptied(log_end),
+            _ => Self::Records {
+                last_epoch,
+                log_end,
+                is_whole: !has_gap,
+                log_start: Reverse(log_start),
+            },
+        }
+    }
+
+    /// Whether it may have the records in the gap of another replica.
+    fn may_fill_gap(self) -> bool {
+        match self {
+            Self::Nothing | Self::Emptied(_) => false,
+            Self::Records { log_end, is_whole, log_start, .. } => is_whole && log_start.0 < log_end,
+            Self::Unknown | Self::LastLeader => true,
+        }
+    }
 }
 
 /// Compares `replicas`. Of equal ones the first wins.
@@ -64,12 +93,7 @@ pub(super) fn find(
         has_report |= matches!(reported, ReplicaReport::Log(_));
         is_awaited |= reported == ReplicaReport::Awaited;
         let holding = match reported {
-            ReplicaReport::Log(log) if log.log_end == 0 => Holding::Nothing,
-            ReplicaReport::Log(log) => Holding::Records {
-                last_epoch: log.last_epoch,
-                log_end: log.log_end,
-                log_start: Reverse(log.log_start),
-            },
+            ReplicaReport::Log(log) => Holding::of(log),
             ReplicaReport::Never if is_online && partition.last_known_elr[..] == [replica] => {
                 Holding::LastLeader
             }
@@ -86,10 +110,20 @@ pub(super) fn find(
     };
     // Without any report the choice would be blind.
     let knows_all = holdings.len() == replicas.len() && (has_report || replicas.len() == 1);
-    match most {
-        Some((Holding::LastLeader, replica)) => Winner::Replica(*replica),
+    let whole = holdings.iter().filter(|(holding, _)| holding.may_fill_gap());
+    let most_whole = whole.min_by_key(|(holding, _)| Reverse(*holding));
+    match (most, most_whole) {
+        (Some((Holding::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
-        Some((_, replica)) if knows_all || among == Among::Available => Winner::Replica(*replica),
+        // Each of the two may have records that the other lacks, so the choice takes a permission. The whole one leads
+        // then: a follower sets aside an end that it cuts off, but it does not fill a gap of its leader.
+        (Some((Holding::Records { is_whole: false, .. }, _)), Some((_, replica))) => match among {
+            Among::All => Winner::Nobody,
+            Among::Available => Winner::Replica(*replica),
+        },
+        (Some((_, replica)), _) if knows_all || among == Among::Available => {
+            Winner::Replica(*replica)
+        }
         _ => Winner::Nobody,
     }
 }

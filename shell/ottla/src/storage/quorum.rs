@@ -53,7 +53,8 @@ pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), Str
     let base = recover_quorum(env, &config, &saved).await?;
     let next = match config.quorum.voters.len() {
         0 => {
-            "Start all nodes. This node is the only voter; add the other controllers to the quorum again."
+            "Start this node first, and the others once it is ready: old voters that do not find it form the old quorum \
+             again. This node is the only voter; add the other controllers to the quorum again."
         }
         1 => "Start all nodes.",
         _ => "Run this command with the same file on the other voters, then start all nodes.",

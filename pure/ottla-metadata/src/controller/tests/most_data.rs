@@ -86,7 +86,7 @@ impl World {
 }
 
 fn log(last_epoch: i32, log_end: i64) -> Option<LogExtent> {
-    Some(LogExtent { last_epoch, log_start: 0, log_end })
+    Some(LogExtent { last_epoch, log_start: 0, log_end, has_gap: false })
 }
 
 /// Topic "t" on the brokers 0, 1 and 2, which have stopped: 2 first, the leader 0 last.
@@ -117,6 +117,33 @@ fn a_replaced_disk_does_not_lead_in_any_order_of_starts() {
     }
 }
 
+/// Goal: a log with missing files keeps its end. That end does not win over a replica that has the missing records.
+#[test]
+fn a_replica_with_missing_files_is_elected_last() {
+    let gap =
+        |log_start, log_end| Some(LogExtent { last_epoch: 0, log_start, log_end, has_gap: true });
+    // The logs of the three brokers, the leader that they get, and the one after an unclean election.
+    let cases = [
+        ([gap(0, 90), log(0, 90), log(0, 80)], 1, 1),
+        ([gap(99, 99), log(0, 80), log(0, 90)], 2, 2),
+        ([gap(0, 99), log(0, 80), log(0, 90)], -1, 2),
+        ([gap(10, 90), gap(10, 99), log(-1, 0)], 1, 1),
+        ([gap(80, 80), gap(90, 90), log(-1, 0)], 1, 1),
+    ];
+    for (logs, by_itself, on_request) in cases {
+        let mut world = stopped(1, &[]);
+        for (id, log) in (0..).zip(logs) {
+            world.restart_with(id, -1, None);
+            world.report(id, log);
+        }
+        assert_eq!(world.leader(), by_itself, "{logs:?}");
+        if by_itself == -1 {
+            assert_eq!(world.elect_uncleanly(), ErrorCode::None);
+        }
+        assert_eq!(world.leader(), on_request, "{logs:?}");
+    }
+}
+
 #[test]
 fn a_broker_from_a_backup_waits_for_an_eligible_replica() {
     let mut world = stopped(1, &[("min.insync.replicas", "2")]);
@@ -131,7 +158,8 @@ fn a_broker_from_a_backup_waits_for_an_eligible_replica() {
 /// The whole cluster lost power, or was upgraded at once. The controller changes before the last broker is back.
 #[test]
 fn the_replica_with_the_most_data_leads_when_all_may_have_lost_records() {
-    let without_oldest = Some(LogExtent { last_epoch: 1, log_start: 40, log_end: 90 });
+    let without_oldest =
+        Some(LogExtent { last_epoch: 1, log_start: 40, log_end: 90, has_gap: false });
     let rows = [
         ([log(0, 90), log(0, 100), log(0, 95)], 1),
         ([log(0, 100), log(0, 100), log(1, 90)], 2),

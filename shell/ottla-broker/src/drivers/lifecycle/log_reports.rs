@@ -52,6 +52,7 @@ impl<E: Env> LifecycleDriver<E> {
             last_epoch: log.epoch_of_last_record().unwrap_or(-1),
             log_start: offsets.log_start,
             log_end: offsets.log_end,
+            has_gap: log.missing().is_some(),
         })
     }
 }

@@ -118,3 +118,33 @@ fn the_operator_elects_the_live_replica_with_the_most_data() {
         assert_eq!(write(cluster, COMPLETE).await, 2);
     });
 }
+
+/// Goal: both logs have the same start and end, so only the report of the gap keeps the first replica from leading.
+#[test]
+fn the_last_leader_does_not_lead_again_without_one_of_its_segments() {
+    Cluster::new(273, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start_with(&[("log.segment.bytes", "1048576")]).await;
+        let mut request = create_request("t", -1, -1);
+        let broker_ids = vec![LEADER, COMPLETE];
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+        let mut client = client_of(cluster, LEADER).await;
+        assert_eq!(client.call(7, &request).await.topics[0].error_code, 0);
+        for _ in 0..3 {
+            let records = batch(BatchOptions::default(), &[&"v".repeat(600_000)]);
+            assert_eq!(client.produce(9, "t", records).await.error_code, 0);
+        }
+        for at in [COMPLETE, LEADER].map(index_of) {
+            nodes.remove(at).broker.shutdown().await;
+            cluster.kill(at);
+            cluster.revive(at);
+        }
+        let env = cluster.seats[index_of(LEADER)].env();
+        env.disk().remove_file(Path::new("/data/t-0/00000000000000000001.log")).unwrap();
+        for id in [COMPLETE, LEADER] {
+            nodes.push(cluster.start_one(index_of(id)).await);
+        }
+        until(cluster, WITNESS, COMPLETE, 2).await;
+        assert_eq!(write(cluster, COMPLETE).await, 3);
+    });
+}

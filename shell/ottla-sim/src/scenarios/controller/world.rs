@@ -131,7 +131,7 @@ impl ControllerWorld {
         let Some(epoch) = self.epoch_of(id) else { return };
         let image = self.image();
         let log_end = self.promises.log_ends.get(&id).copied().unwrap_or(0);
-        let log = Some(LogExtent { last_epoch: 0, log_start: 0, log_end });
+        let log = Some(LogExtent { last_epoch: 0, log_start: 0, log_end, has_gap: false });
         let reports = image.topics.without_leader().filter_map(|at| {
             let leader_epoch = image.topics.partition(at.topic_id, at.partition)?.leader_epoch;
             Some(LogReport { id: at, leader_epoch, log })

@@ -66,7 +66,12 @@ impl ModelLogs {
             let partition = image.topics.partition(id.topic_id, id.partition)?;
             let log = self.log(id, broker);
             let last_epoch = log.last().map_or(-1, |(epoch, _)| *epoch);
-            let log = Some(LogExtent { last_epoch, log_start: 0, log_end: log.len() as i64 });
+            let log = Some(LogExtent {
+                last_epoch,
+                log_start: 0,
+                log_end: log.len() as i64,
+                has_gap: false,
+            });
             let report = LogReport { id, leader_epoch: partition.leader_epoch, log };
             partition.replicas.contains(&broker).then_some(report)
         };
