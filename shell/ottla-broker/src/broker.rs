@@ -542,6 +542,7 @@ fn data_dir_options(
         node_id: config.node_id,
         cluster_id: cluster_id.map(str::to_owned),
         is_controller: config.is_controller(),
+        is_broker: config.is_broker(),
         lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),

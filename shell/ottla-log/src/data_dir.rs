@@ -32,6 +32,7 @@ use crate::wal::{Wal, WalSession};
 mod identity;
 mod removing;
 
+pub(crate) use identity::check_owner;
 use identity::identify;
 pub use identity::{random_id, read_identity, write_identity};
 

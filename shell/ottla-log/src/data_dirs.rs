@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use ottla_env::Env;
+use ottla_env::{Disk, Env};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
 
@@ -101,8 +101,10 @@ impl<E: Env> DataDirs<E> {
         mut options: Vec<DataDirOptions>,
         is_first_apart: bool,
     ) -> Result<DataDirs<E>, OpenError> {
-        let mut call = call_roll(env, &mut options)?;
-        let mut dirs = DataDirs::open_each(env, options, is_first_apart, call.unreadable > 0)?;
+        let mut call = call_roll(env.disk(), &mut options)?;
+        options.first_mut().map_or(Ok(()), |first| call.settle_owner(first))?;
+        let has_offline_dirs = !call.unreadable.is_empty();
+        let mut dirs = DataDirs::open_each(env, options, is_first_apart, has_offline_dirs)?;
         dirs.note_members(&call);
         call.read_runs_again(env.disk());
         dirs.intact_run = call.intact_run().filter(|_| !dirs.has_offline_dirs);
@@ -413,18 +415,26 @@ impl<E: Env> DataDirs<E> {
     }
 }
 
+/// Compares the directories with those that the node had, as a start does. Changes nothing.
+///
+/// # Errors
+/// The reason for which a start would refuse them.
+pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
+    call_roll(disk, &mut options).map(drop)
+}
+
 /// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
-fn call_roll<E: Env>(env: &E, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
-    let mut call = RollCall { found: Vec::new(), unreadable: 0 };
+fn call_roll<D: Disk>(disk: &D, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
+    let mut call = RollCall { found: Vec::new(), unreadable: Vec::new() };
     for one in std::mem::take(options) {
-        match FoundDir::look(env.disk(), &one.path).map_err(|error| error.advised(env.disk())) {
+        match FoundDir::look(disk, &one.path).map_err(|error| error.advised(disk)) {
             Ok(found) => {
                 call.found.push(found);
                 options.push(one);
             }
             Err(error @ OpenError::Disk { .. }) if !options.is_empty() => {
                 report_offline(&one.path, &error);
-                call.unreadable += 1;
+                call.unreadable.push(one.path);
             }
             Err(error) => return Err(error),
         }

@@ -77,6 +77,8 @@ pub struct DataDirOptions {
     pub cluster_id: Option<String>,
     /// This node may vote, so its metadata log is more than a copy.
     pub is_controller: bool,
+    /// This node may have partitions.
+    pub is_broker: bool,
     /// `ottla.log.dirs.lost`: ids of directories whose data is gone for good, or `*` for all that are missing.
     pub lost_directories: Vec<String>,
     /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
@@ -129,6 +131,7 @@ impl DataDirOptions {
             node_id: 1,
             cluster_id: None,
             is_controller: true,
+            is_broker: true,
             lost_directories: Vec::new(),
             expects_kafka: false,
             wal_file_bytes: 64 << 20,

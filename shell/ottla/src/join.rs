@@ -4,6 +4,8 @@
 //! The node takes the next free id. Other nodes that join at the same time may take the same one, and registration
 //! decides: the controller accepts one process per id. Until the node is registered, its settings are in a file with
 //! another name. If another node got the id, this one deletes the file and asks again.
+//!
+//! Directories that are formatted keep their id. They join only if the user names it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,11 +16,13 @@ use std::time::Duration;
 use ottla_client::{Admin, Client, ClientOptions};
 use ottla_config::parse::properties;
 use ottla_config::secured::PeerListener;
-use ottla_config::{BrokerConfig, Layers, Setting, data_dir};
+use ottla_config::{BrokerConfig, Layers, Setting, data_dir, list};
 use ottla_env::os::{self, OsEnv};
 use ottla_env::{Disk, Env, Stream};
 use ottla_log::OpenError;
+use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
+use ottla_log::kafka_dir::meta_properties::MetaProperties;
 use ottla_log::kafka_dir::{META_PROPERTIES, ROSTER};
 
 /// File with the settings of a node that has joined.
@@ -63,13 +67,36 @@ pub(crate) fn settings(
         return Ok((read(&tentative)?, Joining::Before));
     }
     let Some(address) = address else { return Ok((Vec::new(), Joining::Done)) };
-    let text = os::run(Some(1), |env| ask(env, address, given))
+    let owner = owner(given).map_err(|error| vec![error, origin(given)])?;
+    let text = os::run(Some(1), |env| ask(env, address, given, owner.as_ref()))
         .unwrap_or_else(|error| Err(error.to_string()))
         .map_err(|error| vec![format!("cannot join the cluster at {address}: {error}")])?;
+    let (path, joining) =
+        if owner.is_some() { (path, Joining::Done) } else { (tentative, Joining::Now) };
     disk.create_dir_all(folder)
-        .and_then(|()| disk.replace_file(&tentative, text.as_bytes()))
-        .map_err(|error| failed("write", &tentative, error))?;
-    Ok((read(&tentative)?, Joining::Now))
+        .and_then(|()| disk.replace_file(&path, text.as_bytes()))
+        .map_err(|error| failed("write", &path, error))?;
+    Ok((read(&path)?, joining))
+}
+
+/// The node that the directories belong to, if any is formatted. Fails unless `node.id` names it: it may be running.
+fn owner(given: &Layers) -> Result<Option<MetaProperties>, String> {
+    let listed = given.set_value("log.dirs").or_else(|| given.set_value("log.dir"));
+    let main = data_dir(given);
+    for folder in std::iter::once(&*main).chain(list::elements(listed.unwrap_or_default())) {
+        let found = read_identity(&os::OsDisk, Path::new(folder));
+        let found = found.map_err(|error| error.advised(&os::OsDisk).to_string())?;
+        let Some(found) = found else { continue };
+        let MetaProperties { node_id, cluster_id, .. } = &found;
+        if given.set_value("node.id").and_then(|id| id.trim().parse().ok()) == Some(*node_id) {
+            return Ok(Some(found));
+        }
+        return Err(format!(
+            "{folder} belongs to node {node_id} of cluster {cluster_id}. Nothing was changed. Give a new node an empty \
+             directory with --data. If this is that broker and it has lost its {FILE}, add --set node.id={node_id}"
+        ));
+    }
+    Ok(None)
 }
 
 /// Names the data directory and the setting that chose it.
@@ -113,9 +140,16 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     };
-    for folder in std::iter::once(&config.data_dir).chain(&config.more_data_dirs) {
-        removed(&Path::new(folder).join(ROSTER))?;
-        removed(&Path::new(folder).join(META_PROPERTIES))?;
+    let mut own = Vec::new();
+    for folder in std::iter::once(&config.data_dir).chain(&config.more_data_dirs).map(Path::new) {
+        let found =
+            read_identity(&disk, folder).map_err(|error| io::Error::other(error.to_string()))?;
+        // An earlier release may have left the settings in the directory of another node.
+        own.extend(found.filter(|found| found.node_id == config.node_id).map(|_| folder));
+    }
+    // All rosters go first: one that is left would miss the other directories.
+    for name in [ROSTER, META_PROPERTIES] {
+        own.iter().try_for_each(|folder| removed(&folder.join(name)))?;
     }
     // Remove this file last: while it exists, the next start can finish the removal.
     removed(&Path::new(&config.data_dir).join(TENTATIVE))?;
@@ -123,7 +157,12 @@ pub(crate) fn forget(config: &BrokerConfig) -> io::Result<()> {
 }
 
 /// Asks the cluster, and returns the text of the file.
-async fn ask(env: OsEnv, address: &str, given: &Layers) -> Result<String, String> {
+async fn ask(
+    env: OsEnv,
+    address: &str,
+    given: &Layers,
+    owner: Option<&MetaProperties>,
+) -> Result<String, String> {
     let options = ClientOptions { api_timeout: ASK_MAX, ..ClientOptions::new(address) };
     let security = ottla_broker::security_towards_brokers(env.disk(), given)?;
     let client = Client::connect_with(env.clone(), options, security).await;
@@ -139,13 +178,22 @@ async fn ask(env: OsEnv, address: &str, given: &Layers) -> Result<String, String
                     --set controller.listener.names=CONTROLLER";
         return Err(text.to_owned());
     }
+    if let Some(MetaProperties { node_id, cluster_id, .. }) = owner
+        && (voters.contains(node_id) || *cluster_id != cluster.cluster_id.to_string())
+    {
+        return Err(format!(
+            "the data belongs to node {node_id} of cluster {cluster_id}, which is no plain broker of this cluster; \
+             start that node without --join, or give a new node another node.id and an empty directory"
+        ));
+    }
     let taken = cluster.brokers.iter().map(|broker| broker.id).chain(voters);
     let taken = taken.chain(quorum.observers.iter().map(|observer| observer.id));
     let free = taken.max().map_or(1, |highest| highest + 1);
+    let node_id = owner.map_or(free, |owner| owner.node_id);
     let mut text = format!(
         "# Settings that `ottla server --join {address}` got from the cluster. Flags, environment\n\
          # variables and the configuration file override them.\n\
-         node.id={free}\n\
+         node.id={node_id}\n\
          process.roles=broker\n\
          ottla.cluster.id={}\n\
          controller.quorum.bootstrap.servers={}\n",

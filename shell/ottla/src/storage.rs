@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Parser};
 use ottla_config::BrokerConfig;
 use ottla_env::os::{self, OsEnv};
+use ottla_log::DataDirOptions;
 use ottla_log::data_dir::random_id;
 
 use crate::cli::ServerFlags;
@@ -120,6 +121,16 @@ impl StorageSources {
         let loaded = loading::load(&flags).map_err(|errors| errors.join("\n"))?;
         BrokerConfig::build(loaded.layers)
             .map_err(|errors| errors.iter().map(|error| format!("{error}\n")).collect())
+    }
+}
+
+/// The options with which a directory is compared with those that the node had.
+fn roll_options(config: &BrokerConfig, path: &Path) -> DataDirOptions {
+    DataDirOptions {
+        is_controller: config.is_controller(),
+        is_broker: config.is_broker(),
+        lost_directories: config.ottla.log_dirs_lost.clone(),
+        ..DataDirOptions::new(path)
     }
 }
 

@@ -17,21 +17,9 @@ pub(super) fn identify<E: Env>(
     env: &E,
     options: &DataDirOptions,
 ) -> Result<MetaProperties, OpenError> {
-    let path = options.path.join(META_PROPERTIES);
     let known = read_identity(env.disk(), &options.path)?;
     if let Some(known) = &known {
-        let cluster = options.cluster_id.as_ref().filter(|id| **id != known.cluster_id);
-        if known.node_id != options.node_id || cluster.is_some() {
-            let what = format!(
-                "it belongs to node {} of cluster {}, but this is node {}{}; choose another directory or correct the \
-                 configuration",
-                known.node_id,
-                known.cluster_id,
-                options.node_id,
-                cluster.map_or(String::new(), |id| format!(" of cluster {id}"))
-            );
-            return Err(OpenError::Foreign { path, what });
-        }
+        check_owner(&options.path, known, options)?;
         if known.directory_id.is_some() {
             return Ok(known.clone());
         }
@@ -48,6 +36,28 @@ pub(super) fn identify<E: Env>(
     };
     write_identity(env, &options.path, &identity)?;
     Ok(identity)
+}
+
+/// # Errors
+/// If the directory at `root` belongs to another node or cluster than that of `options`.
+pub(crate) fn check_owner(
+    root: &Path,
+    known: &MetaProperties,
+    options: &DataDirOptions,
+) -> Result<(), OpenError> {
+    let cluster = options.cluster_id.as_ref().filter(|id| **id != known.cluster_id);
+    if known.node_id == options.node_id && cluster.is_none() {
+        return Ok(());
+    }
+    let what = format!(
+        "it belongs to node {} of cluster {}, but this is node {}{}; choose another directory or correct the \
+         configuration",
+        known.node_id,
+        known.cluster_id,
+        options.node_id,
+        cluster.map_or(String::new(), |id| format!(" of cluster {id}"))
+    );
+    Err(OpenError::Foreign { path: root.join(META_PROPERTIES), what })
 }
 
 /// A random id. Like Kafka's ids, its text does not begin with a dash.

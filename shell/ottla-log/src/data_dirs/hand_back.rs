@@ -19,7 +19,7 @@ impl<E: Env> DataDirs<E> {
     /// Those of [`DataDirs::open`], and of the disk. The export can be repeated, and Ottla can still start.
     pub async fn export(env: &E, options: Vec<DataDirOptions>) -> Result<usize, OpenError> {
         let roots: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
-        call_roll(env, &mut options.clone())?;
+        call_roll(env.disk(), &mut options.clone())?;
         let mut own = Vec::new();
         for one in options {
             if handover::is_ottlas(env.disk(), &one.path)? {

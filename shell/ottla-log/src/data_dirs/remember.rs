@@ -11,6 +11,7 @@ use super::last_run::{IntactRun, LastRun, RunStage};
 use super::roll_call::RollCall;
 use super::roster::{Roster, RosterEntry};
 use crate::data_dir::DataDir;
+use crate::loss::confess;
 use crate::options::FlushMode;
 
 impl<E: Env> DataDirs<E> {
@@ -83,6 +84,14 @@ impl<E: Env> DataDirs<E> {
             is_first_apart: self.is_first_apart,
         };
         roster.generation += u64::from(before != Some(&roster));
+        // The new roster hides the loss, and this start may end before the controller has heard of it.
+        if call.missed().any(|member| !roster.has(member.id))
+            && let Err(error) =
+                self.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))
+        {
+            tracing::warn!(%error, "cannot note the loss of a directory; the next start misses it again");
+            return;
+        }
         for dir in self.iter() {
             let found = call.found.iter().find(|found| found.path == dir.path());
             let own = found.and_then(|found| found.roster.as_ref());

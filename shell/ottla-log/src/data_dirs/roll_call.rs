@@ -6,6 +6,7 @@
 //! | a further directory | goes on |
 //! | a directory that cannot be read | goes on without it, unless it has the metadata log |
 //! | a directory is absent or empty, and had no log at the last stop, or only a broker's copy of the metadata | goes on |
+//! | a directory without the metadata log is absent or empty, and the node is no broker | goes on |
 //! | a directory is absent or empty, and `ottla.log.dirs.lost` names it | goes on |
 //! | any other directory is absent or empty | refuses |
 //! | `metadata.log.dir` is not the directory with the metadata log | refuses |
@@ -19,9 +20,10 @@ use ottla_protocol::Uuid;
 use super::last_run::{IntactRun, LastRun};
 use super::roster::{Roster, RosterEntry};
 use crate::checkpoint;
-use crate::data_dir::read_identity;
+use crate::data_dir::{check_owner, read_identity};
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::kafka_dir::{META_PROPERTIES, ROSTER};
 use crate::options::DataDirOptions;
 
@@ -32,15 +34,15 @@ const QUORUM_STATE: &str = "__cluster_metadata-0/quorum-state";
 #[derive(Debug)]
 pub(super) struct RollCall {
     pub(super) found: Vec<FoundDir>,
-    /// The number of further directories, which cannot be read.
-    pub(super) unreadable: usize,
+    /// Further directories, which cannot be read.
+    pub(super) unreadable: Vec<PathBuf>,
 }
 
 /// Facts about one directory.
 #[derive(Debug, Default)]
 pub(super) struct FoundDir {
     pub(super) path: PathBuf,
-    pub(super) is_formatted: bool,
+    pub(super) identity: Option<MetaProperties>,
     pub(super) id: Option<Uuid>,
     pub(super) roster: Option<(Uuid, Roster)>,
     pub(super) run: Option<LastRun>,
@@ -57,10 +59,10 @@ impl FoundDir {
         let identity = read_identity(disk, path)?;
         Ok(FoundDir {
             path: path.to_path_buf(),
-            is_formatted: identity.is_some(),
             roster: Roster::read(disk, path)?,
             run: if identity.is_some() { LastRun::read(disk, path)? } else { None },
-            id: identity.and_then(|identity| identity.directory_id),
+            id: identity.as_ref().and_then(|identity| identity.directory_id),
+            identity,
             has_checkpoint: has(checkpoint::FILE_NAME)?,
             has_quorum_state: has(QUORUM_STATE)?,
         })
@@ -71,7 +73,7 @@ impl FoundDir {
 /// reports them.
 pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
     let look = |path: &&Path| FoundDir::look(disk, path).unwrap_or_default();
-    RollCall { found: paths.iter().map(look).collect(), unreadable: 0 }.metadata_home()
+    RollCall { found: paths.iter().map(look).collect(), unreadable: Vec::new() }.metadata_home()
 }
 
 impl RollCall {
@@ -88,7 +90,7 @@ impl RollCall {
     }
 
     /// The missing directories that may have records.
-    fn missed(&self) -> impl Iterator<Item = &RosterEntry> {
+    pub(super) fn missed(&self) -> impl Iterator<Item = &RosterEntry> {
         let runs = || self.found.iter().filter_map(|dir| dir.run.as_ref());
         let last = runs().max_by_key(|run| run.broker_epoch);
         self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
@@ -103,7 +105,7 @@ impl RollCall {
 
     /// The last run, unless the node may have lost records since.
     pub(super) fn intact_run(&self) -> Option<IntactRun> {
-        if self.unreadable > 0 || self.missed().next().is_some() {
+        if !self.unreadable.is_empty() || self.missed().next().is_some() {
             return None;
         }
         let used = self.found.iter().filter(|dir| dir.has_checkpoint || dir.run.is_some());
@@ -125,14 +127,28 @@ impl RollCall {
         let Some(roster) = self.roster() else { return self.check_first_of_old(options) };
         let first = &roster.members[0];
         let is_copy_only = roster.is_first_apart && !options.is_controller;
+        let is_needed = |member| if member == first { !is_copy_only } else { options.is_broker };
         let needed = self.missed().filter(|member| !options.is_lost(member.id));
-        let needed: Vec<_> = needed.filter(|member| !(is_copy_only && *member == first)).collect();
+        let needed: Vec<_> = needed.filter(|member| is_needed(*member)).collect();
         // A directory that cannot be read is taken for one of the missing ones.
-        let is_explained = needed.len() <= self.unreadable && !needed.contains(&first);
+        let is_explained = needed.len() <= self.unreadable.len() && !needed.contains(&first);
         match needed.first() {
             Some(member) if !is_explained => Err(self.lacks(member, *member == first)),
             _ => Ok(()),
         }
+    }
+
+    /// Makes sure that an empty directory is formatted for the node and the cluster that the others belong to.
+    ///
+    /// # Errors
+    /// If one of them belongs to another node or cluster than `first` names.
+    pub(super) fn settle_owner(&self, first: &mut DataDirOptions) -> Result<(), OpenError> {
+        for dir in &self.found {
+            let Some(known) = &dir.identity else { continue };
+            check_owner(&dir.path, known, first)?;
+            first.cluster_id = Some(known.cluster_id.clone());
+        }
+        Ok(())
     }
 
     fn metadata_home(&self) -> Option<usize> {
@@ -174,8 +190,8 @@ impl RollCall {
     fn check_first_of_old(&self, options: &DataDirOptions) -> Result<(), OpenError> {
         let used = self.found.iter().find(|dir| dir.has_checkpoint);
         let is_given_up = options.lost_directories.iter().any(|lost| lost == "*");
-        match used.filter(|_| !self.found[0].is_formatted && options.is_controller && !is_given_up)
-        {
+        let is_empty = self.found[0].identity.is_none();
+        match used.filter(|_| is_empty && options.is_controller && !is_given_up) {
             Some(used) => {
                 let what = format!(
                     "it is to have the metadata log and is empty, but {} has data of this node. Nothing was changed. \
@@ -193,13 +209,22 @@ impl RollCall {
         let id = member.id;
         let (found, cure) = match self.found.iter().any(|dir| dir.path == member.path) {
             true => ("is empty or is another one", "Mount its disk"),
+            false if self.unreadable.contains(&member.path) => {
+                ("cannot be read", "Repair its disk")
+            }
             false => ("is not in log.dirs or metadata.log.dir", "List it again"),
         };
-        let content = if has_metadata { "the metadata log" } else { "partitions" };
+        let (content, alone) = match has_metadata {
+            true => (
+                "the metadata log",
+                ". The only controller forgets all topics, and sets their logs aside",
+            ),
+            false => ("partitions", ""),
+        };
         let what = format!(
             "this node had {content} in this directory (id {id}), which {found}. Nothing was changed. {cure}. If its \
              data is lost for good, start once with ottla.log.dirs.lost={id}: the node then fetches what other nodes \
-             have, and partitions without another replica begin empty"
+             have, and partitions without another replica begin empty{alone}"
         );
         refusal(&member.path, what)
     }

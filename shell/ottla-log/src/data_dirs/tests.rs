@@ -191,3 +191,56 @@ fn directories_of_different_runs_are_not_intact() {
         assert_eq!(open(&env, &["/a", "/b"], false).intact_run(), None);
     });
 }
+
+/// Goal: the loss of a directory costs the node its claim to all records, also if the start that gave the directory up
+/// has ended before its registration.
+#[test]
+fn a_lost_directory_is_not_forgotten_before_a_registration() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let dirs = open(&env, &["/a", "/b"], false);
+        assert_eq!([create(&dirs, 0), create(&dirs, 1)], [0, 1]);
+        dirs.note_run(5, RunStage::Running);
+        dirs.close().await;
+        for start in 0..2 {
+            let lost = DataDirOptions { lost_directories: vec!["*".into()], ..options("/a") };
+            let dirs = DataDirs::open(&env, vec![lost], false).unwrap();
+            assert_eq!(dirs.intact_run(), None, "start {start}");
+            dirs.close().await;
+        }
+    });
+}
+
+/// Goal: a node that is only a controller needs none of `log.dirs`, which is often on a disk that vanishes.
+#[test]
+fn a_controller_misses_only_its_metadata() {
+    let sim = Sim::new(8);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let start = |folders: [&str; 2]| {
+            let of = |folder| DataDirOptions { is_broker: false, ..options(folder) };
+            DataDirs::open(&env, folders.map(of).into(), true)
+        };
+        start(["/meta", "/first"]).unwrap().close().await;
+        start(["/meta", "/second"]).unwrap().close().await;
+        let error = start(["/empty", "/second"]).err().unwrap().to_string();
+        assert!(error.contains("had the metadata log"), "{error}");
+    });
+}
+
+/// Goal: a start with a wrong `node.id` formats no directory for that id.
+#[test]
+fn a_refused_start_formats_nothing() {
+    let sim = Sim::new(9);
+    let env = sim.node("n");
+    sim.block_on(async {
+        open(&env, &["/meta", "/b"], true).close().await;
+        let start = |node_id| {
+            let of = |folder| DataDirOptions { node_id, is_controller: false, ..options(folder) };
+            DataDirs::open(&env, ["/new", "/b"].map(of).into(), true)
+        };
+        assert!(start(9).is_err());
+        start(1).unwrap().close().await;
+    });
+}

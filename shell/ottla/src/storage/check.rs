@@ -5,12 +5,13 @@ use std::fmt::Write;
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
 use ottla_log::data_dir::read_identity;
+use ottla_log::data_dirs::check_roll;
 use ottla_log::inspect::{self, Inventory};
 
 use crate::exit::Exit;
 use crate::output;
 
-/// Describes each directory. Fails if one lacks something or cannot be read.
+/// Describes each directory. Fails if one lacks something or cannot be read, or if the node had other directories.
 pub(super) fn check(config: &BrokerConfig) -> Exit {
     let mut exit = Exit::Done;
     for root in super::directories(config) {
@@ -27,6 +28,12 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
         }
         let text = found.map_or_else(|problem| format!("{problem}\n"), |found| describe(&found));
         output::print(&format!("{}: {text}", root.display()));
+    }
+    let options =
+        super::directories(config).into_iter().map(|path| super::roll_options(config, path));
+    if let Err(refusal) = check_roll(&OsDisk, options.collect()) {
+        output::print(&format!("A start refuses {refusal}\n"));
+        exit = Exit::Failed;
     }
     exit
 }

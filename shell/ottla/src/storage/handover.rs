@@ -18,13 +18,11 @@ pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), Str
     let node_id = owner(config)?;
     let options = super::directories(config).into_iter().map(|path| DataDirOptions {
         node_id,
-        is_controller: config.is_controller(),
-        lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: true,
         handles_max: HANDLES_MAX,
         aside_retention_ms: config.ottla.aside_retention_ms,
         producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
-        ..DataDirOptions::new(path)
+        ..super::roll_options(config, path)
     });
     let done =
         match DataDirs::export(env, options.collect()).await.map_err(|error| error.to_string())? {

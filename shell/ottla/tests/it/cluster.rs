@@ -316,6 +316,39 @@ fn nodes_that_join_at_once_get_different_ids_and_ports() {
     assert!(cluster.problems().is_empty(), "{:?}", cluster.problems());
 }
 
+/// Goal: `--join` changes nothing in the directory of another node, and a broker that has lost its first directory gets
+/// its id back.
+#[test]
+fn a_formatted_directory_joins_only_with_its_own_id() {
+    let folder = Folder::new();
+    let cluster = Cluster::start(&folder, &["--nodes", "1", "--port", "0"]);
+    let join = |dirs: &str, more: &[&str]| {
+        let mut command = ottla(&folder);
+        command.args(["server", "--join", &cluster.bootstrap, "--listen", "127.0.0.1:0"]);
+        command.args(["--data", dirs]).args(more);
+        command
+    };
+    let stop = |node: Node| {
+        node.signal("TERM");
+        assert_eq!(node.wait().code, Some(0));
+    };
+    for more in [&[][..], &["--set", "node.id=1"], &["--set", "node.id=2"]] {
+        let ended = finish(&mut join("c/node-1", more));
+        assert!(ended.code == Some(1) && ended.err.contains("belongs to node 1"), "{ended:?}");
+        for file in ["joining.properties", "joined.properties"] {
+            assert!(!folder.path().join("c/node-1").join(file).try_exists().unwrap());
+        }
+    }
+    stop(Node::start(&mut join("a,b", &[])));
+    let ended = finish(&mut join("new,b", &[]));
+    assert!(ended.err.contains("add --set node.id=2"), "{ended:?}");
+    stop(Node::start(&mut join(
+        "new,b",
+        &["--set", "node.id=2", "--set", "ottla.log.dirs.lost=*"],
+    )));
+    stop(Node::start(&mut join("new,b", &[])));
+}
+
 /// Lets the quorum change its voters, as `kafka-features.sh upgrade` does.
 fn raise_kraft_version(bootstrap: &str) {
     let address = bootstrap.split(',').next().unwrap().to_owned();

@@ -110,3 +110,37 @@ fn a_backup_of_a_single_node_is_restored() {
     assert_eq!(run(&folder, &node, &["consume", "one", "-e"]).out, "paid\nnext\n");
     assert_eq!(run(&folder, &node, &["cluster", "health"]).out, "healthy\n");
 }
+
+#[test]
+fn a_check_misses_what_a_start_misses() {
+    let folder = two_disks();
+    let check = |dirs| finish(ottla(&folder).args(["storage", "check", "--data", dirs]));
+    assert_eq!(check("b,a").code, Some(0));
+    let ended = check("a");
+    assert!(ended.code == Some(1) && ended.out.contains("List it again"), "{ended:?}");
+}
+
+#[test]
+fn a_single_node_starts_again_after_it_has_lost_its_metadata() {
+    let folder = two_disks();
+    shell(&folder, "rm -r a; touch a");
+    assert!(refusal(&folder, "b,a", &[]).contains("Repair its disk"));
+    shell(&folder, "rm a");
+    let node = Node::start(&mut server(&folder, "a,b", &["--set", "ottla.log.dirs.lost=*"]));
+    let health = run(&folder, &node, &["cluster", "health"]).out;
+    assert!(health.contains("one-0 (not_in_metadata)"), "{health}");
+}
+
+/// Goal: a new leader epoch gives a replica on a missing disk no empty log. Method: `ottla.flush=none` raises the epochs
+/// at each start, and directories of earlier releases do not list each other.
+#[test]
+fn a_replica_on_a_missing_disk_stays_offline_in_a_new_epoch() {
+    let folder = two_disks();
+    shell(&folder, "rm a/ottla.node b/ottla.node; mv b disk");
+    let node = Node::start(&mut server(&folder, "a,b", &["--set", "ottla.flush=none"]));
+    let health = run(&folder, &node, &["cluster", "health"]).out;
+    assert!(health.contains("replicas are in a missing directory"), "{health}");
+    stop(node);
+    shell(&folder, "rm -r b; mv disk b");
+    assert_eq!(read(&folder, "a,b", &[]), ["paid\n"; 2]);
+}

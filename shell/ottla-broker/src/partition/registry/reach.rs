@@ -15,8 +15,8 @@ use crate::partition::office::PartitionKey;
 pub(super) struct Reach {
     /// The node has opened all partitions that existed when it registered.
     is_open: bool,
-    /// Replicas that were not found during the start while a disk was offline. They remain offline until the next
-    /// start.
+    /// Replicas that were not found during the start. While a disk is offline, they remain offline until the next
+    /// start. Otherwise they do until their partition has an election.
     missed: BTreeSet<PartitionKey>,
 }
 
@@ -43,15 +43,20 @@ impl<E: Env> PartitionRegistry<E> {
         }
         let has_log = self.data_dirs.partition(key.0, key.1).is_some();
         let is_elsewhere = self.absent_directory(state).is_some();
+        let mut reach = self.reach.lock();
         if !self.data_dirs.has_offline_dirs() {
             // The only replica on the controller's own node stays the leader in a restart, without an election.
-            let is_old_leader = state.leader == self.office.node_id() && !self.reach.lock().is_open;
-            return is_elsewhere && !has_log && (state.leader < 0 || is_old_leader);
+            let was_missed = reach.missed.remove(&key) || !reach.is_open;
+            let is_absent = is_elsewhere && !has_log;
+            if is_absent && was_missed && state.leader == self.office.node_id() {
+                reach.missed.insert(key);
+                return true;
+            }
+            return is_absent && state.leader < 0;
         }
         if is_elsewhere || has_log {
             return is_elsewhere;
         }
-        let mut reach = self.reach.lock();
         if !reach.is_open {
             reach.missed.insert(key);
         }
