@@ -313,7 +313,13 @@ impl ProducerState {
             true => self.batches.len().saturating_sub(1),
             false => 0,
         };
-        self.batches.iter().skip(skipped).find(same).copied()
+        // A producer retries nothing of a transaction that it has ended. Such a batch comes from another producer, to
+        // which a coordinator that has lost records gave the same epoch. It must not be acknowledged and dropped.
+        let may_be_retried = |known: &BatchMemory| {
+            !batch.is_transactional()
+                || self.transaction_start.is_some_and(|start| start <= known.last_offset)
+        };
+        self.batches.iter().skip(skipped).find(same).copied().filter(may_be_retried)
     }
 
     /// Checks that a batch follows the last one of its epoch. The first batch of an epoch has sequence number 0, also

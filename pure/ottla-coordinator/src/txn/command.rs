@@ -85,6 +85,8 @@ pub struct DueMarkers {
     pub commit: bool,
     pub partitions: TransactionPartitions,
     pub client_version: i16,
+    /// The markers are written, but the shard could not store that. The driver tells it again after a pause.
+    pub is_repeat: bool,
 }
 
 /// A decision of a shard of transactions.

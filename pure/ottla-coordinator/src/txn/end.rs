@@ -128,9 +128,14 @@ pub(crate) fn markers_written(
     step: &mut TransactionStep,
     id: &Str,
     producer: TransactionalProducer,
+    is_before_gap: bool,
 ) {
     let known = step.transactions.get(id);
     if let Some(known) = known.filter(|k| k.state.is_prepared() && k.producer() == producer) {
-        step.update(id, &known.completed(step.now.wall_ms));
+        let mut next = known.completed(step.now.wall_ms);
+        if is_before_gap {
+            next.exhaust_epochs();
+        }
+        step.update(id, &next);
     }
 }

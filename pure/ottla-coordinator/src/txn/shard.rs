@@ -1,6 +1,6 @@
 //! One partition of `__transaction_state` as a machine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::image::MetadataImage;
@@ -28,6 +28,8 @@ use crate::txn::transaction::{Transaction, TransactionState};
 pub struct TransactionShard {
     settings: TransactionSettings,
     transactions: BTreeMap<Str, Transaction>,
+    /// Ids whose last record is a decision, and comes before missing records. Their markers need the stored epoch.
+    decided_before_gap: BTreeSet<Str>,
 }
 
 impl TransactionShard {
@@ -57,7 +59,7 @@ impl CoordinatorMachine for TransactionShard {
     type RecordError = TransactionRecordError;
 
     fn create(settings: TransactionSettings) -> Self {
-        Self { settings, transactions: BTreeMap::new() }
+        Self { settings, transactions: BTreeMap::new(), decided_before_gap: BTreeSet::new() }
     }
 
     fn apply(
@@ -66,15 +68,29 @@ impl CoordinatorMachine for TransactionShard {
         _producer_id: i64,
         record: &CoordinatorRecord,
     ) -> Result<(), TransactionRecordError> {
-        match records::decode(record)? {
-            (id, Some(transaction)) => self.transactions.insert(id, transaction),
-            (id, None) => self.transactions.remove(&id),
+        let (id, transaction) = records::decode(record)?;
+        self.decided_before_gap.remove(&id);
+        match transaction {
+            Some(transaction) => self.transactions.insert(id, transaction),
+            None => self.transactions.remove(&id),
         };
         Ok(())
     }
 
     /// Nothing in this log belongs to a transaction.
     fn end_transaction(&mut self, _producer_id: i64, _commit: bool) {}
+
+    /// The missing records may have given out later epochs. If a new producer got one of them, partitions would take its
+    /// records for retries and drop them. So all epochs count as used, and the next producer gets a new producer id.
+    fn skip_missing(&mut self) {
+        for (id, transaction) in &mut self.transactions {
+            if transaction.state.is_prepared() {
+                self.decided_before_gap.insert(id.clone());
+            } else {
+                transaction.exhaust_epochs();
+            }
+        }
+    }
 
     /// Repeats the markers of decided transactions: the last leader may not have written all of them.
     fn begin(&self, soft: &mut TransactionSoftState, now: Now) -> TransactionDecision {
@@ -142,7 +158,8 @@ impl CoordinatorMachine for TransactionShard {
                 end::end(&mut step, &ending);
             }
             TransactionCommand::MarkersWritten { id, producer } => {
-                end::markers_written(&mut step, &id, producer);
+                let is_before_gap = self.decided_before_gap.contains(&id);
+                end::markers_written(&mut step, &id, producer, is_before_gap);
             }
             TransactionCommand::ListTransactions { token, selection } => {
                 let selected = self
@@ -163,7 +180,7 @@ impl CoordinatorMachine for TransactionShard {
         step.decision
     }
 
-    /// A transaction whose completion was not written gets its markers again, which then complete it.
+    /// A transaction whose completion was not written has its markers already, so only the completion is repeated.
     fn revert(
         &self,
         soft: &mut TransactionSoftState,
@@ -176,7 +193,11 @@ impl CoordinatorMachine for TransactionShard {
             soft.set_replaced_epoch(&id, replaced_epoch);
             soft.timeout_check = timeout_check;
             let prepared = self.transactions.get(&id).filter(|known| known.state.is_prepared());
-            decision.effects.extend(prepared.map(|known| due_markers(&id, known)));
+            decision.effects.extend(prepared.map(|known| DueMarkers {
+                partitions: BTreeMap::new(),
+                is_repeat: true,
+                ..due_markers(&id, known)
+            }));
         }
         decision
     }

@@ -61,6 +61,7 @@ pub(crate) fn due_markers(id: &Str, transaction: &Transaction) -> DueMarkers {
         commit: transaction.state == TransactionState::PrepareCommit,
         partitions: transaction.partitions.clone(),
         client_version: transaction.client_version,
+        is_repeat: false,
     }
 }
 

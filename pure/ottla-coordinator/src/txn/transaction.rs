@@ -120,6 +120,11 @@ impl Transaction {
         is_exhausted(self.producer_epoch)
     }
 
+    /// Fences all producers of this producer id.
+    pub(crate) fn exhaust_epochs(&mut self) {
+        self.producer_epoch = self.producer_epoch.max(EPOCH_MAX - 1);
+    }
+
     /// The state in which the outcome is decided. `epoch` is that of the markers.
     pub(crate) fn prepared(&self, commit: bool, epoch: i16, now_ms: i64) -> Self {
         let start_ms = if self.partitions.is_empty() { now_ms } else { self.start_ms };

@@ -106,6 +106,8 @@ impl TransactionWorld {
             assert_eq!(soft, self.soft, "{command:?}");
             let repeats_markers = matches!(command, TransactionCommand::MarkersWritten { .. });
             assert_eq!(reverted.effects.len(), usize::from(repeats_markers));
+            // The partitions must not get a marker for each failed write.
+            assert!(reverted.effects.iter().all(|due| due.is_repeat && due.partitions.is_empty()));
         }
     }
 
@@ -499,4 +501,29 @@ fn records_are_versioned_like_kafkas() {
     assert_eq!(world.log[0].value.as_ref().unwrap()[..2], [0, 0]);
     assert_eq!(world.add(producer, BUMPS), ErrorCode::None);
     assert_eq!(world.log[1].value.as_ref().unwrap()[..2], [0, 1]);
+}
+
+/// Goal: whichever records are missing at the end of the log, no producer gets an epoch of the old producer id. That
+/// also holds if the next coordinator only finishes the last transaction.
+#[test]
+fn no_epoch_is_given_twice_after_missing_records() {
+    for (version, kept) in [KEEPS, BUMPS].into_iter().flat_map(|v| (1..=4).map(move |k| (v, k))) {
+        let mut world = TransactionWorld::new();
+        let first = world.init(None).unwrap();
+        assert_eq!(world.add(first, version), ErrorCode::None);
+        let marker = world.end(first, true, version).unwrap();
+        world.write_markers();
+        world.log.truncate(kept);
+        world.reload();
+        world.shard.skip_missing();
+        assert!(world.due.iter().all(|due| due.producer == marker && due.commit));
+        world.advance(2 * i64::from(TIMEOUT_MS));
+        world.advance(2 * i64::from(TIMEOUT_MS));
+        world.write_markers();
+        if world.log.len() > kept {
+            world.reload();
+        }
+        assert_eq!(world.add(marker, version), ErrorCode::ProducerFenced, "{version} {kept}");
+        assert_ne!(world.init(None).unwrap().id, first.id, "{version} {kept}");
+    }
 }

@@ -89,7 +89,8 @@ pub(crate) async fn serve<E: Env>(
         Turn::First(..) if !keeps_session => NO_SESSION,
         Turn::First(interests, uses_topic_ids) => {
             let random = || node.env.random_u64();
-            node.sessions.create(interests, uses_topic_ids, now, random)
+            let is_follower = reader.sight() == Sight::All;
+            node.sessions.create(interests, uses_topic_ids, is_follower, now, random)
         }
         Turn::Next(lease) => {
             if !keeps_session {

@@ -5,6 +5,7 @@
 //! - v5+ (KIP-890): the group's partition is added to the transaction here. Earlier clients have added it themselves.
 //! - v6 (KIP-848) names topics by id.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_coordinator::{
@@ -46,20 +47,21 @@ pub(crate) async fn handle<E: Env>(
     let known = named.iter().flatten().filter(|topic| !topic.partitions.is_empty());
     let topics: Vec<OffsetCommitRequestTopic> = known.cloned().collect();
     let outcome = match topics.is_empty() {
-        true => Ok(Vec::new()),
+        true => Ok(BTreeMap::new()),
         false => commit(node, context.version, &request, topics).await,
     };
     let topics = request.topics.iter().zip(&named).map(|(topic, named)| {
+        let existing = named.iter().flat_map(|named| &named.partitions);
+        let existing: BTreeSet<i32> = existing.map(|partition| partition.partition_index).collect();
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let error = match (named, &outcome) {
                 (Err(unknown), _) => *unknown,
-                (Ok(named), _) if !has(named, index) => ErrorCode::UnknownTopicOrPartition,
+                (Ok(_), _) if !existing.contains(&index) => ErrorCode::UnknownTopicOrPartition,
                 (Ok(_), Err(error)) => *error,
                 (Ok(named), Ok(errors)) => {
-                    let found =
-                        errors.iter().find(|(name, at, _)| *name == named.name && *at == index);
-                    found.map_or(ErrorCode::UnknownServerError, |(.., error)| *error)
+                    let found = errors.get(&(named.name.clone(), index));
+                    found.copied().unwrap_or(ErrorCode::UnknownServerError)
                 }
             };
             TxnOffsetCommitResponsePartition {
@@ -76,10 +78,6 @@ pub(crate) async fn handle<E: Env>(
         }
     });
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
-}
-
-fn has(topic: &OffsetCommitRequestTopic, index: i32) -> bool {
-    topic.partitions.iter().any(|partition| partition.partition_index == index)
 }
 
 /// The topic with its name and id, and those of its partitions that exist.
@@ -113,7 +111,7 @@ async fn commit<E: Env>(
     version: i16,
     request: &TxnOffsetCommitRequest,
     topics: Vec<OffsetCommitRequestTopic>,
-) -> Result<Vec<(Str, i32, ErrorCode)>, ErrorCode> {
+) -> Result<BTreeMap<(Str, i32), ErrorCode>, ErrorCode> {
     let group_id = request.group_id.clone();
     if group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
@@ -145,7 +143,7 @@ async fn commit<E: Env>(
                 let name = topic.name;
                 topic.partitions.into_iter().map(move |partition| {
                     let error = ErrorCode::from_code_or_unknown(partition.error_code);
-                    (name.clone(), partition.partition_index, error)
+                    ((name.clone(), partition.partition_index), error)
                 })
             });
             Ok(errors.collect())

@@ -251,6 +251,7 @@ struct SessionSlot {
     session: Option<Box<FetchSession>>,
     size: usize,
     bytes: usize,
+    is_follower: bool,
     created_at: MonoTime,
     used_at: MonoTime,
 }
@@ -308,6 +309,7 @@ impl FetchSessions {
         &self,
         interests: Interests,
         uses_topic_ids: bool,
+        is_follower: bool,
         now: MonoTime,
         random: impl Fn() -> u64,
     ) -> i32 {
@@ -323,14 +325,15 @@ impl FetchSessions {
         });
         let bytes = session.bytes();
         let mut slots = self.slots.lock();
-        if size == 0 || !slots.make_room(size, bytes, now) {
+        if size == 0 || !slots.make_room(size, bytes, is_follower, now) {
             return NO_SESSION;
         }
         let id = slots.free_id(random);
         session.id = id;
         let session = Some(session);
         slots.bytes += bytes;
-        slots.by_id.insert(id, SessionSlot { session, size, bytes, created_at: now, used_at: now });
+        let slot = SessionSlot { session, size, bytes, is_follower, created_at: now, used_at: now };
+        slots.by_id.insert(id, slot);
         id
     }
 
@@ -376,8 +379,9 @@ impl FetchSessions {
 
 impl SessionSlots {
     /// Evicts one session if the cache is full: one that is unused, or an old one that is smaller than the new one. If
-    /// that is not enough, the client's next request evicts the next one.
-    fn make_room(&mut self, size: usize, bytes: usize, now: MonoTime) -> bool {
+    /// that is not enough, the client's next request evicts the next one. As in Kafka, followers come first: they evict
+    /// any consumer's session, and no consumer evicts one that a follower uses.
+    fn make_room(&mut self, size: usize, bytes: usize, is_follower: bool, now: MonoTime) -> bool {
         let has_room = |slots: &Self| {
             slots.by_id.len() < slots.capacity && slots.bytes + bytes <= slots.bytes_max
         };
@@ -386,11 +390,16 @@ impl SessionSlots {
         }
         let unused = self.by_id.iter().min_by_key(|(_, slot)| slot.used_at);
         let unused = unused.filter(|(_, slot)| now.since(slot.used_at) > KEPT_MIN);
+        let consumer = || {
+            let consumers = self.by_id.iter().filter(|(_, slot)| is_follower && !slot.is_follower);
+            consumers.min_by_key(|(id, slot)| (slot.size, **id))
+        };
         let smaller = || {
             let old = self.by_id.iter().filter(|(_, slot)| now.since(slot.created_at) > KEPT_MIN);
+            let old = old.filter(|(_, slot)| is_follower || !slot.is_follower);
             old.min_by_key(|(_, slot)| slot.size).filter(|(_, slot)| slot.size < size)
         };
-        if let Some(id) = unused.or_else(smaller).map(|(id, _)| *id) {
+        if let Some(id) = unused.or_else(consumer).or_else(smaller).map(|(id, _)| *id) {
             self.evict(id);
         }
         has_room(self)

@@ -1,10 +1,11 @@
 //! Transactions in both protocols: commits, aborts, offsets, late requests, and a restart between them.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_env::Env;
+use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::offset_fetch_request::{
@@ -318,4 +319,80 @@ async fn transactions_follow_at_once<E: Env>(place: Place<E>) {
 #[test]
 fn a_transaction_may_begin_right_after_a_commit() {
     everywhere!(transactions_follow_at_once);
+}
+
+/// The first segments of the coordinators' partitions, with their lengths.
+fn internal_segments<E: Env>(place: &Place<E>) -> Vec<(PathBuf, u64)> {
+    let segment = |topic| {
+        let path = place.folder.join(format!("{topic}-0/{:020}.log", 0));
+        let file = place.env.disk().open(&path, &OpenOptions::read_only()).unwrap();
+        (path, file.len().unwrap())
+    };
+    ["__transaction_state", "__consumer_offsets"].map(segment).into()
+}
+
+/// Both coordinators lose their last records: the marker of aborted offsets, and the epochs of later producers.
+async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
+    let settings =
+        [("offsets.topic.num.partitions", "1"), ("transaction.state.log.num.partitions", "1")];
+    let node = place.start(&settings).await;
+    node.create_topic("t", &[]).await;
+    let mut writer = Writer::begin(&node, OLDER).await;
+    writer.commit_offset(1).await;
+    writer.end(true).await;
+    writer.commit_offset(2).await;
+    node.broker.shutdown().await;
+    let kept = internal_segments(&place);
+
+    let node = place.start(&settings).await;
+    let mut writer = Writer::begin(&node, OLDER).await;
+    writer.write("a").await;
+    writer.end(true).await;
+    node.broker.shutdown().await;
+    for (path, length) in kept {
+        let file = place.env.disk().open(&path, &OpenOptions::read_write()).unwrap();
+        file.set_len(length).unwrap();
+    }
+
+    let node = place.start(&settings).await;
+    assert_eq!(committed_offset(&node).await, Some(1));
+    let mut writer = Writer::begin(&node, OLDER).await;
+    writer.write("b").await;
+    writer.end(true).await;
+    assert_eq!(read(&node, 1).await, (vec!["a".into(), "b".into()], 0));
+    node.broker.shutdown().await;
+
+    // The new records come after the gap, so they hold.
+    let node = place.start(&settings).await;
+    let next = Writer::begin(&node, OLDER).await;
+    assert_eq!((next.id, next.epoch), (writer.id, writer.epoch + 1));
+    node.broker.shutdown().await;
+}
+
+#[test]
+fn coordinators_distrust_the_records_before_a_gap() {
+    everywhere!(missing_records_of_coordinators);
+}
+
+/// A coordinator that was restored may give an epoch twice. The second producer begins with the same sequence number.
+async fn an_epoch_is_given_twice<E: Env>(place: Place<E>) {
+    let node = place.start(&[]).await;
+    node.create_topic("t", &[]).await;
+    let mut writer = Writer::begin(&node, OLDER).await;
+    writer.write("a").await;
+    writer.sequence = 0;
+    assert_eq!(writer.produce("a").await, ErrorCode::None, "a retry within the transaction");
+    writer.end(true).await;
+    writer.sequence = 1;
+    writer.write("b").await;
+    writer.sequence = 0;
+    assert_eq!(writer.produce("other").await, ErrorCode::OutOfOrderSequenceNumber);
+    writer.end(true).await;
+    assert_eq!(read(&node, 1).await, (vec!["a".into(), "b".into()], 0));
+    node.broker.shutdown().await;
+}
+
+#[test]
+fn a_batch_is_no_retry_of_an_ended_transaction() {
+    everywhere!(an_epoch_is_given_twice);
 }

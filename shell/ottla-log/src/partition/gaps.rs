@@ -22,6 +22,15 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.gaps(self.id.topic_id, self.id.partition)
     }
 
+    /// The first offset of each gap that missing files have left, accepted ones too, in ascending order.
+    pub fn gap_starts(&self) -> Vec<i64> {
+        let is_gap = |loss: &Loss| loss.id == self.id && loss.stage != LossStage::Vanished;
+        let gaps = self.volume.losses.matching(is_gap);
+        let mut starts: Vec<i64> = gaps.iter().map(|gap| gap.offsets.start).collect();
+        starts.sort_unstable();
+        starts
+    }
+
     /// Ends the losses below the leader's log start: no replica needs these records.
     pub fn forget_missing_below(&self, log_start: i64) {
         self.volume.losses.update(&self.id, 0, |loss| loss.offsets.end > log_start);

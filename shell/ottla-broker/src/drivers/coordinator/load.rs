@@ -1,5 +1,7 @@
-//! Loads a shard from its partition's log. Reads every record; one that cannot be read is an error.
+//! Loads a shard from its partition's log. Reads every record; one that cannot be read is an error. The machine learns
+//! where missing files have left gaps.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -81,6 +83,7 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
     if planted(Plant::LoadedToHighWatermark) {
         offsets.log_end = offsets.high_watermark.max(offsets.log_start);
     }
+    let mut gaps = VecDeque::from(log.gap_starts());
     let mut next = offsets.log_start;
     while next < offsets.log_end {
         let options =
@@ -92,10 +95,11 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
             return Err(LoadError::MissingRecords { offset: next, log_end: offsets.log_end });
         }
         for chunk in whole_batches(slices) {
-            replay(&mut machine, &chunk, next..offsets.log_end)?;
+            replay(&mut machine, &chunk, next..offsets.log_end, &mut gaps)?;
         }
         next = next_offset;
     }
+    skip_gaps(&mut machine, &mut gaps, offsets.log_end);
     Ok(LiveShard::new(world, led, machine, offsets.log_end))
 }
 
@@ -112,13 +116,23 @@ fn replay<M: CoordinatorMachine>(
     machine: &mut M,
     chunk: &Bytes,
     offsets: Range<i64>,
+    gaps: &mut VecDeque<i64>,
 ) -> Result<(), LoadError> {
     for batch in records::batches(chunk) {
         let (header, batch) =
             batch.map_err(|error| LoadError::Batch { offset: offsets.start, error })?;
+        skip_gaps(machine, gaps, header.base_offset);
         replay_batch(machine, &header, &batch, &offsets)?;
     }
     Ok(())
+}
+
+/// Tells the machine of the gaps that begin up to `offset`.
+fn skip_gaps<M: CoordinatorMachine>(machine: &mut M, gaps: &mut VecDeque<i64>, offset: i64) {
+    while gaps.front().is_some_and(|start| *start <= offset) {
+        gaps.pop_front();
+        machine.skip_missing();
+    }
 }
 
 fn replay_batch<M: CoordinatorMachine>(

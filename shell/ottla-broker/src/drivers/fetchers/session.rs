@@ -46,6 +46,8 @@ pub(super) struct FollowerSession {
     epoch: i32,
     /// The partitions that the leader remembers, with the topic's name.
     requested: BTreeMap<PartitionKey, (Str, AskedPartition)>,
+    /// The number of responses without a session.
+    turn: usize,
 }
 
 impl FollowerSession {
@@ -66,7 +68,7 @@ impl FollowerSession {
             let (name, _) = self.requested.remove(&key).expect("the key was just found");
             forget(request, key, name, terms);
         }
-        for (key, one) in due {
+        for (key, one) in self.in_turn(due) {
             let requested = AskedPartition {
                 leader_epoch: one.point.leader_epoch,
                 offset: one.point.offset,
@@ -85,11 +87,22 @@ impl FollowerSession {
         }
     }
 
+    /// Without a session the leader fills its response in the order of the request. So each request begins with another
+    /// partition, or a backlog in the first ones would hold up all others.
+    fn in_turn<'a, K, V>(
+        &self,
+        due: &'a BTreeMap<K, V>,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+        let first = if self.id == NONE { self.turn % due.len().max(1) } else { 0 };
+        due.iter().skip(first).chain(due.iter().take(first))
+    }
+
     /// Updates the session after a successful response with this session id.
     pub(super) fn answered(&mut self, id: i32) {
         if id == NONE {
             // The leader has no room for a session: every request has to list all partitions.
             (self.id, self.epoch) = (NONE, NONE);
+            self.turn = self.turn.wrapping_add(1);
         } else if self.id == NONE {
             (self.id, self.epoch) = (id, 1);
         } else {
@@ -155,4 +168,20 @@ fn forget(
         partitions: vec![index],
         ..ForgottenTopic::default()
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_partition_comes_first_in_turn_without_a_session() {
+        let (mut session, due) =
+            (FollowerSession::default(), BTreeMap::from([(0, ()), (1, ()), (2, ())]));
+        for expected in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {
+            let order: Vec<i32> = session.in_turn(&due).map(|(key, ())| *key).collect();
+            assert_eq!(order, expected);
+            session.answered(NONE);
+        }
+    }
 }

@@ -93,7 +93,10 @@ impl<E: Env> MarkerDriver<E> {
     /// Writes the markers of one transaction, and tells its shard. Gives up when this node is not its coordinator.
     async fn finish(&self, next: MarkersToWrite<E>) {
         let CommittedEffect { live, effect } = next;
-        let DueMarkers { id, producer, commit, partitions, client_version } = effect;
+        let DueMarkers { id, producer, commit, partitions, client_version, is_repeat } = effect;
+        if is_repeat {
+            self.handles.env.sleep(RETRY_PAUSE_MAX).await;
+        }
         let end = TransactionEnd {
             producer,
             commit,
@@ -107,7 +110,7 @@ impl<E: Env> MarkerDriver<E> {
         if together::all(writes).await.contains(&false) {
             return;
         }
-        // Until then the shard could not note that the markers are written, and would order them again.
+        // Until then the shard could not note that the markers are written.
         while self.is_in_charge(&live) && !live.has_enough_in_sync() {
             self.handles.env.sleep(RETRY_PAUSE_MAX).await;
         }

@@ -39,8 +39,12 @@ fn request(id: i32, epoch: i32) -> SessionRequest {
 }
 
 fn create(sessions: &Arc<FetchSessions>, size: i32, now: MonoTime) -> i32 {
+    create_for(sessions, size, false, now)
+}
+
+fn create_for(sessions: &Arc<FetchSessions>, size: i32, is_follower: bool, now: MonoTime) -> i32 {
     let counter = std::cell::Cell::new(sessions.len() as u64 * 7);
-    sessions.create(interests(0..size), false, now, || {
+    sessions.create(interests(0..size), false, is_follower, now, || {
         counter.set(counter.get() + 1);
         counter.get()
     })
@@ -97,6 +101,20 @@ fn the_cache_is_bounded() {
     assert_ne!(create(&sessions, 6, later), NO_SESSION, "the smaller old session is evicted");
     assert_eq!(sessions.len(), 2);
     assert!(sessions.turn(request(first, 2), later).is_err());
+}
+
+/// Goal: consumers that fill the cache neither keep a follower out, nor evict it.
+#[test]
+fn followers_come_before_consumers() {
+    let sessions = FetchSessions::new(1);
+    create(&sessions, 5, START);
+    let follower = create_for(&sessions, 1, true, START);
+    assert_ne!(follower, NO_SESSION);
+    assert_eq!(create_for(&sessions, 1, true, START), NO_SESSION);
+    let later = START + Duration::from_secs(121);
+    drop(sessions.turn(request(follower, 1), later).unwrap());
+    assert_eq!(create(&sessions, 9, later), NO_SESSION);
+    assert!(sessions.turn(request(follower, 2), later).is_ok());
 }
 
 /// Goal: a client can close its session, or replace it by a new one, even while it is in use.
