@@ -205,10 +205,11 @@ impl<E: Env> Flusher<E> {
         let is_urgent = can_help && (self.must_retry || wal.take_was_busy());
         let now = self.volume.env.now();
         let age = now.since(self.last_pass);
-        // Deletions free space only once they are in segments, so a short disk flushes them early.
-        let age_max_ms = if self.space.is_short() { SHORT_FLUSH_MS } else { options.flush_age_ms };
-        let is_old = age >= Duration::from_millis(age_max_ms.min(options.flush_age_ms));
+        // Deletions free space only in a flush, so it comes early on a short disk, and for the folder of a deleted log.
         let has_deleted = !self.volume.deleted_folders.lock().is_empty();
+        let is_early = self.space.is_short() || has_deleted;
+        let age_max_ms = if is_early { SHORT_FLUSH_MS } else { options.flush_age_ms };
+        let is_old = age >= Duration::from_millis(age_max_ms.min(options.flush_age_ms));
         let is_cleaner_due =
             self.volume.cleaner.is_waiting.load(Ordering::Acquire) && now >= self.cleaner_turn;
         if (is_old || is_cleaner_due) && self.volume.awaits_checkpoint.load(Ordering::Acquire) {

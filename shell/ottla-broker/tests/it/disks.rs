@@ -222,7 +222,7 @@ fn a_follower_that_missed_a_tombstone_revives_no_key() {
         };
         let has_alice = |bytes| {
             batches(&bytes).map(Result::unwrap).any(|(header, bytes)| {
-                let mut all = records(&header, &bytes, 1 << 20).unwrap().into_iter();
+                let mut all = records(&header, &bytes, 1 << 20).unwrap();
                 all.any(|record| record.unwrap().key.as_deref() == Some(b"alice"))
             })
         };
