@@ -52,18 +52,21 @@ pub enum AsideReason {
     Truncated,
     /// The folder belongs to no log of the directory, and taking it in is not safe.
     UnknownFolder,
+    /// The log's folder had these records behind the log's end, or where no segment fits.
+    UnknownSegments,
     /// Apache Kafka or a person gave the folder its name. The node never removes it.
     Unexplained,
 }
 
 impl AsideReason {
-    const ALL: [AsideReason; 7] = [
+    const ALL: [AsideReason; 8] = [
         Self::NotInMetadata,
         Self::NotAssigned,
         Self::NameTaken,
         Self::Duplicate,
         Self::Truncated,
         Self::UnknownFolder,
+        Self::UnknownSegments,
         Self::Unexplained,
     ];
 
@@ -76,6 +79,7 @@ impl AsideReason {
             Self::Duplicate => "duplicate",
             Self::Truncated => "truncated",
             Self::UnknownFolder => "unknown_folder",
+            Self::UnknownSegments => "unknown_segments",
             Self::Unexplained => "unexplained",
         }
     }
@@ -90,6 +94,7 @@ impl fmt::Display for AsideReason {
             Self::Duplicate => "the partition also exists in another directory",
             Self::Truncated => "the replica cut off these committed records to follow its leader",
             Self::UnknownFolder => "its folder belongs to no log of the directory",
+            Self::UnknownSegments => "the log's folder had segments that do not fit into the log",
             Self::Unexplained => "Apache Kafka or a person marked it as stray",
         })
     }

@@ -237,12 +237,21 @@ impl<E: Env> DataDirs<E> {
     /// directories.
     ///
     /// # Errors
-    /// Those of [`DataDir::create_partition`].
+    /// Those of [`DataDir::create_partition`]. Also if the log lacks records whose loss is not accepted.
     pub fn begin_copy(
         &self,
         of: &PartitionLog<E>,
         directory: Uuid,
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
+        if of.awaits_records() {
+            let message = format!(
+                "{} cannot move to another directory while it lacks records; wait until it has fetched them, put the \
+                 files back, or run `ottla storage accept`",
+                of.id()
+            );
+            tracing::warn!("{message}");
+            return Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message });
+        }
         let _placing = self.preferred_dirs.lock();
         self.drop_copies(of.id(), |dir| dir.directory_id() != directory)?;
         let dir = self.of_partitions().find(|dir| dir.directory_id() == directory);

@@ -175,6 +175,11 @@ impl Losses {
         self.inner.lock().by_log.contains_key(&(id.topic_id, id.partition))
     }
 
+    /// The losses of a log.
+    pub(crate) fn of(&self, id: &TopicIdPartition) -> Vec<Loss> {
+        self.inner.lock().by_log.get(&(id.topic_id, id.partition)).cloned().unwrap_or_default()
+    }
+
     /// The losses for which `is_wanted` returns true.
     pub(crate) fn matching(&self, is_wanted: impl Fn(&Loss) -> bool) -> Vec<Loss> {
         self.inner

@@ -22,6 +22,7 @@ mod role;
 mod scan;
 mod state;
 mod store;
+mod surplus;
 mod take_in;
 mod truncate;
 mod view;

@@ -14,7 +14,7 @@ use crate::aside::Shelf;
 use crate::error::{DiskError, SYNC};
 use crate::handles::Handles;
 use crate::ledger::Ledger;
-use crate::loss::Losses;
+use crate::loss::{Loss, Losses};
 use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::owner::FolderOwner;
 use crate::unsynced::SyncWork;
@@ -72,6 +72,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) losses: Losses,
     /// Numbers of the logs that this start has made from unknown folders.
     pub(crate) taken_in: Mutex<Vec<u64>>,
+    /// The gaps that the logs had before this start.
+    pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
 }
 
 impl<E: Env> Volume<E> {
@@ -98,6 +100,7 @@ impl<E: Env> Volume<E> {
             shelf: Shelf::default(),
             losses: Losses::default(),
             taken_in: Mutex::default(),
+            earlier_gaps: Mutex::default(),
         }
     }
 

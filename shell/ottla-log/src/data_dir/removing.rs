@@ -76,6 +76,13 @@ impl<E: Env> DataDir<E> {
             .collect()
     }
 
+    /// The gaps that a log had before this start, except the accepted ones.
+    pub(crate) fn earlier_gaps(&self, id: &TopicIdPartition) -> Vec<Range<i64>> {
+        let earlier = self.inner.volume.earlier_gaps.lock();
+        let own = earlier.iter().filter(|loss| loss.id == *id && loss.stage == LossStage::Gap);
+        own.map(|loss| loss.offsets.clone()).collect()
+    }
+
     /// Records gaps that a log has brought from another directory.
     pub(crate) fn note_gaps(&self, id: &TopicIdPartition, gaps: Vec<Range<i64>>) {
         for offsets in gaps {

@@ -9,7 +9,7 @@ use ottla_env::Env;
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::ledger::RemovalReason;
-use crate::loss::without;
+use crate::loss::{merged, without};
 use crate::options::{AppendOptions, ReadOptions};
 use crate::partition::PartitionLog;
 use crate::validate::BatchOrigin;
@@ -31,10 +31,12 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                 old.missing().filter(|lost| lost.end <= had.log_start && lost.start < has.log_end);
             let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
                 Some(lost) => {
-                    to.note_gaps(
-                        id,
-                        without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end))),
-                    );
+                    let mut gaps =
+                        without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end)));
+                    let inner =
+                        from.earlier_gaps(id).into_iter().filter(|gap| gap.start > has.log_start);
+                    gaps.extend(inner);
+                    to.note_gaps(id, merged(gaps));
                     if has.log_end >= had.log_end {
                         from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
                             .map(drop)
@@ -42,7 +44,6 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                         // The copies of its records are not durable yet.
                         from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
                     }
-                    .inspect(|()| old.forget_missing_below(i64::MAX))
                 }
                 None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
             };

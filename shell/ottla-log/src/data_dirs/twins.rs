@@ -9,7 +9,7 @@ use crate::data_dir::DataDir;
 use crate::fault::OpenError;
 use crate::ledger::RemovalReason;
 use crate::loss::confess;
-use crate::options::TopicIdPartition;
+use crate::options::{Offsets, TopicIdPartition};
 use crate::partition::PartitionLog;
 
 /// Finishes moves that a crash interrupted: deletes logs that a copy has replaced. A copy without an original is set
@@ -18,11 +18,14 @@ pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) 
     // A node with one directory has no moves to finish.
     for dir in dirs.iter().filter(|_| dirs.len() > 1) {
         for partition in dir.partitions() {
-            let log_end = partition.offsets().log_end;
-            // The other log replaced this one only after it had all of its records.
+            let Offsets { log_start, log_end, .. } = partition.offsets();
+            let epoch = partition.epoch_of_last_record().filter(|_| log_start < log_end);
+            // The other log replaced this one only after it had all of its records. With an earlier epoch, it is from
+            // a disk that was given up.
             let took_over = |(_, other): (_, Arc<PartitionLog<E>>)| {
                 other.copying().follows(partition.copying())
                     && other.offsets().log_end >= log_end
+                    && other.epoch_of_last_record() >= epoch
                     && other.missing().is_none()
             };
             if logs_of(dirs, partition.id()).any(took_over) {
@@ -30,12 +33,19 @@ pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) 
             }
         }
     }
-    for dir in dirs.iter().filter(|_| !has_offline_dirs) {
-        for copy in dir.copies().iter().filter(|copy| logs_of(dirs, copy.id()).next().is_none()) {
+    for dir in dirs {
+        for copy in dir.copies() {
             let id = copy.id();
-            if let Err(error) = dir.set_aside(id.topic_id, id.partition, AsideReason::UnknownFolder)
-            {
-                tracing::warn!(partition = %id, %error, "cannot set aside the copy of a log that is gone; the next start retries it");
+            let why = match logs_of(dirs, id).next() {
+                None if !has_offline_dirs => AsideReason::UnknownFolder,
+                // The move ends, because the new replica would have a gap that nobody knows of.
+                Some((_, original)) if original.awaits_records() || copy.has_losses() => {
+                    AsideReason::Duplicate
+                }
+                _ => continue,
+            };
+            if let Err(error) = dir.set_aside(id.topic_id, id.partition, why) {
+                tracing::warn!(partition = %id, %error, "cannot set aside the copy of a log; the next start retries it");
             }
         }
     }

@@ -94,7 +94,12 @@ impl<E: Env> PartitionLog<E> {
         (note, tail, state.file_work.has_folder)
     }
 
-    fn aside_log(&self, reason: AsideReason, offsets: Range<i64>, bytes: u64) -> AsideLog {
+    pub(super) fn aside_log(
+        &self,
+        reason: AsideReason,
+        offsets: Range<i64>,
+        bytes: u64,
+    ) -> AsideLog {
         let (env, id) = (&self.volume.env, &self.id);
         AsideLog {
             topic: id.topic.to_string(),
@@ -114,7 +119,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Calls `fill` with a new folder, which it must rename. Until then the folder's name tells a start to remove it.
-    fn in_new_folder<T>(
+    pub(super) fn in_new_folder<T>(
         &self,
         fill: impl FnOnce(&Path) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
@@ -136,7 +141,7 @@ impl<E: Env> PartitionLog<E> {
         filled
     }
 
-    fn sync_root(&self) -> Result<(), DiskError> {
+    pub(super) fn sync_root(&self) -> Result<(), DiskError> {
         let root = self.volume.path();
         self.volume.env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
     }

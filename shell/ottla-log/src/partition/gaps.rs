@@ -36,13 +36,23 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.update(&self.id, 0, |loss| loss.offsets.end > log_start);
     }
 
-    /// The log leads, so its gaps are those of the partition.
+    /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
+    pub(crate) fn awaits_records(&self) -> bool {
+        self.volume.losses.of(&self.id).iter().any(|loss| loss.stage != LossStage::Accepted)
+    }
+
+    /// Whether the log has any loss, also an accepted one.
+    pub(crate) fn has_losses(&self) -> bool {
+        self.volume.losses.concern(&self.id)
+    }
+
+    /// The log leads, so its gaps are those of the partition. Offsets that it has not fetched anew get other records.
     pub(super) fn serve_gaps(&self) {
         self.volume.losses.update(&self.id, 0, |loss| {
-            if matches!(loss.stage, LossStage::Gap | LossStage::Fetching) {
+            if loss.stage == LossStage::Gap {
                 loss.stage = LossStage::Served;
             }
-            true
+            loss.stage != LossStage::Fetching
         });
     }
 

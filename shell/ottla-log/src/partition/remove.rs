@@ -63,7 +63,7 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         super::truncate::check_exists(&state)?;
         let lsn = self.stage_end(&mut state)?;
-        self.end(&mut state, lsn, why == RemovalReason::Moved);
+        self.end(&mut state, lsn);
         self.note_removed(state.offsets.log_start..state.offsets.log_end, why);
         if state.file_work.has_folder {
             self.volume.deleted_folders.lock().push(self.deleted_folder(lsn));
@@ -75,7 +75,7 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn end_aside(self: &Arc<Self>) -> u64 {
         let mut state = self.state.lock();
         let lsn = self.stage_end(&mut state).ok();
-        self.end(&mut state, lsn.unwrap_or(0), false);
+        self.end(&mut state, lsn.unwrap_or(0));
         state.file_work.has_folder = false;
         lsn.unwrap_or(u64::MAX)
     }
@@ -96,10 +96,9 @@ impl<E: Env> PartitionLog<E> {
         Ok(self.stage(state, &head, EntryPayload::new(name.len(), fill), Urgency::MustGo)?.lsn)
     }
 
-    /// A log that has moved passes its gaps on, so its losses stay.
-    fn end(&self, state: &mut LogState, lsn: u64, has_moved: bool) {
+    fn end(&self, state: &mut LogState, lsn: u64) {
         state.deleted = true;
         state.tail.clear();
-        self.volume.losses.update(&self.id, lsn, |_| has_moved);
+        self.volume.losses.update(&self.id, lsn, |_| false);
     }
 }

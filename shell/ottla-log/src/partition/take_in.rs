@@ -14,6 +14,7 @@ use crate::error::{Corruption, DiskError};
 use crate::index::{FileView, ReadAt};
 use crate::lazy::Lazy;
 use crate::producers::end_marker;
+use crate::segment::names::{self, SegmentFileKind};
 use crate::segment::{HeaderWalk, scan};
 use crate::unsynced::Unsynced;
 
@@ -87,8 +88,13 @@ impl<E: Env> PartitionLog<E> {
             Some(last) => length(last.base_offset)?.is_some_and(|length| length > last.size),
             None => false,
         };
-        let has_next =
-            last.is_none_or(|last| last.base_offset < log_end) && length(log_end)?.is_some();
+        // Files behind a gap go too. After an orderly stop, a start would take them for the operator's.
+        let folder = self.folder();
+        let entries =
+            self.volume.env.disk().read_dir(&folder).map_err(DiskError::at("list", &folder))?;
+        let from = last.map_or(log_end, |last| last.base_offset.saturating_add(1));
+        let mut files = entries.iter().filter_map(|entry| names::parse(&entry.name));
+        let has_next = files.any(|(base, kind, _)| kind == SegmentFileKind::Log && base >= from);
         if is_longer {
             self.note_removed(log_end..log_end, crate::ledger::RemovalReason::TornTail);
         }

@@ -92,7 +92,7 @@ pub(crate) fn apply<E: Env>(
     let follows_crash = case != RecoveryCase::Clean;
     let mut mending =
         Mending { volume, registry, readers, findings, follows_crash, taken_in: Vec::new() };
-    mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;
+    let losses = mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;
     let Mending { findings, taken_in, .. } = mending;
     if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {
         replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();
@@ -102,6 +102,7 @@ pub(crate) fn apply<E: Env>(
     for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
         log.owner().write(disk, &log.folder())?;
     }
+    losses.map_or(Ok(()), |losses| crate::loss::write(disk, root, &losses))?;
     *volume.taken_in.lock() = taken_in;
     volume.is_recovering.store(false, Ordering::Release);
     begin_session(volume, begin)?;

@@ -3,6 +3,7 @@
 //!
 //! A log that fits costs one listing, one small read and one stat(2). A log without a folder costs nothing.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
+use ottla_protocol::records::BATCH_HEADER_SIZE;
 
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::error::{Corruption, DiskError};
@@ -20,7 +22,7 @@ use crate::owner::FolderOwner;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::survey::{SegmentChanges, Survey};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
-use crate::segment::scan;
+use crate::segment::{HeaderWalk, scan};
 
 /// The differences between a checkpoint and the files.
 #[derive(Debug, Default)]
@@ -29,6 +31,10 @@ pub(crate) struct Findings {
     pub(crate) gaps: BTreeMap<u64, Vec<Range<i64>>>,
     /// The losses of the last session that are no gaps.
     pub(crate) fetching: Vec<Loss>,
+    /// The gaps of the last session. Files may have filled them since.
+    pub(crate) earlier: Vec<Loss>,
+    /// Numbers of the logs whose folders may have records that the log does not list.
+    pub(crate) with_surplus: Vec<u64>,
     /// The checkpoint's file does not describe the segments.
     pub(crate) differs: bool,
     /// Segments without fitting indexes: the log's number and the base offset.
@@ -67,11 +73,15 @@ pub(crate) fn compare<D: Disk>(
             changes: changes.unwrap_or(&unchanged),
             looks_at_all: changes.is_some() || !gaps.is_empty(),
             files: Vec::new(),
+            is_longer: Cell::new(false),
             gaps,
         };
         log.compare(record, directory, &mut findings)?;
         if let Some(gap) = log.gaps.first().filter(|_| record.id.topic_id == Uuid::ONE) {
             return Err(metadata_lost(log.folder, gap));
+        }
+        if log.may_have_surplus(record) {
+            findings.with_surplus.push(record.number);
         }
         if !log.gaps.is_empty() {
             findings.gaps.insert(record.number, log.gaps);
@@ -94,7 +104,9 @@ impl Findings {
             if loss.stage == LossStage::Fetching || cut <= loss.offsets.start {
                 self.fetching.push(Loss { stage: LossStage::Fetching, ..(*loss).clone() });
             } else {
-                gaps.push(loss.offsets.start..loss.offsets.end.min(cut));
+                let offsets = loss.offsets.start..loss.offsets.end.min(cut);
+                self.earlier.push(Loss { offsets: offsets.clone(), ..(*loss).clone() });
+                gaps.push(offsets);
             }
         }
         merged(gaps)
@@ -109,6 +121,8 @@ struct ComparedLog<'a, D> {
     looks_at_all: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
+    /// A file is longer than the checkpoint says.
+    is_longer: Cell<bool>,
     gaps: Vec<Range<i64>>,
 }
 
@@ -147,6 +161,14 @@ impl<D: Disk> ComparedLog<'_, D> {
             (record.has_folder, record.index_saved, findings.differs) = (has_folder, false, true);
         }
         Ok(())
+    }
+
+    /// Whether a file may have records that the log does not list.
+    fn may_have_surplus(&self, record: &PartitionRecord) -> bool {
+        let filled = record.segments.iter().rfind(|one| one.size > 0);
+        let last_file = self.files.iter().rfind(|file| file.1 == SegmentFileKind::Log);
+        let has_later = last_file.map(|file| file.0) > filled.map(|one| one.base_offset);
+        has_later || self.is_longer.get() || !self.gaps.is_empty()
     }
 
     /// Lists the folder. Returns whether it exists and is the log's.
@@ -193,19 +215,42 @@ impl<D: Disk> ComparedLog<'_, D> {
         if segment.size == 0 || end <= self.changes.start || cut <= segment.base_offset {
             return Ok(true);
         }
-        let is_swap =
-            segment.is_swap && self.has(segment.base_offset, SegmentFileKind::Log, FileStage::Swap);
-        let stage = if is_swap { FileStage::Swap } else { FileStage::Live };
-        if !self.has(segment.base_offset, SegmentFileKind::Log, stage) {
-            return Ok(false);
-        }
+        let Some(path) = self.path_of(segment) else { return Ok(false) };
         if cut < end || !(is_last || self.looks_at_all) {
             return Ok(true);
         }
-        let path =
-            self.folder.join(names::staged(segment.base_offset, SegmentFileKind::Log, stage));
         let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
+        self.is_longer.set(self.is_longer.get() || length > segment.size);
         Ok(length == segment.size || is_last && length > segment.size)
+    }
+
+    /// `None` if the segment's file is missing.
+    fn path_of(&self, segment: &SegmentRecord) -> Option<PathBuf> {
+        let (base_offset, kind) = (segment.base_offset, SegmentFileKind::Log);
+        let is_swap = segment.is_swap && self.has(base_offset, kind, FileStage::Swap);
+        let stage = if is_swap { FileStage::Swap } else { FileStage::Live };
+        self.has(base_offset, kind, stage)
+            .then(|| self.folder.join(names::staged(base_offset, kind, stage)))
+    }
+
+    /// Whether a segment has a batch at or behind `offset`. The cleaner joins the segments on both sides of a gap.
+    fn reaches(&self, segment: &SegmentRecord, offset: i64) -> Result<bool, DiskError> {
+        let Some(path) = self.path_of(segment) else { return Ok(false) };
+        let walked = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
+            let source = FileView { file: &file, size: segment.size.min(file.len()?) };
+            let mut walk = HeaderWalk::new(&source, 0);
+            while let Some((_, header)) = walk.next_batch()? {
+                if header.last_offset() >= offset {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        match walked {
+            // Readers report the damage.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
+            walked => walked.map_err(DiskError::at("read", &path)),
+        }
     }
 
     /// Lists the segments that are there, and notes the offsets that none of them has.
@@ -214,17 +259,15 @@ impl<D: Disk> ComparedLog<'_, D> {
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
         for (at, segment) in record.segments.iter().enumerate() {
             // The empty batch at the end of a gap is read again, because the missing file may be back.
-            let is_in_gap = self.gaps.iter().any(|gap| gap.end - 1 == segment.base_offset);
+            let is_in_gap = segment.size <= BATCH_HEADER_SIZE as u64
+                && self.gaps.iter().any(|gap| gap.end - 1 == segment.base_offset);
             let is_useful = segment.size > 0 || at + 1 < record.segments.len();
             if has_folder && !is_in_gap && self.fits(record, at)? {
                 segments.push(*segment);
-                let next_gap = self
-                    .gaps
-                    .iter()
-                    .map(|gap| gap.start)
-                    .find(|start| *start > segment.base_offset);
-                let end = end_of(record, at).min(next_gap.unwrap_or(i64::MAX));
-                present.extend(is_useful.then_some(segment.base_offset..end));
+                // A cleaned segment may go on behind a gap.
+                let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
+                let offsets = is_useful.then_some(segment.base_offset..end_of(record, at));
+                present.extend(without(offsets.as_slice(), &self.gaps[later..]));
             }
         }
         let first = record.segments.first().map_or(record.log_end, |first| first.base_offset);
@@ -255,7 +298,7 @@ impl<D: Disk> ComparedLog<'_, D> {
             .files
             .iter()
             .filter(|file| (file.1, file.2) == (SegmentFileKind::Log, FileStage::Live));
-        let mut producers = Producers::new();
+        let (mut producers, mut last_read) = (Producers::new(), None);
         for base_offset in logs.map(|file| file.0).filter(|base| *base < record.log_end) {
             let at = segments.partition_point(|one| one.base_offset < base_offset);
             let limit = segments.get(at).map_or(record.log_end, |next| next.base_offset);
@@ -267,6 +310,10 @@ impl<D: Disk> ComparedLog<'_, D> {
             {
                 continue;
             }
+            let before = segments[..at].last().filter(|one| Some(one.base_offset) != last_read);
+            if before.map_or(Ok(false), |before| self.reaches(before, base_offset))? {
+                continue;
+            }
             let (found, end) =
                 self.read(base_offset..limit, &mut producers, &mut record.aborted)?;
             let is_same =
@@ -274,6 +321,7 @@ impl<D: Disk> ComparedLog<'_, D> {
             if found.size > 0 {
                 segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
                 present.push(base_offset..end);
+                last_read = Some(base_offset);
             }
         }
         Ok(())

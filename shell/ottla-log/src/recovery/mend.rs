@@ -44,13 +44,14 @@ type ReadFolder<D> = fn(&D, &Path, &DirName) -> Result<Option<PartitionRecord>, 
 type Log<E> = Arc<PartitionLog<E>>;
 
 impl<E: Env> Mending<'_, E> {
-    /// `entries` are the names in the directory, and `known` the losses in its file.
+    /// `entries` are the names in the directory, and `known` the losses in its file. Returns the losses if the file must
+    /// get them once the new checkpoint is durable.
     pub(super) fn run(
         &mut self,
         entries: &[Entry],
         known: &[Loss],
         has_lost_groups: bool,
-    ) -> Result<(), OpenError> {
+    ) -> Result<Option<Vec<Loss>>, OpenError> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let unknown = self.unknown_folders(entries)?;
         let key = |loss: &Loss| {
@@ -75,13 +76,25 @@ impl<E: Env> Mending<'_, E> {
             }
         }
         let losses = self.losses(known)?;
-        if losses != known {
-            loss::write(disk, root, &losses)?;
+        // Until a checkpoint lists the files that are back, only their gaps make a start read them.
+        let new: BTreeSet<_> = losses.iter().map(key).collect();
+        let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
+        let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
+        if recorded != known {
+            loss::write(disk, root, &recorded)?;
         }
+        let later = (recorded != losses).then(|| losses.clone());
         for loss in losses.iter().filter(|loss| loss.stage != LossStage::Accepted) {
             tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
         }
         self.volume.losses.fill(losses);
+        *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
+        for log in
+            self.findings.with_surplus.iter().filter_map(|number| self.registry.by_number(*number))
+        {
+            let gaps = self.findings.gaps.get(&log.number());
+            log.set_surplus_aside(gaps.map_or(&[], Vec::as_slice), self.follows_crash)?;
+        }
         for (number, base_offset) in &self.findings.unindexed {
             if let Some(log) =
                 self.registry.by_number(*number).filter(|log| log.is_sealed(*base_offset))
@@ -89,7 +102,7 @@ impl<E: Env> Mending<'_, E> {
                 (self.readers.reindex)(disk, &log.folder(), *base_offset)?;
             }
         }
-        Ok(())
+        Ok(later)
     }
 
     fn losses(&self, known: &[Loss]) -> Result<Vec<Loss>, OpenError> {

@@ -1,6 +1,7 @@
 //! Goal: after an operator has removed, moved or put back files of a stopped node, a start serves what is there, says what
 //! is missing, gives no offset twice, and deletes nothing.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,7 +43,9 @@ fn options() -> Vec<DataDirOptions> {
 
 impl Node {
     fn start(disk: &SimDisk) -> Node {
-        let (sim, disk) = (Sim::new(1), disk.clone());
+        // A start must not draw the name of a folder that an earlier one has set aside.
+        let seed = disk.read_dir(Path::new("/a")).map_or(1, |entries| entries.len() as u64);
+        let (sim, disk) = (Sim::new(seed), disk.clone());
         let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options(), false).unwrap();
         Node { sim, disk, dirs }
     }
@@ -175,7 +178,18 @@ fn files_that_are_put_back_end_their_loss() {
         node.write(12..12 + writes);
         let disk = node.stop(Stop::InOrder);
         copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
-        let node = Node::start(&Node::start(&disk).stop(Stop::Killed));
+        let recording = disk.record();
+        let node = Node::start(&disk);
+        for effects in 0..recording.len() {
+            let again = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+            let found = (numbers(&again.log()), again.lost(), again.dirs.aside());
+            assert_eq!(
+                found,
+                (all_but(12 + writes, &[]), vec![], vec![]),
+                "{removed:?}, effect {effects}"
+            );
+        }
+        let node = Node::start(&node.stop(Stop::Killed));
         assert_eq!(
             (numbers(&node.log()), node.lost()),
             (all_but(12 + writes, &[]), vec![]),
@@ -335,4 +349,121 @@ fn a_start_leaves_the_folder_of_a_newer_log_alone() {
     assert_eq!(checkpoint(&node.disk), listed);
     let node = Node::start(&node.stop(Stop::Killed));
     assert_eq!((numbers(&node.log()), node.lost()), (all_but(10, &[]), vec![]));
+}
+
+/// The checkpoint ends at 13, within the segment 12.
+#[test]
+fn segments_behind_the_log_end_are_set_aside() {
+    let node = Node::filled();
+    node.write(12..13);
+    let disk = node.stop(Stop::InOrder);
+    let newer = Node::start(&disk.after(&LossPlan::kill()));
+    newer.write(13..20);
+    copy_folder((&newer.stop(Stop::InOrder), "/a/t-0"), (&disk, "/a/t-0"));
+    let recording = disk.record();
+    let node = Node::start(&disk);
+    for effects in 0..=recording.len() {
+        let again = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+        again.write(13..14);
+        let again = Node::start(&again.stop(Stop::InOrder));
+        let aside: BTreeSet<u8> =
+            again.dirs.aside().iter().flat_map(|log| numbers_aside(&again.disk, log)).collect();
+        assert_eq!(
+            (numbers(&again.log()), aside),
+            (all_but(14, &[]), (13..20).collect()),
+            "effect {effects}"
+        );
+    }
+    let aside = Node::start(&node.stop(Stop::InOrder)).dirs.aside();
+    assert_eq!(
+        aside.iter().map(|log| log.reason).collect::<Vec<_>>(),
+        [AsideReason::UnknownSegments]
+    );
+}
+
+/// Goal: the gap keeps its size, and a file that comes back hides no record of the cleaned segment around it.
+#[test]
+fn the_cleaner_may_join_the_segments_around_a_gap() {
+    let node = Node::start(&SimDisk::new(1));
+    let (dir, of) = (node.dirs.main(), id("t", 1, 0));
+    let log = dir.create_partition(&of, compacted()).unwrap();
+    for number in 0..20 {
+        let record = keyed(BatchOptions::default(), &[(number, Some(&[number; 300]))]);
+        let appended = log.append(record, &AppendOptions::client(0, 1)).unwrap();
+        node.sim.block_on(dir.wait_durable(appended.lsn)).unwrap();
+    }
+    let disk = node.stop(Stop::InOrder);
+    let second = (1..20).map(segment).find(|path| disk.try_exists(path).unwrap()).unwrap();
+    let bytes = disk.read_file(&second, 1 << 20).unwrap();
+    disk.remove_file(&second).unwrap();
+    let node = Node::start(&disk);
+    let (log, lost) = (node.log(), node.lost());
+    log.set_config(ottla_log::LogConfig { segment_bytes: 1 << 20, ..compacted() });
+    // After a start, the first round waits for a checkpoint.
+    for _ in 0..2 {
+        clean(&log, &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
+        node.sim.advance(Duration::from_secs(5));
+    }
+    let disk = node.stop(Stop::InOrder);
+    assert!(!disk.try_exists(&segment(lost[0].1)).unwrap(), "the first segment spans the gap");
+    disk.replace_file(&second, &bytes).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(20, &lost), lost.clone()));
+    let aside = numbers_aside(&disk, &node.dirs.aside()[0]);
+    assert!(aside.into_iter().map(i64::from).eq(lost[0].0..lost[0].1));
+}
+
+#[test]
+fn a_replica_that_leads_has_nothing_to_fetch() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&disk);
+    node.log().follow(0);
+    node.log().truncate_following(0, 3).unwrap();
+    node.log().lead(0).unwrap();
+    node.write(3..5);
+    node.sim.advance(Duration::from_secs(3));
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(5, &[]), vec![]));
+}
+
+#[test]
+fn no_move_hides_a_loss() {
+    let begin = |node: &Node| {
+        let other = node.dirs.iter().find(|dir| dir.directory_id() != node.log().directory_id());
+        node.dirs.begin_copy(&node.log(), other.unwrap().directory_id()).map(drop)
+    };
+    let node = Node::filled();
+    begin(&node).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&disk);
+    assert!(node.dirs.copies().is_empty() && begin(&node).is_err());
+    let disk = node.stop(Stop::InOrder);
+    disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[(3, 6)]), vec![(3, 6)]));
+    let disk = node.stop(Stop::InOrder);
+    inspect::accept(&disk, Path::new("/b"), None).unwrap();
+    begin(&Node::start(&disk)).unwrap();
+}
+
+/// Goal: the replica had moved to `/b`. That disk was given up, and a new log in `/a` has taken records.
+#[test]
+fn a_disk_that_returns_deletes_no_newer_log() {
+    let (node, of) = (Node::start(&SimDisk::new(1)), id("t", 1, 0));
+    let (a, b) = (node.dirs.main(), node.dirs.iter().nth(1).unwrap());
+    let first = a.create_partition(&of, config()).unwrap();
+    let moved = node.dirs.begin_copy(&first, b.directory_id()).unwrap();
+    moved.become_replica(&first).unwrap();
+    node.dirs.delete_replaced(&first).unwrap();
+    node.write(0..5);
+    node.sim.advance(Duration::from_secs(3));
+    let new = a.create_partition(&of, config()).unwrap();
+    new.lead(1).unwrap();
+    new.append(batch(&[&[9]], 1), &AppendOptions::client(1, 1)).unwrap();
+    let node = Node::start(&node.stop(Stop::InOrder));
+    let aside: Vec<_> =
+        node.dirs.aside().iter().map(|log| numbers_aside(&node.disk, log)).collect();
+    assert_eq!((numbers(&node.log()), aside), (vec![9], vec![all_but(5, &[])]));
 }

@@ -1,0 +1,116 @@
+//! Records in a log's own folder that a start cannot take in. A person has put them there, so they are set aside. Each step
+//! may be repeated.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use ottla_env::{Disk, Env, File, OpenOptions};
+use ottla_protocol::Uuid;
+use ottla_protocol::records::BATCH_HEADER_SIZE;
+
+use super::PartitionLog;
+use crate::aside::{self, AsideNote, AsideReason, AsideWriter, log_files};
+use crate::checkpoint::SegmentRecord;
+use crate::error::{DiskError, SYNC};
+use crate::index::{FileView, ReadAt};
+use crate::segment::HeaderWalk;
+use crate::segment::names::{SegmentFileKind, name};
+
+impl<E: Env> PartitionLog<E> {
+    /// Sets unlisted segments in the `gaps` aside, and the records behind the log's end. After a crash, those behind the end
+    /// are the node's own and were never acknowledged.
+    pub(crate) fn set_surplus_aside(
+        &self,
+        gaps: &[Range<i64>],
+        follows_crash: bool,
+    ) -> Result<(), DiskError> {
+        if !self.has_folder() || self.id.topic_id == Uuid::ONE || follows_crash && gaps.is_empty() {
+            return Ok(());
+        }
+        let (listed, log_end) = {
+            let state = self.state.lock();
+            (state.segments.list.to_vec(), state.offsets.log_end)
+        };
+        let disk = self.volume.env.disk();
+        let mut files = log_files(disk, &self.folder())?;
+        let longer = listed.last().filter(|last| {
+            !follows_crash
+                && files.iter().any(|(base, size)| *base == last.base_offset && *size > last.size)
+        });
+        let late = listed.last().map_or(log_end, |last| last.base_offset);
+        files.retain(|(base, size)| {
+            let is_foreign =
+                !follows_crash && *base >= late || gaps.iter().any(|gap| gap.contains(base));
+            let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
+            // The empty batch at the end of a gap is no record.
+            is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
+        });
+        if files.is_empty() && longer.is_none() {
+            return Ok(());
+        }
+        let shelved = self.in_new_folder(|folder| {
+            longer.map_or(Ok(()), |last| self.copy_behind(last, folder))?;
+            self.shelve_surplus(folder, &files)
+        })?;
+        let Some(note) = shelved else { return Ok(()) };
+        // The files move last, because a start removes the folder under its first name.
+        self.sync_root()?;
+        for (base_offset, _) in files {
+            let (from, to) = (
+                self.log_path(base_offset),
+                note.log.path.join(name(base_offset, SegmentFileKind::Log)),
+            );
+            disk.rename(&from, &to).map_err(DiskError::at("rename", &from))?;
+        }
+        for folder in [&note.log.path, &self.folder()] {
+            disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))?;
+        }
+        self.volume.shelf.add(note.log, 0, None);
+        longer.map_or(Ok(()), |_| self.cut_file(&mut self.files.lock()))
+    }
+
+    /// Sets `folder` aside with a note that also covers the `files` to come. Removes it if there are no records.
+    fn shelve_surplus(
+        &self,
+        folder: &Path,
+        files: &[(i64, u64)],
+    ) -> Result<Option<AsideNote>, DiskError> {
+        let disk = self.volume.env.disk();
+        let mut all = [&log_files(disk, folder)?[..], files].concat();
+        all.sort_unstable();
+        let (Some(first), Some(last)) = (all.first(), all.last()) else {
+            return disk
+                .remove_dir_all(folder)
+                .map(|()| None)
+                .map_err(DiskError::at("remove", folder));
+        };
+        let bytes = all.iter().map(|(_, size)| size).sum();
+        let log = self.aside_log(AsideReason::UnknownSegments, first.0..last.0, bytes);
+        let note = AsideNote { log, ended: None, unfinished: None };
+        aside::shelve(disk, folder, &note).map(|()| Some(note))
+    }
+
+    /// Copies the whole batches behind a segment's end to `folder`.
+    fn copy_behind(&self, segment: &SegmentRecord, folder: &Path) -> Result<(), DiskError> {
+        let (disk, path) = (self.volume.env.disk(), self.log_path(segment.base_offset));
+        let unread = |error| DiskError::at("read", &path)(error);
+        let file = disk.open(&path, &OpenOptions::read_only()).map_err(unread)?;
+        let source = FileView { file: &file, size: file.len().map_err(unread)? };
+        let (mut walk, mut writer) =
+            (HeaderWalk::new(&source, segment.size), AsideWriter::new(disk, folder));
+        loop {
+            match walk.next_batch() {
+                Ok(Some((position, header))) => {
+                    let mut batch = vec![0; header.size_in_bytes()];
+                    source.read_exact_at(&mut batch, position).map_err(unread)?;
+                    writer.push(&header, &batch)?;
+                }
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+                    return Err(unread(error));
+                }
+                Ok(None) | Err(_) => return writer.sync(),
+            }
+        }
+    }
+}
