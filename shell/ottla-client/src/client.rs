@@ -200,7 +200,7 @@ impl<E: Env> Client<E> {
                 Err(error) => error,
             };
             backoff.wait(error).await?;
-            if target == Target::Controller {
+            if target != Target::Any {
                 // If this fails, the next attempt reports a better error.
                 let _ = self.request_metadata(Some(&[]), false).await;
             }
