@@ -10,6 +10,8 @@ mod random;
 
 mod trace;
 
+mod spinning;
+
 mod panics;
 
 pub mod disk;
@@ -35,4 +37,5 @@ pub use env::{SimEnv, SimSleep};
 pub use panics::panic_point;
 pub use random::Random;
 pub use simulation::Sim;
+pub use spinning::SpinLimits;
 pub use stream::{SimListener, SimReader, SimStream, SimWriter};

@@ -18,6 +18,7 @@ use super::disk::SimDisk;
 use super::network::{MachineId, SimNetwork};
 use super::panics::Panics;
 use super::random::Random;
+use super::spinning::{LimitedStep, RecentSteps, SpinLimits};
 use super::timers::SimTimers;
 use super::trace::Trace;
 use crate::failure::NodeFailure;
@@ -84,6 +85,7 @@ struct TaskSlot {
     /// `None` while the task is polled.
     future: Option<BoxedFuture>,
     polls: u64,
+    recent: RecentSteps,
     wakeup: Arc<Wakeup>,
 }
 
@@ -117,6 +119,7 @@ pub(super) struct SimWorld {
     /// Number of polls so far.
     pub(super) steps: u64,
     pub(super) limits: RunLimits,
+    spin_limits: Option<SpinLimits>,
     /// Set by a disk that loses power during an effect.
     pub(super) tripped: Arc<AtomicBool>,
     /// By task number; `None` if the task has ended.
@@ -180,6 +183,28 @@ impl SimWorld {
         true
     }
 
+    /// Sets the limits, and counts the steps of every task from zero.
+    pub(super) fn set_spin_limits(&mut self, limits: SpinLimits) {
+        self.spin_limits = Some(limits);
+        self.tasks.iter_mut().flatten().for_each(|slot| slot.recent = RecentSteps::default());
+    }
+
+    /// Counts the next step of a task and limits its calls, if there are limits.
+    ///
+    /// # Panics
+    /// If the task has taken too many steps.
+    fn limit_step(&mut self, id: TaskId) -> Option<LimitedStep> {
+        let (limits, now) = (self.spin_limits?, self.now);
+        let slot = self.task(id)?;
+        let (steps, task, node) = (slot.recent.count(now), slot.name, slot.node);
+        assert!(
+            steps <= limits.steps_per_second,
+            "spinning: {task} on {} took {steps} steps in one second",
+            self.node(node).name
+        );
+        Some(LimitedStep::begin(task, limits))
+    }
+
     pub(super) fn set_now(&mut self, now: u64) {
         let before = self.now / 1_000_000;
         self.now = now;
@@ -208,6 +233,7 @@ impl SimCore {
             trace: Trace::default(),
             steps: 0,
             limits: RunLimits { now: u64::MAX, steps: u64::MAX },
+            spin_limits: None,
             tripped: Arc::default(),
             tasks: Vec::new(),
         };
@@ -249,7 +275,8 @@ impl SimCore {
         }
         let id = world.tasks.len() as TaskId;
         let wakeup = self.wakeup(id);
-        let slot = TaskSlot { node, name, future: Some(future), polls: 0, wakeup: wakeup.clone() };
+        let (future, recent) = (Some(future), RecentSteps::default());
+        let slot = TaskSlot { node, name, future, polls: 0, recent, wakeup: wakeup.clone() };
         world.tasks.push(Some(Box::new(slot)));
         wakeup.wake();
         Some(id)
@@ -317,8 +344,10 @@ impl SimCore {
 
     /// Polls a task, if it still exists.
     pub(super) fn run(&self, id: TaskId) {
+        let limited;
         let taken = {
             let mut world = self.world.lock();
+            limited = world.limit_step(id);
             let now = world.now;
             let taken = world.task(id).and_then(|slot| {
                 HERE.set((Some(slot.node.0), now));
@@ -338,6 +367,7 @@ impl SimCore {
             // A task that panicked has ended.
             Some(watched) => watched.poll(poll).unwrap_or(true),
         };
+        drop(limited);
         let mut world = self.world.lock();
         if let Some(watched) = watched {
             world.node(node).panics.note(&watched);

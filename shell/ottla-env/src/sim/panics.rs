@@ -4,6 +4,8 @@ use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use super::spinning::{count_call, is_report};
+
 thread_local! {
     /// Number of panic points the running task still passes before it panics; `None` if it does
     /// not.
@@ -72,7 +74,7 @@ impl Watched {
         let is_ours = |panic: &Box<dyn Any + Send>| is_planned && panic.is::<Planned>();
         match outcome {
             Ok(output) => Some(output),
-            Err(panic) if is_ours(&panic) || self.has_panicked => {
+            Err(panic) if is_ours(&panic) || self.has_panicked && !is_report(&*panic) => {
                 self.has_panicked = true;
                 None
             }
@@ -84,6 +86,7 @@ impl Watched {
 /// A point at which a planned panic can happen. It is called before and after each call to the
 /// environment; the code of a simulation can call it elsewhere, such as at each log line.
 pub fn panic_point() {
+    count_call();
     match LEFT.get() {
         None => {}
         // A panic while unwinding would abort the whole simulation.

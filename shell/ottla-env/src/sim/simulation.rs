@@ -15,6 +15,7 @@ use super::env::{SimEnv, SimSleep};
 use super::network::MachineId;
 use super::panics::Panics;
 use super::random::Random;
+use super::spinning::SpinLimits;
 use super::trace::Trace;
 use crate::failure::NodeFailure;
 use crate::time::MonoTime;
@@ -267,6 +268,11 @@ impl Sim {
             now: world.now.saturating_add(nanos),
             steps: world.steps.saturating_add(steps),
         };
+    }
+
+    /// Makes a run panic with the name of a task that exceeds these limits from now on.
+    pub fn set_spin_limits(&self, limits: SpinLimits) {
+        self.core.lock().set_spin_limits(limits);
     }
 
     /// Number of polls so far.

@@ -324,6 +324,46 @@ fn an_endless_loop_is_reported() {
     sim.block_on(std::future::pending::<()>());
 }
 
+const SPIN_LIMITS: SpinLimits = SpinLimits { steps_per_second: 100, calls_per_step: 100 };
+
+#[test]
+#[should_panic(expected = "spinning: roller on a took 101 steps in one second")]
+fn a_loop_that_waits_only_for_the_disk_is_reported() {
+    let sim = Sim::new(1);
+    let env = sim.node("a");
+    env.clone().spawn("roller", async move {
+        loop {
+            env.disk_pause().await;
+        }
+    });
+    sim.set_spin_limits(SPIN_LIMITS);
+    sim.advance(Duration::from_secs(1));
+}
+
+#[test]
+#[should_panic(expected = "spinning: roller calls its environment without end in one step")]
+fn a_loop_within_one_step_is_reported() {
+    let sim = Sim::new(1);
+    let env = sim.node("a");
+    env.clone().spawn("roller", async move { while !env.disk().exists(Path::new("/a")) {} });
+    sim.set_spin_limits(SPIN_LIMITS);
+    sim.advance(Duration::from_secs(1));
+}
+
+#[test]
+fn steady_work_is_no_spinning() {
+    let sim = Sim::new(1);
+    let env = sim.node("a");
+    env.clone().spawn("ticker", async move {
+        loop {
+            env.sleep(Duration::from_millis(20)).await;
+        }
+    });
+    sim.set_spin_limits(SPIN_LIMITS);
+    sim.advance(Duration::from_secs(10));
+    assert!(sim.steps() > SPIN_LIMITS.steps_per_second);
+}
+
 #[test]
 #[should_panic(expected = "the run did not end within its time limit")]
 fn an_endless_wait_is_reported() {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::faults::{Call, DiskCallFault, DiskFault, Errno, Op};
 use super::live::Live;
 use super::loss::LossPlan;
-use super::paths::{ResolvedPath, error, find};
+use super::paths::{ResolvedPath, error, find, find_folder};
 use super::recording::{Recording, Tape};
 use super::state::DiskState;
 use crate::sim::panics::panic_point;
@@ -49,6 +49,22 @@ impl SimDisk {
         let mut live = self.live.lock();
         let seed = live.random.next_u64();
         SimDisk::holding(live.state.survivor(None, plan), seed)
+    }
+
+    /// Copies a folder of `source` to the same path on this disk, as `cp -a` and `sync` would. Shares the pages, so
+    /// large files cost nothing.
+    ///
+    /// # Errors
+    /// If `source` has no such folder, or this disk has the name already.
+    pub fn copy_folder_from(&self, source: &SimDisk, path: &Path) -> io::Result<()> {
+        let source = source.live.lock().state.clone();
+        let from = find_folder(&source.tree, path)?;
+        let mut live = self.live.lock();
+        let ResolvedPath::Named { folder, name, link: None } = find(&live.state.tree, path)? else {
+            return Err(error(ErrorKind::AlreadyExists, path));
+        };
+        live.state.copy_folder(&source, from, (folder, name));
+        Ok(())
     }
 
     /// Makes the next `count` calls of a kind fail with EIO.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::effect::{DiskEffect, Inode, NameChange};
 use super::file::FileState;
 use super::loss::LossPlan;
-use super::tree::{ROOT, Tree};
+use super::tree::{Link, ROOT, Tree};
 
 /// The contents of a disk, current and durable.
 ///
@@ -158,6 +158,22 @@ impl DiskState {
         }
         let durable = tree.clone();
         DiskState { tree, durable, changes: Vec::new(), files, next_inode: self.next_inode }
+    }
+
+    /// Copies a folder of `source` with all that is below it, under a free name. The copy is durable.
+    pub(super) fn copy_folder(&mut self, source: &DiskState, from: Inode, to: (Inode, Arc<str>)) {
+        let mut rest = vec![(Link { inode: from, is_folder: true }, to)];
+        while let Some((original, (folder, name))) = rest.pop() {
+            let (inode, is_folder) = (self.next_inode(), original.is_folder);
+            self.apply(&DiskEffect::Name(NameChange::Link { folder, name, inode, is_folder }));
+            self.sync_names(folder);
+            if let Some(file) = source.files.get(&original.inode) {
+                self.files.insert(inode, file.clone());
+                self.apply(&DiskEffect::Sync { inode });
+            }
+            let below = source.tree.folder(original.inode).into_iter().flatten();
+            rest.extend(below.map(|(name, link)| (*link, (inode, name.clone()))));
+        }
     }
 
     /// Removes files that are not open and have no name, neither current nor durable.

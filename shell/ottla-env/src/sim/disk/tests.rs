@@ -39,6 +39,18 @@ fn synced_bytes_survive_everything() {
 }
 
 #[test]
+fn a_copied_folder_is_durable_and_independent() {
+    let (disk, file) = with_file();
+    file.write_all_at(b"old", 0).unwrap();
+    let copy = SimDisk::new(2);
+    copy.copy_folder_from(&disk, Path::new("/d")).unwrap();
+    file.write_all_at(b"new", 0).unwrap();
+    assert_eq!(content(&copy.after(&LossPlan::lose_all()), "/d/a").unwrap(), b"old");
+    let again = copy.copy_folder_from(&disk, Path::new("/d"));
+    assert_eq!(again.unwrap_err().kind(), ErrorKind::AlreadyExists);
+}
+
+#[test]
 fn unsynced_bytes_survive_in_part() {
     let (disk, file) = with_file();
     file.write_all_at(&[1; 3 * 4096], 0).unwrap();
