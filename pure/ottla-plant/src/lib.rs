@@ -244,6 +244,10 @@ plants! {
     ExpiredInRecovery: "a recovery that was itself interrupted ended in another state",
     /// A new empty log replaces one on a disk that is missing at startup.
     EmptyForMissing: "KIP-858, KIP-112: a replica of a missing directory created again elsewhere",
+    /// A replica that lacks files moves to another directory, and forgets that it must fetch their records.
+    MoveHidesGap: "found by the simulator: a replica without its oldest segment led, and the others deleted theirs",
+    /// The last live broker does not tell the controller that it stops, so a backup of it passes for a crash.
+    LastBrokerLeavesSilently: "found by the simulator: a broker from a backup led, and intact replicas truncated",
     /// Markers are written before the decision to commit or abort is durable.
     MarkersBeforeDecision: "Redpanda 6019: a transaction lost in an election was half committed",
     /// A new coordinator does not repeat the markers of decided transactions.

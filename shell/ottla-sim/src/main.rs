@@ -22,9 +22,10 @@ const USAGE: &str =
   --seed X    run only this seed, and print its figures
   --height H  scenario. swarm: whole clusters with all kinds of faults; transactions, consumers,
               compaction: the same with transactional clients, groups of KIP-848, or the log cleaner;
+              operator: clusters whose operator replaces, restores and mixes up disks, and moves replicas;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
-  --nodes N   number of nodes for swarm, transactions, consumers and compaction (1)
+  --nodes N   number of nodes for swarm, transactions, consumers, compaction and operator (1)
   --flush M   ottla.flush: wal (no record may be lost) or none (losses are reported)
   --plant P   activate this planted bug (with the feature `planted`)
   --each      print one line per seed for programs, and continue after a failure
@@ -134,6 +135,7 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
     if let Height::Swarm(of)
     | Height::Transactions(of)
     | Height::Consumers(of)
+    | Height::Operator(of)
     | Height::Compaction(of) = &mut plan.height
     {
         *of = nodes.max(1);
@@ -192,9 +194,10 @@ fn height(word: &str) -> Result<Height, String> {
         "transactions" => Ok(Height::Transactions(1)),
         "consumers" => Ok(Height::Consumers(1)),
         "compaction" => Ok(Height::Compaction(1)),
+        "operator" => Ok(Height::Operator(1)),
         _ => Err(format!(
-            "--height is swarm, transactions, consumers, quorum, partition, controller, broker, log, \
-             log-life or group-life, not {word}"
+            "--height is swarm, transactions, consumers, compaction, operator, quorum, partition, \
+             controller, broker, log, log-life or group-life, not {word}"
         )),
     }
 }

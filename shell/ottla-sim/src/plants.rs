@@ -41,6 +41,8 @@ pub enum PlantScenario {
     Consumers,
     /// One node that compacts its logs.
     Compaction,
+    /// Three nodes and their operator.
+    Operator,
 }
 
 impl PlantScenario {
@@ -57,6 +59,7 @@ impl PlantScenario {
             PlantScenario::Transactions => "txns 3",
             PlantScenario::Consumers => "groups 3",
             PlantScenario::Compaction => "compact 1",
+            PlantScenario::Operator => "operator 3",
         }
     }
 
@@ -89,6 +92,7 @@ impl PlantScenario {
             PlantScenario::Cluster => three(Focus::Records),
             PlantScenario::Transactions => three(Focus::Transactions),
             PlantScenario::Consumers => three(Focus::Consumers),
+            PlantScenario::Operator => three(Focus::Operator),
             PlantScenario::Compaction => swarm::run_with(seed, 1, Flush::Wal, Focus::Compaction)
                 .violations
                 .into_iter()
@@ -97,7 +101,7 @@ impl PlantScenario {
         first.map(|found| (found.promise.to_owned(), found.text))
     }
 
-    /// The scenario in which a planted bug of transactions, consumer groups or compaction has an effect.
+    /// The scenario in which a planted bug of transactions, consumer groups, compaction or an operator's work has an effect.
     fn focused_on(plant: Plant) -> Option<PlantScenario> {
         match plant {
             Plant::GroupAnsweredEarly
@@ -134,6 +138,7 @@ impl PlantScenario {
             | Plant::CleanedAboveStable
             | Plant::AbortedRecordsKept
             | Plant::CleanedNotSynced => Some(PlantScenario::Compaction),
+            Plant::MoveHidesGap | Plant::LastBrokerLeavesSilently => Some(PlantScenario::Operator),
             _ => None,
         }
     }

@@ -36,6 +36,8 @@ pub enum Height {
     Consumers(u8),
     /// The same with compaction and transactions.
     Compaction(u8),
+    /// A cluster whose operator replaces, restores and mixes up disks, and moves replicas.
+    Operator(u8),
 }
 
 impl Height {
@@ -51,6 +53,7 @@ impl Height {
             Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
+            Height::Operator(nodes) => format!("operator --nodes {nodes}"),
             Height::Consumers(nodes) => format!("consumers --nodes {nodes}"),
         }
     }
@@ -129,6 +132,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),
         Height::Compaction(nodes) => swarm(nodes, Focus::Compaction),
+        Height::Operator(nodes) => swarm(nodes, Focus::Operator),
     };
     catch_unwind(AssertUnwindSafe(run_scenario)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();

@@ -109,3 +109,15 @@ fn a_copy_has_each_committed_record_once() {
     assert!(wrong(&["v0", "v0"], 4), "one twice");
     assert!(wrong(&["v1", "v0"], 4), "another order");
 }
+
+#[test]
+fn a_record_is_served_or_set_aside_unless_it_was_destroyed() {
+    let set = |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect();
+    let kept = Kept { destroyed: set(&["a"]), at_risk: 3..4 };
+    let acknowledged = [(1, "a".to_owned()), (2, "b".to_owned()), (3, "c".to_owned())];
+    let holds = |served, aside| kept.holds("t-0", &acknowledged, &set(served), &set(aside));
+    assert_eq!(holds(&["b", "c"], &[]), None);
+    assert_eq!(holds(&["b"], &["c"]), None);
+    assert!(holds(&["b"], &[]).is_some(), "c is gone");
+    assert!(holds(&["c"], &["b"]).is_some(), "b was never at risk");
+}

@@ -4,15 +4,19 @@
 //!
 //! A run has limits for virtual time and steps, so that endless loops and endless waits are detected.
 
+mod aged;
 mod choice;
 mod closing;
 mod cluster;
 mod compacted;
 mod decided;
+mod deeds;
 mod diary;
 mod directories;
 mod files;
+mod operator;
 mod owned;
+mod rebuilt;
 mod replicas;
 mod settled;
 mod trouble;
@@ -22,9 +26,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_client::admin::Election;
 use ottla_client::{Admin, NewTopic};
 use ottla_env::Env;
-use ottla_env::sim::{Random, Sim, SimEnv};
+use ottla_env::sim::{Random, Sim, SimEnv, SpinLimits};
+use ottla_judge::watch::Kept;
 use ottla_judge::{Violation, What};
 use parking_lot::Mutex;
 
@@ -35,13 +41,19 @@ pub use choice::Focus;
 use cluster::SwarmCluster;
 use diary::Diary;
 use trouble::SwarmTrouble;
-use work::{SHORT, SwarmSetup};
+use work::{FLEETING, SHORT, STEADY, SwarmSetup};
 
 /// Number of machines for clients.
 const CLIENTS: usize = 2;
 /// Limits for a whole run, which only an endless loop or wait reaches.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 const STEP_LIMIT: u64 = 20_000_000;
+const OPERATOR_STEP_LIMIT: u64 = 500_000;
+/// Limits for each task while clients work, and after the last of them has ended.
+const BUSY: SpinLimits = SpinLimits { steps_per_second: 20_000, calls_per_step: 500_000 };
+const IDLE: SpinLimits = SpinLimits { steps_per_second: 1_000, ..BUSY };
+/// Time for which the idle cluster is watched.
+const IDLE_TIME: Duration = Duration::from_secs(2);
 /// Limit for everything to recover after the last fault.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
 /// Limit for the first start of all nodes.
@@ -80,6 +92,10 @@ struct SwarmRun<'a> {
     later: Random,
     /// Random numbers for the clients that the run is about.
     focused: Random,
+    /// The losses that the operator has caused, if any.
+    losses: Option<Kept>,
+    /// Number of rounds of probes so far.
+    probes: u32,
 }
 
 /// Runs one seed on this many nodes.
@@ -91,7 +107,11 @@ pub fn run(seed: u64, nodes: usize, flush: Flush) -> SwarmOutcome {
 pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOutcome {
     log::install(None);
     let sim = Sim::new(seed);
-    sim.set_limits(TIME_LIMIT, STEP_LIMIT);
+    sim.set_limits(
+        TIME_LIMIT,
+        if focus == Focus::Operator { OPERATOR_STEP_LIMIT } else { STEP_LIMIT },
+    );
+    sim.set_spin_limits(BUSY);
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7377_6172_6d00 ^ nodes as u64);
     let mut later = Random::new(seed.rotate_left(16) ^ 0x6d6f_7665 ^ nodes as u64);
     let mut passing = Random::new(seed.rotate_left(48) ^ 0x7061_7373 ^ nodes as u64);
@@ -111,10 +131,22 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         table: Mutex::default(),
         stopping: AtomicBool::new(false),
         lives: AtomicU64::new(0),
+        fleeting_ids: Mutex::default(),
         grown: AtomicI32::new(1),
         level: AtomicI16::new(0),
     });
-    let mut run = SwarmRun { sim: &sim, setup, cluster, trouble, clients, random, later, focused };
+    let mut run = SwarmRun {
+        sim: &sim,
+        setup,
+        cluster,
+        trouble,
+        clients,
+        random,
+        later,
+        focused,
+        losses: None,
+        probes: 0,
+    };
     if let Err(text) = sim.block_on(run.run_all()) {
         run.setup.diary.wrong(sim.now(), "the end", &text);
     }
@@ -122,6 +154,10 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     if run.trouble.is_flipped {
         // The flipped bit may have destroyed records, so only contradictions count.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
+    }
+    if run.losses.is_some() {
+        // `Kept` judges the losses instead, record by record.
+        violations.retain(|violation| !["lost", "one_value"].contains(&violation.promise));
     }
     let [acknowledged, observed, read_back] = run.setup.diary.counts();
     SwarmOutcome {
@@ -141,6 +177,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
 
 impl SwarmRun<'_> {
     async fn run_all(&mut self) -> Result<(), String> {
+        self.age_disks().map_err(|error| format!("the disks cannot be prepared: {error}"))?;
         for index in 0..self.cluster.len() {
             self.cluster.start(index);
         }
@@ -150,6 +187,7 @@ impl SwarmRun<'_> {
         let tasks = work::begin(&self.clients, &self.setup, randoms);
         self.trouble.make(&mut self.cluster).await;
         self.trouble.cure_all(&mut self.cluster);
+        self.operate().await?;
         let calm_since = self.sim.now();
         // Clients begin nothing new, and finish their current calls.
         self.setup.stopping.store(true, Ordering::Relaxed);
@@ -161,7 +199,17 @@ impl SwarmRun<'_> {
             let _stopped =
                 ended.map_err(|_| format!("liveness: a call of a {worker} did not end"))?;
         }
-        self.close(calm_since).await
+        match self.setup.choice.operator {
+            Some(_) => self.close_after_operator().await,
+            None => self.close(calm_since).await,
+        }
+    }
+
+    /// No task may be busy in a cluster that has nothing to do.
+    async fn watch_idle(&self) {
+        self.sim.set_spin_limits(IDLE);
+        self.sim.sleep(IDLE_TIME).await;
+        self.sim.set_spin_limits(BUSY);
     }
 
     /// Waits until every node serves clients. Restarts machines that went down meanwhile.
@@ -196,14 +244,25 @@ impl SwarmRun<'_> {
     async fn make_topics(&mut self) -> Result<(), String> {
         let env = self.clients[0].clone();
         let admin = Admin::new(work::connect(&env, &self.setup.bootstrap));
+        if self.first_offset() > 0 {
+            // No broker has run before, so the controller trusts none of their empty logs.
+            let elected = admin.elect_leaders(Election::Unclean, None).await;
+            elected.map_err(|error| format!("the first leaders: {error}"))?;
+        }
         for (topic, partitions, configs) in self.setup.topics() {
             let configs = configs.into_iter().map(|(key, value)| (key.into(), value.into()));
             let new = NewTopic {
                 configs: configs.collect(),
                 ..NewTopic::new(topic).partitions(partitions)
             };
-            let made = admin.create_topic(&new, false).await;
+            let made = match topic == STEADY && self.first_offset() > 0 {
+                true => Ok(aged::STEADY_ID),
+                false => admin.create_topic(&new, false).await,
+            };
             let id = made.map_err(|error| format!("topic {topic}: {error}"))?;
+            if topic == FLEETING {
+                self.setup.fleeting_ids.lock().push(id);
+            }
             let id = format!("{id:?}");
             self.setup.diary.note(self.sim.now(), "begin", What::TopicCreated { topic, id: &id });
             if work::has_transactions(topic) {

@@ -32,15 +32,6 @@ fn a_log_keeps_its_promises_with_all_operations_and_faults() {
     keeps_its_promises(Height::LogLife, 0, 20);
 }
 
-/// Seeds that detected bugs of the log. 46: it stayed full forever, because files were never freed if deleting them had
-/// failed once. 7003143: a checkpoint did not sync a partition that was deleted meanwhile, and the deletion was lost.
-#[test]
-fn fixed_bugs_of_the_log_do_not_return() {
-    for seed in [46, 7003143] {
-        keeps_its_promises(Height::LogLife, seed, 1);
-    }
-}
-
 #[test]
 fn a_log_life_is_the_same_every_time() {
     for seed in 0..3 {

@@ -4,6 +4,8 @@ mod broker;
 mod client;
 mod controller;
 mod log;
+mod scripted_log;
+mod scripted_node;
 mod swarm;
 mod transactions;
 
@@ -20,7 +22,7 @@ fn keeps_its_promises(height: Height, start: u64, seeds: u64) -> SeedSummary {
         panic!("{}\nrepeat it with: {}", shown.join("\n"), replay(*seed, &plan));
     }
     let troubles = summary.cuts + summary.kills;
-    let did_something = summary.acknowledged > 0 && (troubles > 0 || seeds == 1);
+    let did_something = summary.acknowledged > 0 && troubles > 0;
     assert!(did_something, "the runs acknowledged records and had failures: {summary:?}");
     summary
 }

@@ -2,6 +2,7 @@
 
 use ottla_sim::node::Flush;
 use ottla_sim::runner::Height;
+use ottla_sim::scenarios::swarm::Focus;
 use ottla_sim::scenarios::{partition, quorum, swarm};
 
 use super::keeps_its_promises;
@@ -11,24 +12,21 @@ fn a_single_node_keeps_its_promises() {
     keeps_its_promises(Height::Swarm(1), 0, 8);
 }
 
-/// Seeds that detected bugs of a single node. 67: an empty log instead of one on a missing disk. 7: a directory that
-/// the controller never learned of after an upgrade. 72: a replica that DescribeLogDirs reported in two directories.
 #[test]
-fn fixed_bugs_of_a_single_node_do_not_return() {
-    for seed in [7, 67, 72] {
-        keeps_its_promises(Height::Swarm(1), seed, 1);
-    }
+fn a_cluster_keeps_its_promises() {
+    keeps_its_promises(Height::Swarm(3), 0, 3);
 }
 
-/// Seeds that detected bugs of three nodes. 37: a follower that stayed behind because its leader's log starts within a
-/// batch. 45: heartbeats that were never answered again. 78: a producer that waited forever for a broker without power.
-/// 318: a record that was duplicated with another producer id. 20191: groups that had no coordinator after a short lack of
-/// file descriptors.
 #[test]
-fn fixed_bugs_of_a_cluster_do_not_return() {
-    for seed in [37, 45, 78, 318, 20191] {
-        keeps_its_promises(Height::Swarm(3), seed, 1);
-    }
+fn an_operator_loses_nothing_by_mistake() {
+    keeps_its_promises(Height::Operator(1), 0, 3);
+    keeps_its_promises(Height::Operator(3), 0, 6);
+}
+
+#[test]
+fn an_operator_does_the_same_every_time() {
+    let [first, second] = [(); 2].map(|()| swarm::run_with(0, 3, Flush::Wal, Focus::Operator));
+    assert_eq!(first.trace_hash, second.trace_hash);
 }
 
 /// Goal: the judge detects losses. Method: acknowledge records before they are durable.
@@ -64,7 +62,6 @@ fn a_quorum_is_the_same_every_time() {
     }
 }
 
-/// Seeds 40, 50, 67 and 72 detected bugs that left a replica behind.
 #[test]
 fn partitions_keep_their_promises() {
     keeps_its_promises(Height::Partition, 0, 150);

@@ -20,9 +20,3 @@ fn compaction_keeps_the_last_values() {
 fn consumer_groups_keep_their_promises() {
     keeps_its_promises(Height::Consumers(3), 0, 3);
 }
-
-/// The controller's task panics while a client waits for it. The request must not be retried without a pause.
-#[test]
-fn a_dead_controller_does_not_occupy_a_thread() {
-    keeps_its_promises(Height::Compaction(1), 4, 1);
-}

@@ -4,6 +4,7 @@
 use ottla_config::keys::ottla::METADATA_VERSIONS;
 use ottla_env::sim::Random;
 
+use super::deeds::OperatorWork;
 use crate::passing::{Passing, is_chosen};
 
 /// Percentage of clusters that begin at an older metadata version.
@@ -138,6 +139,8 @@ pub enum Focus {
     Consumers,
     /// A compacted topic and transactions. The log cleaner works all the time, also on the internal topics.
     Compaction,
+    /// An operator who works on disks, settings and replicas, and makes mistakes.
+    Operator,
 }
 
 /// Percentage of focused runs without other workloads, which are quicker.
@@ -227,6 +230,7 @@ pub(super) struct Choice {
     /// Number of members of the consumer group of KIP-848.
     pub(super) consumers: u64,
     pub(super) compaction: Option<CompactionWork>,
+    pub(super) operator: Option<OperatorWork>,
 }
 
 /// How replicas move between log directories.
@@ -290,6 +294,7 @@ impl Choice {
             transactions: None,
             consumers: 0,
             compaction: None,
+            operator: None,
         };
         // This draws no number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
@@ -309,6 +314,9 @@ impl Choice {
     pub(super) fn and_focus(mut self, focus: Focus, random: &mut Random) -> Choice {
         if focus == Focus::Records {
             return self;
+        }
+        if focus == Focus::Operator {
+            return self.and_operator(random);
         }
         if random.chance(ALONE_PERCENT) {
             self.work.clear();
@@ -336,6 +344,41 @@ impl Choice {
         self
     }
 
+    /// An operator's run has few faults and few clients, so that its time goes into starts and stops.
+    fn and_operator(mut self, random: &mut Random) -> Choice {
+        self.faults.retain(|fault| *fault != SwarmFault::BitFlip);
+        self.faults.push(SwarmFault::Kill);
+        self.trouble_ms = random.between(200, 3_000);
+        (self.passing, self.begins_at, self.has_stranger) = (Vec::new(), None, false);
+        (self.producers, self.members, self.pace_ms) = (1, 1, 1_000);
+        (self.partitions, self.padding) = (self.partitions.min(2), 400);
+        self.segment_bytes = random.between(1 << 11, 1 << 14);
+        self.controllers = usize::from(self.nodes > 1 && random.chance(65));
+        self.moves = random.chance(60).then(|| Moves {
+            pause_ms: [1_500, 8_000][random.index(2)],
+            bytes_per_second: [None, Some(30_000)][random.index(2)],
+        });
+        let operator =
+            OperatorWork::new(self.nodes, self.controllers, self.moves.is_some(), random);
+        self.work = vec![ClientWork::Idempotent, ClientWork::Fleeting];
+        // After a loss, no promise to a reader, a group or a transaction holds.
+        if operator.gamble.is_none() {
+            let more = [ClientWork::Group, ClientWork::Reader, ClientWork::Trim];
+            self.work.extend(more.into_iter().filter(|_| random.chance(25)));
+            self.transactions = random.chance(35).then(|| TransactionWork {
+                producers: 1,
+                copiers: 0,
+                newer_percent: [0, 50, 100][random.index(3)],
+            });
+        }
+        Choice { operator: Some(operator), ..self }
+    }
+
+    /// Whether acknowledged records may be lost, because the operator risks them.
+    pub(super) fn has_gamble(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.gamble.is_some())
+    }
+
     pub(super) fn has(&self, work: ClientWork) -> bool {
         self.work.contains(&work)
     }
@@ -360,6 +403,9 @@ impl std::fmt::Display for Choice {
         }
         if let Some(compaction) = &self.compaction {
             write!(f, ", {compaction:?}")?;
+        }
+        if let Some(operator) = &self.operator {
+            write!(f, ", {operator:?}")?;
         }
         if self.consumers > 0 {
             write!(f, ", {} consumers", self.consumers)?;

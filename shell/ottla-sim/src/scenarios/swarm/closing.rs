@@ -34,7 +34,7 @@ const READ_LIMIT: Duration = Duration::from_secs(60);
 const METADATA_NEWEST: i16 = 12;
 
 /// A partition as one node reports it: topic id, index, leader, leader epoch, ISR, replicas.
-type ReportedPartition = (Uuid, i32, i32, i32, Vec<i32>, Vec<i32>);
+pub(super) type ReportedPartition = (Uuid, i32, i32, i32, Vec<i32>, Vec<i32>);
 
 impl SwarmRun<'_> {
     pub(super) async fn close(&mut self, calm_since: MonoTime) -> Result<(), String> {
@@ -55,7 +55,8 @@ impl SwarmRun<'_> {
         self.compare_copies(&env).await?;
         self.check_table(&env, &admin).await?;
         let places = self.until_moved(&env, &admin, calm_since).await?;
-        if self.cluster.len() == 1 && places.is_empty() {
+        self.watch_idle().await;
+        if self.cluster.len() == 1 && places.is_empty() && self.setup.choice.operator.is_none() {
             return Ok(());
         }
         self.compare_files(&admin, &starts, &places).await
@@ -106,7 +107,7 @@ impl SwarmRun<'_> {
     }
 
     /// Waits until all nodes know the same topics and every replica is in sync. Returns the partitions.
-    async fn until_in_order(
+    pub(super) async fn until_in_order(
         &mut self,
         env: &SimEnv,
         calm_since: MonoTime,
@@ -129,7 +130,7 @@ impl SwarmRun<'_> {
     }
 
     /// Metadata of all topics, from each node.
-    async fn metadata_of_all(
+    pub(super) async fn metadata_of_all(
         &self,
         env: &SimEnv,
     ) -> Result<Vec<BTreeMap<(Str, i32), ReportedPartition>>, String> {
@@ -148,7 +149,12 @@ impl SwarmRun<'_> {
     }
 
     /// Produces a record to every partition. All must be acknowledged.
-    async fn probe(&self, env: &SimEnv, partitions: &[TopicPartition]) -> Result<(), String> {
+    pub(super) async fn probe(
+        &mut self,
+        env: &SimEnv,
+        partitions: &[TopicPartition],
+    ) -> Result<(), String> {
+        self.probes += 1;
         let client = work::connect(env, &self.setup.bootstrap);
         let options = ProducerOptions {
             delivery_timeout: Duration::from_secs(30),
@@ -159,7 +165,7 @@ impl SwarmRun<'_> {
         let mut sent = Vec::new();
         for (number, partition) in partitions.iter().enumerate() {
             let TopicPartition { topic, partition } = partition;
-            let v = format!("probe:{number}");
+            let v = format!("probe{}:{number}", self.probes);
             let what = What::Send { at: place(topic, *partition), v: &*v };
             self.setup.diary.note(self.sim.now(), "probe", what);
             let record = ProducerRecord {

@@ -1,7 +1,8 @@
 //! The machines of a cluster. Nodes are both broker and controller, or some are brokers and some are controllers.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
 use std::task::Poll;
@@ -14,6 +15,7 @@ use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves};
+use super::deeds::OperatorWork;
 use crate::node::{Flush, PORT};
 
 /// First log directory of a node.
@@ -37,9 +39,13 @@ enum Process {
     Refused(String),
 }
 
+pub(super) type CloneProcess = (oneshot::Receiver<Result<(), String>>, oneshot::Sender<()>);
+
 struct SwarmNode {
     name: String,
     process: Process,
+    /// Settings that the operator has changed in the node's file.
+    edited: BTreeMap<&'static str, String>,
     /// Requests an orderly stop, and reports its end.
     stop: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
 }
@@ -50,6 +56,7 @@ pub(super) struct SwarmCluster<'a> {
     begins_at: Option<&'static str>,
     moves: Option<Moves>,
     compaction: Option<CompactionWork>,
+    operator: Option<OperatorWork>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -64,7 +71,8 @@ impl<'a> SwarmCluster<'a> {
     pub(super) fn new(sim: &'a Sim, flush: Flush, choice: &Choice) -> SwarmCluster<'a> {
         let names = (1..=choice.nodes).map(|number| format!("n{number}"));
         let names = names.chain((1..=choice.controllers).map(|number| format!("k{number}")));
-        let member = |name| SwarmNode { name, process: Process::None, stop: None };
+        let member =
+            |name| SwarmNode { name, process: Process::None, edited: BTreeMap::new(), stop: None };
         let members: Vec<SwarmNode> = names.map(member).collect();
         let ips: Vec<_> = members.iter().map(|member| sim.node(&member.name).ip()).collect();
         for member in &members {
@@ -78,6 +86,7 @@ impl<'a> SwarmCluster<'a> {
             begins_at,
             moves,
             compaction,
+            operator: choice.operator.clone(),
             brokers,
             members,
             addresses,
@@ -136,10 +145,36 @@ impl<'a> SwarmCluster<'a> {
         let (report, started) = oneshot::channel();
         let (stop, stopping) = oneshot::channel();
         let (ended, end) = oneshot::channel();
-        let layers = self.layers(index);
+        let layers = self.layers(index, env.ip());
         env.spawn("node", serve(env.clone(), layers, report, stopping, ended));
         self.members[index].process = Process::Starting(started);
         self.members[index].stop = Some((stop, end));
+    }
+
+    /// Starts a process with the settings of a node on another machine. The receiver reports the result of its start.
+    /// The process ends when the sender is dropped.
+    pub(super) fn start_clone(&self, index: usize, env: &SimEnv) -> CloneProcess {
+        let (report, started) = oneshot::channel();
+        let (stop, stopping) = oneshot::channel();
+        let layers = self.layers(index, env.ip());
+        env.spawn("node", serve(env.clone(), layers, report, stopping, oneshot::channel().0));
+        (started, stop)
+    }
+
+    /// Changes a setting for the next starts of a node. `None` takes the change back.
+    pub(super) fn edit(&mut self, index: usize, key: &'static str, value: Option<String>) {
+        let edited = &mut self.members[index].edited;
+        match value {
+            Some(value) => edited.insert(key, value),
+            None => edited.remove(key),
+        };
+    }
+
+    /// The value of a setting at the next start of a node.
+    pub(super) fn setting(&self, index: usize, key: &str) -> String {
+        let settings = self.settings(index, self.sim.node(self.name(index)).ip());
+        let found = settings.into_iter().find(|(other, _)| *other == key);
+        found.map(|(_, value)| value).unwrap_or_default()
     }
 
     /// Kills the node's process, if there is one, and starts a new one.
@@ -241,8 +276,13 @@ impl<'a> SwarmCluster<'a> {
         }
     }
 
-    /// Settings of a node.
-    fn layers(&self, index: usize) -> Layers {
+    fn layers(&self, index: usize, own: IpAddr) -> Layers {
+        let settings = self.settings(index, own).into_iter();
+        Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
+    }
+
+    /// Settings of a node on the machine with the address `own`.
+    fn settings(&self, index: usize, own: IpAddr) -> Vec<(&'static str, String)> {
         let copies = self.brokers.min(3).to_string();
         let copies_of_transactions = copies.clone();
         let mut settings = vec![
@@ -264,7 +304,6 @@ impl<'a> SwarmCluster<'a> {
         let is_broker = index < self.brokers;
         let mut listeners = Vec::new();
         if is_broker {
-            let own = self.sim.node(self.name(index)).ip();
             settings.push(("advertised.listeners", format!("PLAINTEXT://{own}:{PORT}")));
             listeners.push(format!("PLAINTEXT://0.0.0.0:{PORT}"));
         }
@@ -292,7 +331,11 @@ impl<'a> SwarmCluster<'a> {
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
-        Layers::new(settings.into_iter().map(|(key, value)| Setting::flag(key, value)))
+        settings.extend(self.operator.iter().flat_map(OperatorWork::settings));
+        let edited = &self.members[index].edited;
+        settings.retain(|(key, _)| !edited.contains_key(key));
+        settings.extend(edited.clone());
+        settings
     }
 
     /// Log directories of a node. Separate controllers have only one.
@@ -302,7 +345,7 @@ impl<'a> SwarmCluster<'a> {
     }
 
     /// Indexes of the voters: the separate controllers, or all nodes.
-    fn controllers(&self) -> Range<usize> {
+    pub(super) fn controllers(&self) -> Range<usize> {
         let apart = self.brokers < self.members.len();
         if apart { self.brokers..self.members.len() } else { 0..self.members.len() }
     }

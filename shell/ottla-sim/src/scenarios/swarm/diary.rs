@@ -13,6 +13,7 @@ pub(super) struct Diary(Arc<Mutex<History>>);
 
 impl Diary {
     pub(super) fn note(&self, at: MonoTime, who: &str, what: What<&str>) {
+        tracing::debug!(who, ?what, "a client notes");
         self.0.lock().push(&Event { t: at.0, who, what });
     }
 
@@ -42,6 +43,18 @@ impl Diary {
         let found = history.events().filter_map(|event| match event.what {
             What::Final { at, o, v } if (at.topic, at.p) == (topic, partition) => {
                 Some((o, v.to_owned()))
+            }
+            _ => None,
+        });
+        found.collect()
+    }
+
+    /// Acknowledgements in a partition: times and values.
+    pub(super) fn acknowledged(&self, topic: &str, partition: i32) -> Vec<(u64, String)> {
+        let history = self.0.lock();
+        let found = history.events().filter_map(|event| match event.what {
+            What::Ack { at, v, .. } if (at.topic, at.p) == (topic, partition) => {
+                Some((event.t, v.to_owned()))
             }
             _ => None,
         });

@@ -1,14 +1,15 @@
 //! Reads the segment files of stopped nodes directly from their disks.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ottla_env::sim::SimDisk;
 use ottla_env::{Disk, Entry, FileKind};
 use ottla_judge::watch::{Files, Stored};
-use ottla_protocol::records::batches;
+use ottla_protocol::records::{batches, records};
 
+use super::diary::name_of;
 use super::replicas::hash;
 
 /// Larger than any segment.
@@ -27,7 +28,7 @@ pub(super) fn read(disk: &SimDisk, root: &Path) -> Result<BTreeMap<String, Files
 }
 
 /// Folders of deleted partitions and of copies have a suffix, and do not count.
-fn is_partition(entry: &Entry) -> bool {
+pub(super) fn is_partition(entry: &Entry) -> bool {
     let number = entry.name.rsplit_once('-').map_or("", |(_, number)| number);
     entry.kind == FileKind::Dir && number.parse::<i32>().is_ok()
 }
@@ -54,6 +55,29 @@ fn read_partition(disk: &SimDisk, folder: &Path) -> std::io::Result<Files> {
             });
         }
         found.trailing += bytes.len() - taken;
+    }
+    Ok(found)
+}
+
+/// The segments in a folder, the oldest first.
+pub(super) fn segments(disk: &SimDisk, folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let entries = disk.read_dir(folder)?.into_iter().filter(|entry| entry.name.ends_with(".log"));
+    Ok(entries.map(|entry| folder.join(entry.name)).collect())
+}
+
+/// The names of the values in the intact batches of these segments.
+pub(super) fn values(disk: &SimDisk, segments: &[PathBuf]) -> std::io::Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    for segment in segments {
+        let bytes = Bytes::from(disk.read_file(segment, SEGMENT_MAX)?);
+        for (header, batch) in batches(&bytes).map_while(Result::ok) {
+            header.verify_crc(&batch).map_err(std::io::Error::other)?;
+            let read = records(&header, &batch, SEGMENT_MAX as usize);
+            for record in read.map_err(std::io::Error::other)? {
+                let value = record.map_err(std::io::Error::other)?.value.unwrap_or_default();
+                found.insert(name_of(&value).to_owned());
+            }
+        }
     }
     Ok(found)
 }

@@ -57,6 +57,10 @@ impl SwarmRun<'_> {
                 Err(_not_yet) => self.sim.sleep(LOOK).await,
             }
         };
+        if self.setup.choice.operator.is_some() {
+            // Snapshots have replaced the beginning of the metadata log, which `misplaced` needs.
+            return Ok(Places::new());
+        }
         self.sim.sleep(REPORT_LIMIT).await;
         Ok(places)
     }
@@ -140,7 +144,7 @@ fn unsettled(reported: &Directories) -> Option<String> {
     })
 }
 
-fn directory_id(disk: &SimDisk, path: &str) -> Result<Uuid, String> {
+pub(super) fn directory_id(disk: &SimDisk, path: &str) -> Result<Uuid, String> {
     let file = Path::new(path).join("meta.properties");
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
     let bytes = disk.read_file(&file, SEGMENT_MAX).map_err(|error| failed(&error))?;

@@ -1,7 +1,7 @@
 //! The clients of a run. They use the real client library (`ottla-client`), and note all requests and responses in the
 //! diary.
 
-mod admin;
+pub(super) mod admin;
 pub(super) mod caller;
 pub(super) mod consumer_member;
 pub(super) mod copier;
@@ -28,6 +28,7 @@ use ottla_env::sim::{Random, SimEnv};
 use ottla_env::{Env, Task};
 use ottla_judge::RecordPlace;
 use ottla_judge::watch::LastValues;
+use ottla_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub(super) use observer::ObservedLogs;
@@ -87,6 +88,8 @@ pub(super) struct SwarmSetup {
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
     pub(super) lives: AtomicU64,
+    /// All ids that `FLEETING` has had, the current one last.
+    pub(super) fleeting_ids: Mutex<Vec<Uuid>>,
     /// Partitions that `GROWING` has at least.
     pub(super) grown: AtomicI32,
     /// The highest metadata version that a successful upgrade has set.
@@ -126,8 +129,7 @@ impl SwarmSetup {
         topics
     }
 
-    /// Names of topics that exist during the whole run. `FLEETING` is not among them: a deletion whose response was
-    /// lost may take effect after the topic was created again.
+    /// Names of topics that exist during the whole run. `FLEETING` is not among them.
     pub(super) fn names(&self) -> Vec<&'static str> {
         self.topics().into_iter().map(|(name, ..)| name).filter(|name| *name != FLEETING).collect()
     }
@@ -181,7 +183,8 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "trimmer", admin::trim(env.clone(), setup, random)));
     }
-    if choice.has(ClientWork::Fleeting) {
+    // An operator chooses the moments himself.
+    if choice.has(ClientWork::Fleeting) && choice.operator.is_none() {
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "remaker", admin::recreate(env.clone(), setup, random)));
     }
@@ -189,7 +192,7 @@ pub(super) fn begin(
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "grower", admin::grow(env.clone(), setup, random)));
     }
-    if choice.nodes > 1 {
+    if choice.nodes > 1 && !choice.has_gamble() {
         let (env, setup, random) = next(random);
         tasks.push(spawn(&env, "ends", ends::run(env.clone(), setup, random)));
     }

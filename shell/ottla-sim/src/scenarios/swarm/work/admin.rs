@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_client::admin::{ConfigChange, Resource};
-use ottla_client::{Admin, Isolation, NewTopic, OffsetSpec, TopicPartition};
+use ottla_client::{Admin, Isolation, Lane, NewTopic, OffsetSpec, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::sim::{Random, SimEnv};
 use ottla_judge::What;
+use ottla_protocol::messages::DeleteTopicsRequest;
+use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{
-    FLEETING, GROWING, GROWN_MAX, RETRY, STEADY, SwarmSetup, TRIMMED, connect, pause, place,
+    FLEETING, GROWING, GROWN_MAX, REQUEST_LIMIT, RETRY, STEADY, SwarmSetup, TRIMMED, connect,
+    pause, place,
 };
 
 /// Longest pause between two calls.
@@ -39,61 +42,55 @@ pub(super) async fn trim(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random
 
 /// Deletes `FLEETING` and creates it again until the run stops.
 pub(super) async fn recreate(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random) {
-    let who = "remaker";
     let admin = Admin::new(connect(&env, &setup.bootstrap));
-    let topic = FLEETING;
-    let name = Str::from(FLEETING);
     while !setup.is_stopping() {
         pause(&env, &mut random, PAUSE_MS).await;
-        setup.lives.fetch_add(1, Ordering::Relaxed);
-        setup.diary.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
-        // The topic is gone if this attempt or an earlier one succeeded. Otherwise the result is unknown.
-        let deleted = match admin.delete_topic(&name).await {
-            Ok(()) => true,
-            Err(error) => error.code() == Some(ErrorCode::UnknownTopicOrPartition),
-        };
-        if !deleted {
-            // The old topic may still exist. Either way, the current one counts as new.
-            if !settle(&env, &setup, &admin, who).await {
-                return;
-            }
-            continue;
-        }
-        setup.diary.note(env.now(), who, What::TopicDeleted { topic, id: "" });
-        if !settle(&env, &setup, &admin, who).await {
-            return;
-        }
+        recreate_once(&setup, &admin).await;
     }
 }
 
-/// Creates `FLEETING` if it does not exist, and notes its id. Returns false if the run stopped meanwhile.
-async fn settle<E: Env>(env: &E, setup: &SwarmSetup, admin: &Admin<E>, who: &str) -> bool {
-    let new = NewTopic::new(FLEETING).partitions(1);
-    loop {
-        let made = admin.create_topic(&new, false).await;
-        let exists =
-            |error: &ottla_client::Error| error.code() == Some(ErrorCode::TopicAlreadyExists);
-        let id = match made {
-            Ok(id) => Some(id),
-            Err(error) if exists(&error) => id_of(admin, FLEETING).await,
-            Err(_) => None,
-        };
-        if let Some(id) = id {
-            let (topic, id) = (FLEETING, format!("{id:?}"));
-            setup.diary.note(env.now(), who, What::TopicCreated { topic, id: &id });
-            setup.lives.fetch_add(1, Ordering::Relaxed);
-            return true;
-        }
-        if setup.is_stopping() {
-            return false;
+/// Deletes `FLEETING` and creates it again. Retries each step until its outcome is known.
+///
+/// A request whose response was lost may take effect much later. So a deletion names the topic's id, and cannot hit a
+/// successor. A late creation can only succeed between the two steps, where it does the work of the second.
+pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &Admin<E>) {
+    let (env, who, topic) = (admin.client().env(), "remaker", FLEETING);
+    let former = setup.fleeting_ids.lock().clone();
+    let Some(&current) = former.last() else { return };
+    setup.lives.fetch_add(1, Ordering::Relaxed);
+    setup.diary.note(env.now(), who, What::TryDeleteTopic { topic, id: "" });
+    let id = loop {
+        if delete(admin, current).await {
+            let id = match admin.create_topic(&NewTopic::new(topic).partitions(1), false).await {
+                Ok(id) => Some(id),
+                Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+                    admin.describe_topic(&Str::from(topic)).await.ok().map(|topic| topic.id)
+                }
+                Err(_) => None,
+            };
+            // A broker with stale metadata reports the id of a deleted topic.
+            if let Some(id) = id.filter(|id| !former.contains(id)) {
+                break id;
+            }
         }
         env.sleep(RETRY).await;
-    }
+    };
+    setup.fleeting_ids.lock().push(id);
+    setup.diary.note(env.now(), who, What::TopicDeleted { topic, id: "" });
+    setup.diary.note(env.now(), who, What::TopicCreated { topic, id: &format!("{id:?}") });
+    setup.lives.fetch_add(1, Ordering::Relaxed);
 }
 
-/// A topic's id, as reported by a broker.
-pub(super) async fn id_of<E: Env>(admin: &Admin<E>, name: &'static str) -> Option<Uuid> {
-    admin.describe_topic(&Str::from(name)).await.ok().map(|topic| topic.id)
+/// Deletes the topic with this id. Returns whether the controller says that it is gone.
+async fn delete<E: Env>(admin: &Admin<E>, topic_id: Uuid) -> bool {
+    let request = DeleteTopicsRequest {
+        topics: vec![DeleteTopicState { name: None, topic_id, ..DeleteTopicState::default() }],
+        timeout_ms: REQUEST_LIMIT.as_millis() as i32,
+        ..DeleteTopicsRequest::default()
+    };
+    let answer = admin.client().call(Target::Controller, Lane::default(), &request, REQUEST_LIMIT);
+    let code = answer.await.ok().and_then(|answer| Some(answer.responses.first()?.error_code));
+    code.is_some_and(|code| code == 0 || code == ErrorCode::UnknownTopicId.code())
 }
 
 /// Adds partitions to `GROWING` or changes a setting, until the run stops.

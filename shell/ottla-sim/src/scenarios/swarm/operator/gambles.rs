@@ -1,0 +1,98 @@
+//! Deeds that risk acknowledged records. The operator notes the records that he destroys, and the time in which
+//! acknowledged records may end up set aside.
+
+use std::collections::BTreeSet;
+
+use ottla_client::admin::Election;
+use ottla_judge::watch::Kept;
+
+use super::super::SwarmRun;
+use super::super::deeds::{FileMistake, Gamble};
+use super::super::work::STEADY;
+use super::{Takedown, disks};
+
+impl SwarmRun<'_> {
+    pub(super) async fn gamble(&mut self, gamble: Gamble) -> Result<(), String> {
+        let nodes = self.shuffled(0..self.setup.choice.nodes);
+        if !matches!(gamble, Gamble::LastCopy(_)) {
+            self.widen(3).await?;
+        }
+        let (mut since, mut destroyed) = (self.sim.now().0, BTreeSet::new());
+        self.losses = Some(Kept::default());
+        match gamble {
+            Gamble::HotBackupAfterKill => self.restore_after_kill(&nodes).await?,
+            Gamble::UncleanElection => self.elect_uncleanly(&nodes).await?,
+            Gamble::LastCopy(mistake) => {
+                destroyed = self.harm_last_copy(nodes[0], mistake).await?;
+                // The segments behind the oldest one are served.
+                since = if mistake == FileMistake::RemoveOldestSegment { u64::MAX } else { 0 };
+            }
+        }
+        self.start_the_rest().await;
+        self.write_everywhere().await?;
+        self.losses = Some(Kept { destroyed, at_risk: since..self.sim.now().0 });
+        Ok(())
+    }
+
+    async fn restore_after_kill(&mut self, nodes: &[usize]) -> Result<(), String> {
+        let backup = disks::back_up(&self.cluster, nodes[0]);
+        self.write_everywhere().await?;
+        self.stop_once_all_know(&nodes[1..]).await;
+        self.take_down(nodes[0], Takedown::Kill).await;
+        let (disk, all) = (self.cluster.disk(nodes[0]), self.cluster.directories(nodes[0]));
+        disks::restore(&disk, &backup, all).map_err(|error| error.to_string())?;
+        self.start(nodes[0]);
+        self.until_serves(nodes[0]).await
+    }
+
+    /// The first node stays behind, the second loses its disks, and the third is away during the election.
+    async fn elect_uncleanly(&mut self, nodes: &[usize]) -> Result<(), String> {
+        let partitions = self.until_whole().await?;
+        self.take_down(nodes[0], Takedown::Stop).await;
+        self.probe(&self.clients[0].clone(), &partitions).await?;
+        self.stop_once_all_know(&nodes[1..]).await;
+        let (disk, all) = (self.cluster.disk(nodes[1]), self.cluster.directories(nodes[1]));
+        disks::wipe(&disk, all).map_err(|error| error.to_string())?;
+        for node in self.shuffled(nodes[..2].iter().copied()) {
+            self.start(node);
+            self.until_serves(node).await?;
+        }
+        self.elect_any_leader().await
+    }
+
+    /// Stops nodes after their next fetch has told them that the last probes are committed.
+    async fn stop_once_all_know(&mut self, nodes: &[usize]) {
+        self.pause(1_000, 1_500).await;
+        for node in nodes {
+            self.take_down(*node, Takedown::Stop).await;
+        }
+    }
+
+    /// Returns the values that are gone.
+    async fn harm_last_copy(
+        &mut self,
+        node: usize,
+        mistake: FileMistake,
+    ) -> Result<BTreeSet<String>, String> {
+        self.reassign(0, Some(vec![node as i32 + 1])).await?;
+        self.write_everywhere().await?;
+        self.take_down(node, Takedown::Stop).await;
+        let folders = disks::partition_folders(&self.cluster, node);
+        let folders = folders.map_err(|error| error.to_string())?;
+        let folder = folders.iter().find(|folder| folder.ends_with(format!("{STEADY}-0")));
+        let folder = folder.ok_or("an orderly stop left no folder")?;
+        let destroyed = disks::blunder(&self.cluster.disk(node), folder, mistake);
+        let destroyed = destroyed.map_err(|error| error.to_string())?;
+        self.start_shakily(node).await;
+        self.until_serves(node).await?;
+        self.elect_any_leader().await?;
+        Ok(destroyed)
+    }
+
+    async fn elect_any_leader(&mut self) -> Result<(), String> {
+        self.pause(0, 2_000).await;
+        let fates = self.admin().elect_leaders(Election::Unclean, None).await;
+        tracing::info!(?fates, "the operator elects leaders");
+        fates.map(drop).map_err(|error| format!("liveness: cannot elect leaders: {error}"))
+    }
+}

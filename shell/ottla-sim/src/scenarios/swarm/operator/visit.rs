@@ -1,0 +1,219 @@
+//! The operator takes a node down, works on it, and starts it again. Meanwhile topics come and go, and the other
+//! brokers may go down too, so that the node is the first to return.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use ottla_client::admin::Resource;
+use ottla_env::Disk;
+use ottla_env::sim::SimDisk;
+
+use super::super::deeds::Handiwork;
+use super::super::settled::directory_id;
+use super::super::work::{STEADY, admin};
+use super::super::{SwarmRun, directories, files};
+use super::{GLANCE, Takedown, disks};
+
+const LOG_DIRS: &str = "log.dirs";
+/// Setting that names the directories that are gone for good.
+const LOST: &str = "ottla.log.dirs.lost";
+/// Limit for a refusal, which needs only the node's own disks.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
+/// Time in which a small replica moves to the other directory.
+const MOVE_TIME: Duration = Duration::from_secs(1);
+
+impl SwarmRun<'_> {
+    pub(super) async fn visit(&mut self, node: usize, handiwork: Handiwork) -> Result<(), String> {
+        if handiwork.destroys() {
+            self.widen(2).await?;
+        }
+        let mut exit = self.any_exit();
+        let backup = self.take_backup(node, handiwork, &mut exit).await?;
+        self.go_away(node, exit).await?;
+        let worked = self.work_on(node, handiwork, backup).await;
+        worked.map_err(|error| format!("the operator's work on the disk failed: {error}"))?;
+        self.start_shakily(node).await;
+        if (0..self.cluster.len()).any(|other| !self.cluster.is_up(other)) {
+            self.pause(0, 5_000).await;
+            if self.cluster.serves(node) == Ok(true) && self.later.chance(50) {
+                self.move_between_directories(node).await;
+            }
+            self.start_the_rest().await;
+        }
+        self.until_serves(node).await?;
+        if self.focused.chance(50) {
+            self.cluster.edit(node, LOST, None);
+        }
+        Ok(())
+    }
+
+    /// Asks a node to move all replicas of `STEADY` to their other directory, while it cannot fetch what they lack.
+    async fn move_between_directories(&self, node: usize) {
+        let (env, address) = (&self.clients[0], self.cluster.addresses()[node]);
+        let Ok(found) = directories::describe(env, address).await else { return };
+        for (named, places) in found.replicas.into_iter().filter(|(named, _)| *named.0 == *STEADY) {
+            if let Some(other) = found.online.iter().find(|path| !places.contains(*path)) {
+                let _refused = directories::alter(env, address, named, other.clone()).await;
+            }
+        }
+        self.sim.sleep(MOVE_TIME).await;
+    }
+
+    /// Takes the backup that the handiwork needs, and lets the cluster get ahead of it.
+    async fn take_backup(
+        &mut self,
+        node: usize,
+        handiwork: Handiwork,
+        exit: &mut Takedown,
+    ) -> Result<Option<SimDisk>, String> {
+        let is_hot = match handiwork {
+            Handiwork::RestoreHot => true,
+            Handiwork::RestoreOne => self.focused.chance(50),
+            Handiwork::RestoreCold | Handiwork::UnmountAll => false,
+            _ => return Ok(None),
+        };
+        if !is_hot {
+            self.take_down(node, Takedown::Stop).await;
+        }
+        let backup = disks::back_up(&self.cluster, node);
+        if handiwork == Handiwork::UnmountAll {
+            self.until_quorum_goes_on(node).await?;
+            let wiped = disks::wipe(&self.cluster.disk(node), self.cluster.directories(node));
+            wiped.map_err(|error| error.to_string())?;
+        }
+        if is_hot && self.focused.chance(50) {
+            // A crash of the process that was backed up is a gamble.
+            *exit = Takedown::Stop;
+        } else {
+            self.start(node);
+        }
+        self.write_everywhere().await?;
+        Ok(Some(backup))
+    }
+
+    /// Takes the node down, and perhaps all other brokers before or after it.
+    async fn go_away(&mut self, node: usize, exit: Takedown) -> Result<(), String> {
+        let brokers = self.setup.choice.nodes;
+        let has_outage = self.focused.chance(60);
+        let others = self.shuffled((0..brokers).filter(|other| has_outage && *other != node));
+        let is_voter = self.cluster.controllers().contains(&node);
+        let earlier = if is_voter { 0 } else { self.focused.index(others.len() + 1) };
+        self.take_all_down(&others[..earlier]).await;
+        self.take_down(node, exit).await;
+        if brokers >= 3 && earlier == 0 {
+            self.until_quorum_goes_on(node).await?;
+            self.change_topics().await?;
+        }
+        self.take_all_down(&others[earlier..]).await;
+        Ok(())
+    }
+
+    async fn take_all_down(&mut self, nodes: &[usize]) {
+        for node in nodes {
+            let exit = self.any_exit();
+            self.take_down(*node, exit).await;
+            self.pause(0, 1_000).await;
+        }
+    }
+
+    /// Waits until the quorum has committed a record without the node. No quorum can keep the records that only a
+    /// minority has after a voter has lost its disk.
+    async fn until_quorum_goes_on(&mut self, node: usize) -> Result<(), String> {
+        self.until_missed(node).await?;
+        let bytes = ((1 << 20) + self.sim.now().as_millis()).to_string();
+        self.set(Resource::Topic(STEADY.into()), "max.message.bytes", Some(&bytes)).await
+    }
+
+    /// Deletes a topic and creates it again, and takes a partition from the absent node and gives it back.
+    async fn change_topics(&mut self) -> Result<(), String> {
+        for _ in 0..self.focused.below(3) {
+            admin::recreate_once(&self.setup, &self.admin()).await;
+            self.pause(0, 1_500).await;
+        }
+        if self.focused.chance(30) {
+            let before = self.replicas(0).await?;
+            let running = (1..).zip(0..self.setup.choice.nodes);
+            let running = running.filter(|(_, node)| self.cluster.is_up(*node));
+            self.reassign(0, Some(running.map(|(id, _)| id).collect())).await?;
+            self.pause(500, 1_500).await;
+            if self.focused.chance(60) {
+                self.reassign(0, Some(before)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does the handiwork, and corrects it where the node must refuse to start.
+    async fn work_on(
+        &mut self,
+        node: usize,
+        handiwork: Handiwork,
+        backup: Option<SimDisk>,
+    ) -> io::Result<()> {
+        let all = self.cluster.directories(node);
+        let one = all[self.focused.index(all.len())];
+        let backup = backup.unwrap_or_else(|| disks::back_up(&self.cluster, node));
+        let (disk, listed) = (self.cluster.disk(node), self.cluster.setting(node, LOG_DIRS));
+        tracing::info!(?handiwork, one, "the operator works on the node");
+        // A node need not miss a directory without logs.
+        let is_missed = disk.read_dir(Path::new(one))?.iter().any(files::is_partition);
+        match handiwork {
+            Handiwork::Nothing => {}
+            Handiwork::DropEntry | Handiwork::UnmountOne if !is_missed => {}
+            Handiwork::Reorder => {
+                let reversed: Vec<&str> = listed.rsplit(',').collect();
+                self.cluster.edit(node, LOG_DIRS, Some(reversed.join(",")));
+            }
+            Handiwork::DropEntry => {
+                let other = all.iter().find(|other| **other != one);
+                self.cluster.edit(node, LOG_DIRS, other.map(|other| (*other).to_owned()));
+                self.expect_refusal(node, "without an entry of log.dirs").await;
+                self.cluster.edit(node, LOG_DIRS, Some(listed));
+            }
+            Handiwork::UnmountOne => {
+                match self.focused.chance(70) {
+                    true => disks::wipe(&disk, &[one])?,
+                    false => disks::remove(&disk, one)?,
+                }
+                self.expect_refusal(node, "without one of its disks").await;
+                disks::restore(&self.cluster.disk(node), &backup, &[one])?;
+            }
+            Handiwork::ReplaceOne => {
+                let id = directory_id(&disk, one).map_err(io::Error::other)?;
+                disks::wipe(&disk, &[one])?;
+                if is_missed {
+                    self.expect_refusal(node, "with an empty disk").await;
+                }
+                self.cluster.edit(node, LOST, Some(id.to_string()));
+            }
+            Handiwork::ReplaceAll => disks::wipe(&disk, all)?,
+            Handiwork::RestoreOne => disks::restore(&disk, &backup, &[one])?,
+            Handiwork::UnmountAll | Handiwork::RestoreCold | Handiwork::RestoreHot => {
+                disks::restore(&disk, &backup, all)?;
+            }
+            Handiwork::Files(mistake) => {
+                let folders = disks::partition_folders(&self.cluster, node)?;
+                if !folders.is_empty() {
+                    disks::blunder(&disk, &folders[self.focused.index(folders.len())], mistake)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a node that lacks a directory. It must refuse, and name the cure.
+    async fn expect_refusal(&mut self, node: usize, how: &str) {
+        self.start(node);
+        let began = self.sim.now();
+        while self.cluster.serves(node).is_ok() && self.sim.now().since(began) < REFUSAL_LIMIT {
+            self.sim.sleep(GLANCE).await;
+        }
+        match self.cluster.serves(node) {
+            Err(text) if text.contains(LOST) => {}
+            Err(text) => self.wrong(&format!("n{} names no cure {how}: {text}", node + 1)),
+            Ok(_) => self.wrong(&format!("n{} starts {how}", node + 1)),
+        }
+        self.cluster.kill(node);
+    }
+}
