@@ -142,6 +142,11 @@ impl<E: Env> MoveDriver<E> {
             progress.hold = None;
             return false;
         }
+        // A copy would not know of the gap, and could join the ISR without those records. So they are fetched first.
+        if original.log.missing().is_some() && !planted(Plant::MoveHidesGap) {
+            progress.headway.excuse();
+            return false;
+        }
         if !self.hold_still(&original.log, progress).await {
             return false;
         }
