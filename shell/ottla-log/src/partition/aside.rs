@@ -146,8 +146,8 @@ impl<E: Env> PartitionLog<E> {
         self.volume.env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
     }
 
-    /// Saves the committed records from `offset` on, before a follower in `epoch` cuts them off. It holds no lock,
-    /// because the copy may take long.
+    /// Saves the records from `offset` on if some are committed, before a follower in `epoch` cuts them off. It holds
+    /// no lock, because the copy may take long.
     ///
     /// # Errors
     /// If the log's role has changed, or the disk fails. On a full disk the truncation goes on without a copy.
@@ -164,6 +164,8 @@ impl<E: Env> PartitionLog<E> {
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());
             }
+            // A follower learns late of the high watermark, so the records above it may have been acknowledged too.
+            let offsets = offsets.start..state.offsets.log_end;
             let last_epoch = state.derived.epochs.epoch_for_offset(offsets.end - 1);
             (offsets, last_epoch.unwrap_or(-1))
         };

@@ -121,7 +121,7 @@ fn a_follower_saves_the_committed_records_that_it_cuts_off() {
     let saved: Vec<_> =
         dir.aside().iter().map(|one| (one.reason, numbers_aside(&sim.disk("n"), one))).collect();
     let cut = AsideReason::Truncated;
-    assert_eq!(saved, [(cut, (5..12).collect()), (cut, vec![2, 3, 4])]);
+    assert_eq!(saved, [(cut, (5..13).collect()), (cut, vec![2, 3, 4])]);
     assert_eq!(dir.removals(RemovalReason::LeaderTruncation), 3);
 }
 
