@@ -42,6 +42,8 @@ pub(crate) struct FolderReaders<D> {
 
 type ReadFolder<D> = fn(&D, &Path, &DirName) -> Result<Option<PartitionRecord>, OpenError>;
 type Log<E> = Arc<PartitionLog<E>>;
+/// A folder with records, and the log that has its name.
+type UnknownFolder<E> = (DirName, Option<Log<E>>);
 
 impl<E: Env> Mending<'_, E> {
     /// `entries` are the names in the directory, and `known` the losses in its file. Returns the losses if the file must
@@ -122,10 +124,7 @@ impl<E: Env> Mending<'_, E> {
     }
 
     /// Folders with records that no log of the directory accounts for, each with the log that has its name.
-    fn unknown_folders(
-        &self,
-        entries: &[Entry],
-    ) -> Result<Vec<(DirName, Option<Log<E>>)>, DiskError> {
+    fn unknown_folders(&self, entries: &[Entry]) -> Result<Vec<UnknownFolder<E>>, DiskError> {
         let all = self.registry.all();
         let by_name: HashMap<_, _> =
             all.iter().map(|log| ((&*log.id().topic, log.id().partition), log)).collect();

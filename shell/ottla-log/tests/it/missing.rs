@@ -108,7 +108,8 @@ fn all_but(end: u8, lost: &[(i64, i64)]) -> Vec<u8> {
 /// The records 12 to 20 are behind the checkpoint of a killed node, and only the segments have them.
 #[test]
 fn a_start_serves_the_segments_that_are_left() {
-    let cases: [(&[i64], &[(i64, i64)]); 7] = [
+    type Gaps = [(i64, i64)];
+    let cases: [(&[i64], &Gaps); 7] = [
         (&[], &[(0, 21)]),
         (&[0, 3], &[(0, 6)]),
         (&[3], &[(3, 6)]),

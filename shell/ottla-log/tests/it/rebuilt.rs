@@ -304,7 +304,7 @@ impl Replica {
             68..76 => self.truncate(self.boundary(random, offsets.high_watermark, offsets.log_end)),
             76..85 if self.config.cleanup_policy.compact => self.clean(),
             76..82 => self.delete(self.boundary(random, offsets.log_start, offsets.last_stable)),
-            76..92 => self.sim.advance(Duration::from_millis(random.below(3000))),
+            82..92 => self.sim.advance(Duration::from_millis(random.below(3000))),
             92..98 => self.reopen(random.chance(30)),
             _ => self.relocate(),
         }

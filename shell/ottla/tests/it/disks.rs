@@ -81,8 +81,10 @@ fn a_missing_directory_stops_the_start_until_it_is_back_or_given_up() {
 
     shell(&folder, "rm -r b");
     let cure = unmounted.split([' ', ':']).find(|word| word.starts_with("ottla.log.dirs.lost="));
-    assert_eq!(read(&folder, "a,b", &["--set", cure.unwrap()]), ["", "paid\n"]);
-    assert_eq!(read(&folder, "a,b", &[]), ["", "paid\n"]);
+    let node = Node::start(&mut server(&folder, "a,b", &["--set", cure.unwrap()]));
+    produce(&folder, &node, "one", "anew");
+    stop(node);
+    assert_eq!(read(&folder, "a,b", &[]), ["anew\n", "paid\n"]);
 }
 
 #[test]
