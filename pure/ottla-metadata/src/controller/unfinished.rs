@@ -46,7 +46,14 @@ impl UnfinishedWork {
             _ => false,
         };
         let topics = &image.topics;
-        let waits = topics.led_count(NO_LEADER) > 0 || topics.reassigning().next().is_some();
+        // A change of directories judges the leader by its old one, and may be the first to take a leader away.
+        let unseats = |record: &MetadataRecord| {
+            matches!(record, MetadataRecord::PartitionChange(change)
+                if change.leader == NO_LEADER && change.directories.is_some())
+        };
+        let waits = topics.led_count(NO_LEADER) > 0
+            || topics.reassigning().next().is_some()
+            || records.iter().any(unseats);
         self.leaderless |= waits && records.iter().any(matters);
     }
 
