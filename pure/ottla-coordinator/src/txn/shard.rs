@@ -21,7 +21,7 @@ use crate::txn::init_producer_id::{NewProducer, init_producer_id};
 use crate::txn::records::{self, TransactionRecordError};
 use crate::txn::soft::TransactionSoftState;
 use crate::txn::step::{TransactionStep, due_markers};
-use crate::txn::transaction::{Transaction, TransactionState};
+use crate::txn::transaction::{BUMPING_VERSION, Transaction, TransactionState};
 
 /// The transactional ids of one shard. They depend on the records alone.
 #[derive(Debug, Clone)]
@@ -85,6 +85,13 @@ impl CoordinatorMachine for TransactionShard {
     fn skip_missing(&mut self) {
         for (id, transaction) in &mut self.transactions {
             if transaction.state.is_prepared() {
+                // The gap may hide its completion and the start of the next transaction. In the older protocol that one
+                // has the same epoch, so a repeated marker would commit it.
+                if transaction.state == TransactionState::PrepareCommit
+                    && transaction.client_version < BUMPING_VERSION
+                {
+                    transaction.partitions.clear();
+                }
                 self.decided_before_gap.insert(id.clone());
             } else {
                 transaction.exhaust_epochs();

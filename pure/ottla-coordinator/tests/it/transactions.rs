@@ -527,3 +527,21 @@ fn no_epoch_is_given_twice_after_missing_records() {
         assert_ne!(world.init(None).unwrap().id, first.id, "{version} {kept}");
     }
 }
+
+/// Goal: a commit from before missing records does not commit the next transaction, which has the same epoch in the older
+/// protocol.
+#[test]
+fn no_commit_is_repeated_in_the_same_epoch_after_missing_records() {
+    for (version, is_repeated) in [(KEEPS, false), (BUMPS, true)] {
+        let mut world = TransactionWorld::new();
+        let first = world.init(None).unwrap();
+        assert_eq!(world.add(first, version), ErrorCode::None);
+        world.end(first, true, version).unwrap();
+        world.shard.skip_missing();
+        let due = world.shard.begin(&mut world.soft, world.now).effects;
+        assert_eq!(
+            due.iter().map(|due| !due.partitions.is_empty()).collect::<Vec<_>>(),
+            [is_repeated]
+        );
+    }
+}
