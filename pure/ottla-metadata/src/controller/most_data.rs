@@ -104,6 +104,7 @@ pub(super) fn find(
         };
         holdings.push((holding, replica));
     }
+    rank_deleted_last(&mut holdings);
     let most = match planted(Plant::FirstReplicaElected) {
         true => holdings.first(),
         false => holdings.iter().min_by_key(|(holding, _)| Reverse(*holding)),
@@ -125,5 +126,21 @@ pub(super) fn find(
             Winner::Replica(*replica)
         }
         _ => Winner::Nobody,
+    }
+}
+
+/// A log without records may know no epoch. The records below its start were committed and deleted, so a log that ends
+/// there or earlier has nothing that is still valid.
+fn rank_deleted_last(holdings: &mut [(Holding, i32)]) {
+    let starts = holdings.iter().filter_map(|(holding, _)| match holding {
+        Holding::Records { last_epoch: -1, is_whole: true, log_start, .. } => Some(log_start.0),
+        _ => None,
+    });
+    let Some(deleted_to) = starts.max() else { return };
+    for (holding, _) in holdings {
+        if matches!(*holding, Holding::Records { last_epoch: 0.., log_end, .. } if log_end <= deleted_to)
+        {
+            *holding = Holding::Nothing;
+        }
     }
 }

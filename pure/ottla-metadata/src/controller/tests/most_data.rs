@@ -160,7 +160,11 @@ fn a_broker_from_a_backup_waits_for_an_eligible_replica() {
 fn the_replica_with_the_most_data_leads_when_all_may_have_lost_records() {
     let without_oldest =
         Some(LogExtent { last_epoch: 1, log_start: 40, log_end: 90, has_gap: false });
+    let all_deleted =
+        Some(LogExtent { last_epoch: -1, log_start: 25, log_end: 25, has_gap: false });
     let rows = [
+        ([log(0, 5), all_deleted, log(0, 20)], 1),
+        ([log(0, 5), all_deleted, log(0, 30)], 2),
         ([log(0, 90), log(0, 100), log(0, 95)], 1),
         ([log(0, 100), log(0, 100), log(1, 90)], 2),
         ([without_oldest, log(1, 90), log(1, 90)], 1),
