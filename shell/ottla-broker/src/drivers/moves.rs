@@ -172,7 +172,7 @@ impl<E: Env> MoveDriver<E> {
             CopyStep::HasAll => {
                 progress.headway.excuse();
                 self.registry.begin_swap(key, copy.log.directory_id());
-                self.is_in_metadata(key, copy) && self.swap(original, copy).await
+                self.is_in_metadata(key, copy) && self.swap(original, progress).await
             }
         }
     }
@@ -219,9 +219,13 @@ impl<E: Env> MoveDriver<E> {
     async fn swap(
         &self,
         original: &Arc<HostedPartition<E>>,
-        copy: &Arc<HostedPartition<E>>,
+        CopyInProgress { copy, hold, .. }: &CopyInProgress<E>,
     ) -> bool {
         let before = original.log.freeze();
+        if !hold.as_ref().is_some_and(|hold| hold.is_of(&original.log)) {
+            original.log.unfreeze(before);
+            return false;
+        }
         let steps = if planted(Plant::CopyTakesOverBehind) { 0 } else { SWAP_STEPS };
         for _ in 0..steps {
             match self.follow(original, copy, READ_MAX).await {

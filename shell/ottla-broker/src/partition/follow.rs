@@ -46,17 +46,8 @@ pub(crate) struct AppliedFetch {
 /// A change of the log that blocks, because it reads or deletes files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
-    Truncate {
-        to: i64,
-        below_high_watermark: bool,
-    },
-    Restart {
-        at: i64,
-    },
-    /// A restart, after which the leader sends its version of the same offsets.
-    Renew {
-        at: i64,
-    },
+    Truncate { to: i64, below_high_watermark: bool },
+    Restart { at: i64 },
     LogStart(i64),
 }
 
@@ -112,8 +103,12 @@ impl<E: Env> HostedPartition<E> {
                 return Err(error);
             }
         }
-        if let (LeaderResponse::Outdated { .. }, Some(Cut::Restart { at })) = (answer, taken.cut) {
-            taken.cut = Some(Cut::Renew { at });
+        if matches!(answer, LeaderResponse::Outdated { .. }) && taken.cut.is_some() {
+            tracing::info!(
+                partition = %self.log.id(),
+                "this replica fetches its compacted log anew: its last record is older than \
+                 delete.retention.ms, so the leader may have dropped tombstones that it needs"
+            );
         }
         Ok(taken)
     }
@@ -170,14 +165,6 @@ impl<E: Env> HostedPartition<E> {
                     "restarted the replica's log at the start of the leader's log"
                 );
                 self.log.restart_following(epoch, at)
-            }
-            Cut::Renew { at } => {
-                tracing::info!(
-                    %partition, at, epoch,
-                    "this replica fetches its compacted log anew: it was behind for longer than \
-                     delete.retention.ms, so the leader may have dropped tombstones that it needs"
-                );
-                self.log.renew_following(epoch, at)
             }
             Cut::LogStart(offset) => {
                 let offset = offset.min(self.log.offsets().high_watermark);

@@ -8,8 +8,12 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_log::{DataDirOptions, DataDirs};
+use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{
@@ -338,6 +342,39 @@ fn a_slow_move_revives_no_deleted_key() {
             assert!(has_value.into_keys().eq(1..12));
         });
     }
+}
+
+/// Goal: a move ends although the original has begun again without any epoch. Method: the leader deletes all records
+/// while the moving follower is down.
+#[test]
+fn a_move_ends_after_its_original_has_begun_again() {
+    let sim = Sim::new(58);
+    sim.block_on(async {
+        let mut cluster = Cluster::start_in(&sim, "/a,/b").await;
+        cluster.create_topic(3, &[]).await;
+        cluster.configure(RATE, "40000").await;
+        for at in 0..6 {
+            cluster.produce(&format!("{at}{}", "x".repeat(40_000))).await;
+        }
+        let leader = cluster.leader().await;
+        let moving = (leader + 1) % NODES;
+        let to = other(&place(&cluster, moving).await.0);
+        assert_eq!(alter(&cluster, moving, to, TOPIC).await, ErrorCode::None);
+        while place(&cluster, moving).await.1.is_none_or(|behind| behind > 4) {
+            sim.sleep(Duration::from_millis(10)).await;
+        }
+        cluster.set_aside(moving).shutdown().await;
+        cluster.cut_power(moving);
+        cluster.produce("later").await;
+        let partitions = vec![DeleteRecordsPartition { offset: -1, ..Default::default() }];
+        let topics =
+            vec![DeleteRecordsTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
+        let answer = cluster.client(leader).await.call(2, &request).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        cluster.restart(moving).await;
+        until_moved(&sim, &cluster, moving, to).await;
+    });
 }
 
 /// Goal: a copy replaces its replica only after the controller knows about it (KIP-858). If its disk failed earlier,

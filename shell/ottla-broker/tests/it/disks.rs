@@ -238,6 +238,7 @@ fn a_follower_that_missed_a_tombstone_revives_no_key() {
         site.until(|partition| partition.isr_nodes.len() == 2).await;
         site.stop(2).await;
         assert!(!has_alice(site.batches().await));
-        assert_eq!(site.findings(3).await, [""; 0]);
+        // The leader might have been lost before the follower had fetched the log again.
+        assert_eq!(site.findings(3).await, ["t-0 (truncated)"]);
     });
 }

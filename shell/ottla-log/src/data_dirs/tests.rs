@@ -244,3 +244,19 @@ fn a_refused_start_formats_nothing() {
         start(1).unwrap().close().await;
     });
 }
+
+/// Goal: a copy begins anew after its original was fetched anew, which may have skipped tombstones.
+#[test]
+fn a_restart_of_a_log_ends_the_holds_on_it() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let dirs = open(&env, &["/a"], false);
+        let log = dirs.create_partition(&partition(1), LogConfig::default()).unwrap();
+        append(&dirs, 2);
+        let hold = log.hold_cleaning();
+        assert!(hold.is_of(&log));
+        log.restart_at(0).unwrap();
+        assert!(!hold.is_of(&log) && log.hold_cleaning().is_of(&log));
+    });
+}

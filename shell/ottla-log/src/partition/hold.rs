@@ -10,38 +10,42 @@ use ottla_env::Env;
 use super::PartitionLog;
 
 /// No round of cleaning begins or goes on while this exists.
-pub struct CleaningHold<E: Env>(Arc<PartitionLog<E>>);
+pub struct CleaningHold<E: Env> {
+    log: Arc<PartitionLog<E>>,
+    restarts: u64,
+}
 
 impl<E: Env> PartitionLog<E> {
     /// Stops the cleaner for this log. Finished parts of a round still come into use; see [`CleaningHold::is_firm`].
     pub fn hold_cleaning(self: &Arc<Self>) -> CleaningHold<E> {
-        self.state.lock().cleaning.holds += 1;
-        CleaningHold(Arc::clone(self))
+        let mut state = self.state.lock();
+        state.cleaning.holds += 1;
+        CleaningHold { log: Arc::clone(self), restarts: state.cleaning.restarts }
     }
 }
 
 impl<E: Env> CleaningHold<E> {
-    /// Whether this is a hold of `log`.
+    /// Whether this is a hold of `log`, which has not been restarted since.
     pub fn is_of(&self, log: &Arc<PartitionLog<E>>) -> bool {
-        Arc::ptr_eq(&self.0, log)
+        Arc::ptr_eq(&self.log, log) && log.state.lock().cleaning.restarts == self.restarts
     }
 
     /// Whether the cleaner has made its last change. All reads from here on belong to one state of the log.
     pub fn is_firm(&self) -> bool {
-        !self.0.state.lock().cleaning.is_busy()
+        !self.log.state.lock().cleaning.is_busy()
     }
 
     /// Whether the cleaner may have changed the log before this hold. Earlier reads must then be dropped.
     pub fn may_follow_cleaning(&self) -> bool {
-        let state = self.0.state.lock();
+        let state = self.log.state.lock();
         state.cleaning.has_cleaned() || state.config.cleanup_policy.compact || !state.is_configured
     }
 }
 
 impl<E: Env> Drop for CleaningHold<E> {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
+        let mut state = self.log.state.lock();
         state.cleaning.holds -= 1;
-        self.0.note_changed(&state);
+        self.log.note_changed(&state);
     }
 }

@@ -1,12 +1,9 @@
 //! A follower of a compacted log that was behind for so long that its leader may have dropped tombstones and markers.
 //! Its old records would then outlive their deletion, so it fetches the whole log again.
 
-use std::sync::Arc;
-
 use ottla_env::Env;
 
 use super::PartitionLog;
-use crate::fault::LogError;
 
 impl<E: Env> PartitionLog<E> {
     /// Whether the log is compacted, and a tombstone behind its last record may be older than `delete.retention.ms`.
@@ -20,13 +17,5 @@ impl<E: Env> PartitionLog<E> {
         let last = state.segments.list.iter().rfind(|segment| segment.size > 0);
         let last_ms = last.map_or(i64::MIN, |last| last.newest_ms().min(last.modified_ms));
         last_ms.saturating_add(state.config.delete_retention_ms) <= self.volume.env.wall_ms()
-    }
-
-    /// Like [`PartitionLog::restart_following`], but sets nothing aside: the leader has every record that is still valid.
-    ///
-    /// # Errors
-    /// Those of [`PartitionLog::restart_at`].
-    pub fn renew_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
-        self.restart_in(Some(epoch), offset)
     }
 }

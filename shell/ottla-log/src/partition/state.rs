@@ -259,6 +259,7 @@ impl LogState {
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {
             cleaning.cleaned_end = 0;
+            cleaning.restarts += 1;
         }
         self.file_work.must_cut = true;
         // Recovery needs no record of this log any more, and a new segment may get the name of an expired one.

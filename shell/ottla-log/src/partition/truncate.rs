@@ -118,11 +118,7 @@ impl<E: Env> PartitionLog<E> {
         self.restart_in(Some(epoch), offset)
     }
 
-    pub(super) fn restart_in(
-        self: &Arc<Self>,
-        epoch: Option<i32>,
-        offset: i64,
-    ) -> Result<u64, LogError> {
+    fn restart_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
         let _files = self.files.lock();
         let mut state = self.state.lock();
         check_exists(&state)?;

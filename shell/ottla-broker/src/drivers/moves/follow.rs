@@ -132,14 +132,18 @@ impl<E: Env> MoveDriver<E> {
 }
 
 /// Begins a copy again if it has dropped records that its original keeps; it could never replace the original. A power
-/// cut can undo a deletion in the original's directory alone.
+/// cut can undo a deletion in the original's directory alone. So does a copy whose last epoch the original has lost.
 fn restart_if_ahead<E: Env>(
     copy: &log::PartitionLog<E>,
     original: &log::PartitionLog<E>,
 ) -> Option<AppliedFetch> {
     let at = original.offsets().log_start;
     let restart = AppliedFetch { cut: Some(Cut::Restart { at }), ..AppliedFetch::default() };
-    (copy.offsets().log_start > at).then_some(restart)
+    let epoch = |log: &log::PartitionLog<E>| log.last_epoch().map(|last| last.epoch);
+    let own = copy.offsets();
+    // The original cannot say where an epoch ends that it lacks, and no uncommitted record is left to cut.
+    let is_stuck = epoch(copy) > epoch(original) && own.high_watermark >= own.log_end;
+    (own.log_start > at || is_stuck).then_some(restart)
 }
 
 /// The response that a leader with this log would give to a fetch from `point`. `None` if the log cannot be read,

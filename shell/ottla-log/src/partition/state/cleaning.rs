@@ -60,6 +60,8 @@ pub(crate) struct CleaningState {
     pub(crate) free_after: u64,
     /// Number of copies that need the log as it is; see `CleaningHold`.
     pub(crate) holds: u32,
+    /// Number of restarts of the log. A copy from before one may lack tombstones.
+    pub(crate) restarts: u64,
     /// The offset at which finished rounds began.
     pub(crate) headway: Headway<i64>,
 }
@@ -73,6 +75,7 @@ impl Empty for CleaningState {
         dropped: Vec::new(),
         free_after: 0,
         holds: 0,
+        restarts: 0,
         headway: Headway::new(),
     };
 }
