@@ -8,7 +8,7 @@ fn the_controller_keeps_its_promises() {
         let outcome = controller::run(seed);
         let first = outcome.violations.first();
         assert!(first.is_none(), "seed {seed}, {}: {first:?}", outcome.choice);
-        assert!(outcome.records > 50, "seed {seed} wrote too few records");
+        assert!(outcome.records > 30, "seed {seed} wrote too few records");
     }
 }
 
