@@ -179,7 +179,7 @@ async fn ask(
         return Err(text.to_owned());
     }
     if let Some(MetaProperties { node_id, cluster_id, .. }) = owner
-        && (voters.contains(node_id) || *cluster_id != cluster.cluster_id.to_string())
+        && (voters.contains(node_id) || cluster_id.as_str() != &*cluster.cluster_id)
     {
         return Err(format!(
             "the data belongs to node {node_id} of cluster {cluster_id}, which is no plain broker of this cluster; \

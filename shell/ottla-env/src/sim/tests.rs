@@ -345,7 +345,8 @@ fn a_loop_that_waits_only_for_the_disk_is_reported() {
 fn a_loop_within_one_step_is_reported() {
     let sim = Sim::new(1);
     let env = sim.node("a");
-    env.clone().spawn("roller", async move { while !env.disk().exists(Path::new("/a")) {} });
+    env.clone()
+        .spawn("roller", async move { while !env.disk().try_exists(Path::new("/a")).unwrap() {} });
     sim.set_spin_limits(SPIN_LIMITS);
     sim.advance(Duration::from_secs(1));
 }
