@@ -310,6 +310,22 @@ fn every_replica_has_all_acknowledged_records() {
     });
 }
 
+/// Goal: a consumer with old metadata keeps its position, also if it asks a follower that lacks its offset.
+#[test]
+fn only_the_leader_makes_a_consumer_reset_its_position() {
+    let sim = Sim::new(12);
+    sim.block_on(async {
+        let cluster = Cluster::start(&sim).await;
+        cluster.create_topic(3, &[]).await;
+        cluster.produce("one").await;
+        let leader = cluster.leader().await;
+        let codes = [ErrorCode::OffsetOutOfRange, ErrorCode::NotLeaderOrFollower];
+        for (at, code) in [leader, (leader + 1) % NODES].into_iter().zip(codes) {
+            assert_eq!(cluster.fetch(at, 5).await.error_code, code.code());
+        }
+    });
+}
+
 /// Goal: if consumers may read from followers, they get the last record there soon after it was acknowledged, although no
 /// other follows.
 #[test]

@@ -289,7 +289,7 @@ fn look<E: Env>(
         return Ok(None);
     }
     if interest.fetch_offset < offsets.log_start || interest.fetch_offset > offsets.log_end {
-        return Err(ErrorCode::OffsetOutOfRange);
+        return Err(out_of_range(&partition, reader, interest));
     }
     if let FetchingClient::Consumer { rack: Some(rack), .. } = &reader.client
         && let Some(nearer) = nearer_replica(node, &partition, rack, interest.fetch_offset)
@@ -319,6 +319,21 @@ fn look<E: Env>(
         return Ok(None);
     }
     Ok(Some(Visible { partition, view, upper }))
+}
+
+/// The error for an offset outside this log. A consumer without a rack and an epoch takes this node for the leader, and
+/// would reset its position, although a follower may only be behind.
+fn out_of_range<E: Env>(
+    partition: &HostedPartition<E>,
+    reader: &FetchTerms,
+    interest: &Interest,
+) -> ErrorCode {
+    let wants_leader = matches!(reader.client, FetchingClient::Consumer { rack: None, .. })
+        && interest.current_leader_epoch < 0;
+    match wants_leader && !partition.is_leader() {
+        true => ErrorCode::NotLeaderOrFollower,
+        false => ErrorCode::OffsetOutOfRange,
+    }
 }
 
 /// Compares the client's log with this one, if the client sent the epoch of its last record (KIP-595). If they diverge,
