@@ -1,4 +1,4 @@
-//! What is wrong on a node, for `ottla cluster health`. It travels in a tagged field of DescribeLogDirs, which Apache
+//! The problems of a node, for `ottla cluster health`. They travel in a tagged field of DescribeLogDirs, which Apache
 //! Kafka ignores. A node sends the field only if the request has it.
 
 use crate::decoder::RawTaggedField;

@@ -41,7 +41,7 @@ enum Event {
     Unregister(i32),
 }
 
-/// What a broker has lost when it restarts.
+/// The loss of a broker in a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Loss {
     Nothing,
