@@ -11,6 +11,7 @@ use super::{DataDirs, IntactRun, Mark, RunStage};
 use crate::aside::AsideReason;
 use crate::config::LogConfig;
 use crate::fault::OpenError;
+use crate::ledger::RemovalReason;
 use crate::options::{AppendOptions, DataDirOptions, DirIndex, FlushMode, TopicIdPartition};
 
 fn options(folder: &str) -> DataDirOptions {
@@ -258,5 +259,30 @@ fn a_restart_of_a_log_ends_the_holds_on_it() {
         assert!(hold.is_of(&log));
         log.restart_at(0).unwrap();
         assert!(!hold.is_of(&log) && log.hold_cleaning().is_of(&log));
+    });
+}
+
+/// Goal: a folder that is moved by hand is not removed in place of an earlier log of its partition, whose deletion the
+/// start replays.
+#[test]
+fn a_moved_folder_outlives_the_deletion_of_an_earlier_log() {
+    let sim = Sim::new(8);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let dirs = open(&env, &["/a", "/b"], false);
+        let [a, b] = [0, 1].map(|at| dirs.iter().nth(at).unwrap());
+        a.create_partition(&partition(1), LogConfig::default()).unwrap();
+        let deleted = a.delete_partition(Uuid([7; 16]), 1, RemovalReason::Moved).unwrap();
+        a.wait_durable(deleted.unwrap()).await.unwrap();
+        a.abandon().await;
+        b.create_partition(&partition(1), LogConfig::default()).unwrap();
+        append(&dirs, 2);
+        b.close().await;
+        env.disk().rename(Path::new("/b/t-1"), Path::new("/a/t-1")).unwrap();
+
+        let dirs = open(&env, &["/a", "/b"], false);
+        let offsets = dirs.partition(Uuid([7; 16]), 1).unwrap().offsets();
+        assert_eq!((offsets.log_start, offsets.log_end, dirs.losses()), (0, 2, Vec::new()));
+        assert!(env.disk().try_exists(Path::new("/a/t-1/00000000000000000000.log")).unwrap());
     });
 }

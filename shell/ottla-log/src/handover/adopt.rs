@@ -52,6 +52,7 @@ pub(crate) fn adopt<D: Disk>(
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
         } else if let Some(record) = partition(&root, name, &parsed, &offsets)? {
+            disown(&root.join(name), record.id.topic_id)?;
             logs += 1;
             builder.push(&PartitionRecord { number: used + logs, ..record });
         }
@@ -89,6 +90,15 @@ pub(crate) fn read_folder<D: Disk>(
         ..KafkaOffsets::default()
     };
     partition(&root, &name, parsed, &offsets)
+}
+
+/// Removes the name of the folder's log, because an adoption gives it a new number. A folder that recovery takes in keeps
+/// that name until a checkpoint lists it: without one, it would pass for the folder of a deleted log of its partition.
+fn disown<D: Disk>(folder: &DiskFolder<'_, D>, topic_id: Uuid) -> Result<(), DiskError> {
+    if folder.text(PARTITION_METADATA)?.lines().count() <= 2 {
+        return Ok(());
+    }
+    folder.write(PARTITION_METADATA, partition_metadata::format(topic_id).as_bytes())
 }
 
 /// The folders of replicas and of their copies. A folder may be a link to another disk.
@@ -183,10 +193,6 @@ fn partition<D: Disk>(
             return Err(refusal(folder.path().join(PARTITION_METADATA), what));
         }
     };
-    // The log gets a new number.
-    if folder.text(PARTITION_METADATA)?.lines().count() > 2 {
-        folder.write(PARTITION_METADATA, partition_metadata::format(topic_id).as_bytes())?;
-    }
     let log_start = match is_metadata {
         true => metadata_start(&folder, first, log.log_end)?,
         false => of(&offsets.log_starts).max(first),
