@@ -8,54 +8,39 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
-use ottla_env::{Disk, Env, Task};
-use ottla_metadata::authorizer::Authorizer;
-use ottla_plant::{Plant, planted};
-use ottla_protocol::ErrorCode;
+use ottla_env::{Disk, Env};
 
-use crate::audit::AuditLog;
-use crate::crew::Crew;
-use crate::drivers::NodeHandles;
 use crate::drivers::audit;
-use crate::drivers::channel::ControllerChannel;
 use crate::drivers::cleaner;
-use crate::drivers::controller::ControllerDriver;
-use crate::drivers::coordinators::Coordinators;
-use crate::drivers::directories::DirectoryDriver;
 use crate::drivers::disk::{watch_calls, watch_directories};
-use crate::drivers::isr::{Ask, IsrDriver};
-use crate::drivers::lifecycle::{LifecycleDriver, LifecycleError};
-use crate::drivers::metadata::MetadataDriver;
-use crate::drivers::moves::MoveDriver;
-use crate::drivers::producer_ids::ProducerIds;
-use crate::drivers::raft::{RaftDriver, RaftStartError};
-use crate::drivers::replica::ReplicaDriver;
-use crate::format::{self, Beginning, FormatError};
+use crate::founding::{self, Beginning};
 use crate::home::find_metadata;
-use crate::identity::{ConfigCell, NodeIdentity};
-use crate::log::{self, DataDirOptions, DataDirs, OpenError};
+use crate::identity::ConfigCell;
+use crate::log::{self, DataDirOptions, DataDirs};
 use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
 use crate::net::budget::Budget;
 use crate::net::gate::{Gate, GateLimits};
-use crate::net::listener::{Doorway, serve};
+use crate::net::listener::{ListenerContext, serve};
 use crate::node::Node;
-use crate::partition::office::Office;
-use crate::partition::refused::Refusals;
-use crate::partition::registry::PartitionRegistry;
-use crate::partition::session::FetchSessions;
+use crate::node_tasks::NodeTasks;
 use crate::phase::{NodePhase, PhaseSender};
-use crate::quotas::QuotaLedger;
+use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
-use crate::shares::Shares;
-use crate::users;
+use crate::security::users;
+
+mod start_error;
+mod wiring;
+
+pub use start_error::StartError;
+use wiring::{
+    create_parts, directory_driver, isr_driver, start_cluster_drivers, start_coordinators,
+};
 
 /// Time limit for requests in progress to finish after the node begins to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time limit for the controller to move this broker's leaderships to others before it stops.
 const LEAVE_MAX: Duration = Duration::from_secs(10);
-/// Time limit for the controller to answer a request for a change of in-sync replicas.
-const ISR_ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Time limit for connections to close after [`DRAIN_MAX`].
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the last lines of the audit log.
@@ -74,7 +59,7 @@ pub struct Broker<E: Env> {
     /// The phase of the controller listeners. They stay open until this node has left the quorum.
     controller_phase: PhaseSender,
     bound: Vec<(String, SocketAddr)>,
-    crew: Crew<E>,
+    tasks: NodeTasks<E>,
 }
 
 /// Source of a node's id. This decides how long it waits if another live broker has the same id.
@@ -86,58 +71,6 @@ pub enum Claim {
     /// The node chose an id that was free a moment ago. Another node was faster, so waiting does not help.
     FirstCome,
 }
-
-/// The reason why a node did not start. Each text says what to do next.
-#[derive(Debug)]
-pub enum StartError {
-    /// All errors in the configuration.
-    Config(Vec<ConfigError>),
-    /// The node did not learn which cluster to join.
-    Format(FormatError),
-    DataDir(OpenError),
-    /// The metadata log or the quorum's state cannot be opened.
-    Raft(RaftStartError),
-    /// This node cannot join its cluster.
-    Lifecycle(LifecycleError),
-    /// The node cannot listen on an address.
-    Listen {
-        listener: String,
-        address: String,
-        source: std::io::Error,
-    },
-    /// See [`Broker::failed`].
-    Failed(String),
-}
-
-impl std::fmt::Display for StartError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            StartError::Config(errors) => {
-                for (at, error) in errors.iter().enumerate() {
-                    if at > 0 {
-                        f.write_str("\n")?;
-                    }
-                    error.fmt(f)?;
-                }
-                Ok(())
-            }
-            StartError::Format(error) => error.fmt(f),
-            StartError::DataDir(error) => error.fmt(f),
-            StartError::Raft(error) => error.fmt(f),
-            StartError::Lifecycle(error) => error.fmt(f),
-            StartError::Failed(reason) => f.write_str(reason),
-            StartError::Listen { listener, address, source } => {
-                write!(f, "cannot listen on {address} ({listener}): {source}")?;
-                if source.kind() == std::io::ErrorKind::AddrInUse {
-                    f.write_str("; stop the process that uses this port, or change `listeners`")?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-impl std::error::Error for StartError {}
 
 impl<E: Env> Broker<E> {
     /// Starts a node. When this returns, it serves clients.
@@ -167,63 +100,63 @@ impl<E: Env> Broker<E> {
         let keyring = open_keyring(&env, &config).map_err(StartError::Config)?;
         audit::check(&env, &config).map_err(StartError::Config)?;
         let cell = ConfigCell::new(config.clone(), keyring);
-        let mut crew = Crew::new(env.clone());
-        crew.drivers.extend(cell.follow_keyring(&env));
+        let mut tasks = NodeTasks::new(env.clone());
+        tasks.drivers.extend(cell.follow_keyring(&env));
         let listeners = bind(&env, &config).await?;
-        let beginning = format::begin(&env, &cell, &controller_sockets(&listeners)).await;
+        let beginning = founding::begin(&env, &cell, &controller_sockets(&listeners)).await;
         let Beginning { cluster_id, founds_quorum } = beginning.map_err(StartError::Format)?;
-        let shares = shares(&env, &config);
-        crew.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
-        let options = data_dir_options(env.disk(), &config, cluster_id.as_deref(), &shares);
-        let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut crew).await?;
+        let limits = resource_limits(&env, &config);
+        tasks.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
+        let options = data_dir_options(env.disk(), &config, cluster_id.as_deref(), &limits);
+        let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut tasks).await?;
         let bound: Vec<(String, SocketAddr)> =
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
-        let gate = Gate::new(GateLimits::of(&config), shares.connections);
-        let budget = Budget::new(shares.requests);
+        let gate = Gate::new(GateLimits::of(&config), limits.connections);
+        let budget = Budget::new(limits.requests);
         let created = create_parts(env.clone(), cell, data_dirs, &bound, founds_quorum).await;
-        let (node, mut crew) = crew.or_abandon(created).await?;
+        let (node, mut tasks) = tasks.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let doorway = Doorway::new(&node, Arc::clone(&gate), Arc::clone(&budget), &phase);
+        let listening = ListenerContext::new(&node, Arc::clone(&gate), Arc::clone(&budget), &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
-        let controller_doorway = Doorway::new(
+        let controller_listening = ListenerContext::new(
             &node,
-            Gate::new(controller_limits(), shares.controller_connections),
-            Budget::new(CONTROLLER_REQUESTS.min(shares.requests)),
+            Gate::new(controller_limits(), limits.controller_connections),
+            Budget::new(CONTROLLER_REQUESTS.min(limits.requests)),
             &controller_phase,
         );
         let accept = |listener: BoundListener<E>| {
-            let doorway = if listener.is_controller { &controller_doorway } else { &doorway };
-            serve(doorway, listener)
+            let listening = if listener.is_controller { &controller_listening } else { &listening };
+            serve(listening, listener)
         };
         // Controller listeners open first, because the quorum needs them. Clients have to wait until it has a leader.
         let (controllers, clients): (Vec<_>, Vec<_>) =
             listeners.into_iter().partition(|listener| listener.is_controller);
-        crew.tasks.extend(controllers.into_iter().flat_map(accept));
-        crew.drivers.extend(start_cluster_drivers(&node));
+        tasks.tasks.extend(controllers.into_iter().flat_map(accept));
+        tasks.drivers.extend(start_cluster_drivers(&node));
         if node.config.get().is_broker() {
             let patience = match claim {
                 Claim::Own => node.lifecycle.patience(),
                 Claim::FirstCome => Duration::ZERO,
             };
             match node.lifecycle.join(patience).await {
-                Ok(heartbeats) => crew.drivers.push(heartbeats),
+                Ok(heartbeats) => tasks.drivers.push(heartbeats),
                 Err(error) => {
-                    stop_parts(&node, &controller_phase, crew).await;
+                    stop_parts(&node, &controller_phase, tasks).await;
                     return Err(StartError::Lifecycle(error));
                 }
             }
         }
-        crew.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
-        crew.drivers.push(node.moves.start());
-        crew.drivers.extend(cleaner::start(&node.handles()));
+        tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
+        tasks.drivers.push(node.moves.start());
+        tasks.drivers.extend(cleaner::start(&node.handles()));
         // The metadata may name other stores than the settings of the start.
         node.config.refresh_keyring(&env).await;
-        crew.tasks.extend(clients.into_iter().flat_map(accept));
-        crew.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&doorway))));
-        crew.tasks.extend(start_coordinators(&node));
-        crew.drivers.extend(node.markers.start());
-        Ok(Broker { node, gate, budget, phase, controller_phase, bound, crew })
+        tasks.tasks.extend(clients.into_iter().flat_map(accept));
+        tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
+        tasks.tasks.extend(start_coordinators(&node));
+        tasks.drivers.extend(node.coordinators.markers.start());
+        Ok(Broker { node, gate, budget, phase, controller_phase, bound, tasks })
     }
 
     /// The name and address of each listener, with its real port. If it has several addresses, the first.
@@ -271,8 +204,8 @@ impl<E: Env> Broker<E> {
         self.finish_audit().await;
         self.node.lifecycle.leave(LEAVE_MAX).await;
         self.phase.send_replace(NodePhase::Draining);
-        self.node.groups.stop().await;
-        self.node.transactions.stop().await;
+        self.node.coordinators.groups.stop().await;
+        self.node.coordinators.transactions.stop().await;
         if env.timeout(DRAIN_MAX, self.gate.empty()).await.is_err() {
             self.phase.send_replace(NodePhase::Closing);
             let closed = env.timeout(CLOSE_MAX, self.gate.empty()).await;
@@ -287,8 +220,8 @@ impl<E: Env> Broker<E> {
         self.finish_audit().await;
         self.node.raft.resign().await;
         self.controller_phase.send_replace(NodePhase::Closing);
-        self.crew.drained().await;
-        self.crew.end().await;
+        self.tasks.drained().await;
+        self.tasks.end().await;
         self.node.replica.stop().await;
         self.node.data_dirs.close().await;
     }
@@ -296,7 +229,7 @@ impl<E: Env> Broker<E> {
 
 impl<E: Env> Broker<E> {
     async fn finish_audit(&self) {
-        let Node { env, audit, .. } = &*self.node;
+        let (env, audit) = (&self.node.env, &self.node.security.audit);
         if audit.is_on() && env.timeout(AUDIT_MAX, audit.written()).await.is_err() {
             tracing::warn!("the node stops, and the last lines of its audit log are not written");
         }
@@ -308,7 +241,7 @@ impl<E: Env> Broker<E> {
         self.controller_phase.send_replace(NodePhase::Closing);
         let env = self.node.env.clone();
         let ending = async {
-            self.crew.end().await;
+            self.tasks.end().await;
             self.node.data_dirs.abandon().await;
         };
         // A thread in a hanging disk call may never end.
@@ -317,13 +250,13 @@ impl<E: Env> Broker<E> {
 }
 
 /// Stops the parts of a node whose start has failed.
-async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut crew: Crew<E>) {
+async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut tasks: NodeTasks<E>) {
     // Before the listeners end. Otherwise their end could fail the node, and the user would see that reason instead of
     // the error of the start.
     node.env.stop_node();
     phase.send_replace(NodePhase::Closing);
     node.raft.leave();
-    crew.end().await;
+    tasks.end().await;
     node.data_dirs.close().await;
 }
 
@@ -369,7 +302,7 @@ async fn open_data_dirs<E: Env>(
     env: &E,
     options: Vec<DataDirOptions>,
     is_apart: bool,
-    crew: &mut Crew<E>,
+    tasks: &mut NodeTasks<E>,
 ) -> Result<DataDirs<E>, StartError> {
     let opening = env.clone();
     // On a blocking thread: if a disk call hangs here, this task could not notice it.
@@ -380,9 +313,9 @@ async fn open_data_dirs<E: Env>(
         )
     };
     let data_dirs = opened.map_err(stopped)?.map_err(StartError::DataDir)?;
-    crew.data_dirs = Some(data_dirs.clone());
+    tasks.data_dirs = Some(data_dirs.clone());
     let watch = watch_directories(env.clone(), data_dirs.clone());
-    crew.drivers.push(env.spawn_lasting("directories", watch));
+    tasks.drivers.push(env.spawn_lasting("directories", watch));
     Ok(data_dirs)
 }
 
@@ -392,121 +325,10 @@ pub(crate) async fn open_stopped<E: Env>(
     config: &BrokerConfig,
     cluster_id: Option<&str>,
 ) -> Result<DataDirs<E>, String> {
-    let options = data_dir_options(env.disk(), config, cluster_id, &shares(env, config));
+    let options = data_dir_options(env.disk(), config, cluster_id, &resource_limits(env, config));
     let (opening, is_apart) = (env.clone(), config.is_data_dir_apart);
     let opened = env.run_blocking(move || DataDirs::open(&opening, options, is_apart)).await;
     opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
-}
-
-/// Creates the node's parts. Except for the quorum they do nothing before they are started.
-async fn create_parts<E: Env>(
-    env: E,
-    config: ConfigCell,
-    data_dirs: DataDirs<E>,
-    bound: &[(String, SocketAddr)],
-    founds_quorum: bool,
-) -> Result<Arc<Node<E>>, StartError> {
-    let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
-    let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
-    let identity = NodeIdentity::new(&env, data_dirs.main());
-    let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
-    let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
-    let office = Office::new(env.clone(), identity.node_id, config.clone());
-    let partitions = PartitionRegistry::new(data_dirs.clone(), office);
-    let raft = RaftDriver::open(&handles, bound, founds_quorum).await;
-    let raft = raft.map_err(|error| StartError::Raft(error.advised(env.disk())))?;
-    let replica = ReplicaDriver::new(&handles, Arc::clone(&partitions));
-    let metadata = MetadataDriver::new(&handles, Arc::clone(&raft), Arc::clone(&replica));
-    let moves = MoveDriver::new(
-        &handles,
-        Arc::clone(&partitions),
-        Arc::clone(&replica),
-        Arc::clone(&metadata),
-    );
-    let controller = ControllerDriver::new(&handles, Arc::clone(&raft), Arc::clone(&metadata));
-    let channel = ControllerChannel::new(
-        &handles,
-        Arc::clone(&raft),
-        Arc::clone(&metadata),
-        Arc::clone(&controller),
-    );
-    let lifecycle =
-        LifecycleDriver::new(&handles, bound, Arc::clone(&metadata), Arc::clone(&channel));
-    let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
-    let Coordinators { groups, transactions, markers, membership } =
-        Coordinators::new(&handles, &partitions, &metadata, &channel);
-    let NodeHandles { env, identity, config, data_dirs, meters } = handles;
-    Ok(Arc::new(Node {
-        authorizer: Authorizer::of(&config.get()),
-        quotas: QuotaLedger::new(&config.get()),
-        audit: Arc::new(AuditLog::new(&config.get())),
-        env,
-        identity,
-        config,
-        data_dirs,
-        partitions,
-        sessions,
-        meters,
-        loggers: Default::default(),
-        telemetry: Default::default(),
-        record_times: Default::default(),
-        refusals: Refusals::default(),
-        raft,
-        replica,
-        moves,
-        metadata,
-        controller,
-        channel,
-        lifecycle,
-        producer_ids,
-        groups,
-        transactions,
-        markers,
-        membership,
-    }))
-}
-
-/// Starts the drivers that a node needs before it joins its cluster.
-fn start_cluster_drivers<E: Env>(node: &Node<E>) -> Vec<Task> {
-    let mut tasks = node.raft.start();
-    tasks.extend(node.metadata.start());
-    tasks.extend(node.controller.start());
-    tasks.extend(node.lifecycle.start());
-    tasks.extend(audit::start(&node.audit, &node.handles(), &node.metadata, &node.channel));
-    tasks
-}
-
-fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
-    let mut tasks = node.groups.start();
-    tasks.push(node.groups.follow_deletions());
-    tasks.extend(node.transactions.start());
-    tasks
-}
-
-/// Creates the driver that asks the controller to change ISRs.
-fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
-    let (channel, metadata) = (Arc::clone(&node.channel), Arc::clone(&node.metadata));
-    let ask: Ask = Arc::new(move |request| {
-        let (channel, metadata) = (Arc::clone(&channel), Arc::clone(&metadata));
-        Box::pin(async move {
-            let is_no_broker = |id| metadata.image().brokers.get(id).is_none();
-            if planted(Plant::DedicatedControllerMissed)
-                && channel.raft().watch().borrow().leader.is_none_or(is_no_broker)
-            {
-                return Err(ErrorCode::RequestTimedOut);
-            }
-            channel.call(request, ISR_ANSWER_MAX).await
-        })
-    });
-    let (env, config) = (node.env.clone(), node.config.clone());
-    IsrDriver::new(env, Arc::clone(&node.partitions), config, ask)
-}
-
-/// Creates the driver that reports the replicas' data directories to the controller.
-fn directory_driver<E: Env>(node: &Node<E>) -> Arc<DirectoryDriver<E>> {
-    let office = Arc::clone(node.partitions.office());
-    let (metadata, channel) = (Arc::clone(&node.metadata), Arc::clone(&node.channel));
-    DirectoryDriver::new(node.env.clone(), office, metadata, channel)
 }
 
 /// The limits of the controller listeners. There is no lower limit per address: many brokers may run on one machine.
@@ -519,11 +341,11 @@ fn controller_limits() -> GateLimits {
 }
 
 /// Divides the machine's memory and open files among the parts of this node.
-fn shares<E: Env>(env: &E, config: &BrokerConfig) -> Shares {
+fn resource_limits<E: Env>(env: &E, config: &BrokerConfig) -> ResourceLimits {
     let (memory, files) = (env.memory_bytes(), env.open_files_max());
-    let shares = Shares::new(config.ottla.memory_budget, memory, files, config.is_broker());
-    tracing::debug!(memory, files, ?shares, "limits for the memory and open files of this node");
-    shares
+    let limits = ResourceLimits::new(config.ottla.memory_budget, memory, files, config.is_broker());
+    tracing::debug!(memory, files, ?limits, "limits for the memory and open files of this node");
+    limits
 }
 
 /// The options for each data directory. The first has the metadata log.
@@ -531,7 +353,7 @@ fn data_dir_options(
     disk: &impl Disk,
     config: &BrokerConfig,
     cluster_id: Option<&str>,
-    shares: &Shares,
+    limits: &ResourceLimits,
 ) -> Vec<DataDirOptions> {
     let folders = std::iter::once(&config.data_dir).chain(&config.more_data_dirs);
     let of = |folder: &String| DataDirOptions {
@@ -550,25 +372,25 @@ fn data_dir_options(
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),
         aside_retention_ms: config.ottla.aside_retention_ms,
         producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
-        handles_max: shares.log_files,
+        handles_max: limits.log_files,
         ..DataDirOptions::new(folder)
     };
-    folders.map(|folder| of(folder).with_buffers(shares.buffers)).collect()
+    folders.map(|folder| of(folder).with_buffers(limits.buffers)).collect()
 }
 
 /// Applies changed limits until the node drains.
-async fn apply_limits<E: Env>(doorway: Arc<Doorway<E>>) {
-    let mut changes = doorway.node.config.watch();
-    let mut phase = doorway.phase.clone();
+async fn apply_limits<E: Env>(listening: Arc<ListenerContext<E>>) {
+    let mut changes = listening.node.config.watch();
+    let mut phase = listening.phase.clone();
     loop {
         tokio::select! {
             biased;
             () = crate::phase::reached(&mut phase, NodePhase::Draining) => return,
             changed = changes.changed() => if changed.is_err() { return },
         }
-        let config = doorway.node.config.get();
-        doorway.gate.set_limits(GateLimits::of(&config));
+        let config = listening.node.config.get();
+        listening.gate.set_limits(GateLimits::of(&config));
         let slots = config.listener.max_incremental_fetch_session_cache_slots;
-        doorway.node.sessions.set_capacity(usize::try_from(slots).unwrap_or(0));
+        listening.node.sessions.set_capacity(usize::try_from(slots).unwrap_or(0));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A module uses only modules that stand before it in this file.
 
-mod users;
+mod line_limit;
 
 mod security;
 
@@ -10,15 +10,9 @@ mod identity;
 
 mod phase;
 
-mod line_limit;
-
-mod audit;
-
-mod quotas;
-
 mod log;
 
-mod shares;
+mod resource_limits;
 
 mod meters;
 
@@ -28,7 +22,7 @@ mod telemetry;
 
 mod home;
 
-mod format;
+mod founding;
 
 mod partition;
 
@@ -42,7 +36,7 @@ mod net;
 
 mod metrics;
 
-mod crew;
+mod node_tasks;
 
 mod broker;
 
@@ -53,7 +47,7 @@ pub mod fuzzing;
 
 pub use broker::{Broker, Claim, StartError, check_security};
 pub use drivers::lifecycle::LifecycleError;
-pub use format::FormatError;
+pub use founding::FormatError;
 pub use home::find_metadata;
 pub use loggers::Loggers;
 pub use metrics::{Dialects, Monitor, PageOptions, metrics_reference};

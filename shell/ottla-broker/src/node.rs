@@ -5,20 +5,16 @@ use std::sync::{Arc, OnceLock};
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 
-use crate::audit::AuditLog;
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
-use crate::drivers::groups::GroupCoordinator;
+use crate::drivers::coordinators::Coordinators;
 use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::raft::RaftDriver;
 use crate::drivers::replica::ReplicaDriver;
-use crate::drivers::transactions::TransactionCoordinator;
-use crate::drivers::transactions::markers::MarkerDriver;
-use crate::drivers::transactions::membership::TransactionMembership;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
@@ -27,7 +23,8 @@ use crate::partition::record_times::RecordTimes;
 use crate::partition::refused::Refusals;
 use crate::partition::registry::PartitionRegistry;
 use crate::partition::session::FetchSessions;
-use crate::quotas::QuotaLedger;
+use crate::security::audit::AuditLog;
+use crate::security::quotas::QuotaLedger;
 use crate::telemetry::ClientTelemetry;
 
 /// The parts of this node. Handlers borrow it for one request.
@@ -45,10 +42,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
     pub(crate) refusals: Refusals,
-    /// `None` if this node enforces no ACLs.
-    pub(crate) authorizer: Option<Authorizer>,
-    pub(crate) quotas: QuotaLedger,
-    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) security: NodeSecurity,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,
     /// Applies the metadata to the replicas of this node.
@@ -63,12 +57,15 @@ pub(crate) struct Node<E: Env> {
     pub(crate) channel: Arc<ControllerChannel<E>>,
     pub(crate) lifecycle: Arc<LifecycleDriver<E>>,
     pub(crate) producer_ids: Arc<ProducerIds<E>>,
-    pub(crate) groups: Arc<GroupCoordinator<E>>,
-    pub(crate) transactions: Arc<TransactionCoordinator<E>>,
-    /// Ends transactions in partitions.
-    pub(crate) markers: Arc<MarkerDriver<E>>,
-    /// Knows the partitions of open transactions.
-    pub(crate) membership: TransactionMembership<E>,
+    pub(crate) coordinators: Coordinators<E>,
+}
+
+/// The parts that allow, limit and record the requests of clients.
+pub(crate) struct NodeSecurity {
+    /// `None` if this node enforces no ACLs.
+    pub(crate) authorizer: Option<Authorizer>,
+    pub(crate) quotas: QuotaLedger,
+    pub(crate) audit: Arc<AuditLog>,
 }
 
 impl<E: Env> Node<E> {

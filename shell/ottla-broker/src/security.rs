@@ -1,4 +1,6 @@
-//! Certificates and logins: those that this node checks, and those that it shows to other nodes.
+//! Certificates, logins, quotas and the audit log.
+
+pub(crate) mod users;
 
 pub(crate) mod sources;
 
@@ -9,3 +11,7 @@ mod token_keys;
 pub(crate) mod keyring;
 
 pub(crate) mod sasl;
+
+pub(crate) mod audit;
+
+pub(crate) mod quotas;

@@ -8,7 +8,7 @@ use ottla_metadata::MetadataRecord;
 use ottla_protocol::Uuid;
 
 use crate::drivers::raft::first_snapshot;
-use crate::format::METADATA_FOLDER;
+use crate::founding::METADATA_FOLDER;
 
 mod quorum;
 

@@ -13,7 +13,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use ottla_broker::Broker;
 use ottla_client::{Admin, Client, ClientOptions, NewTopic};
 use ottla_config::{Layers, Remark, Setting, remarks};
 use ottla_env::Disk;
@@ -153,7 +152,8 @@ async fn serve(
     ready: mpsc::SyncSender<String>,
     released: oneshot::Receiver<()>,
 ) -> Result<(), String> {
-    let broker = Broker::start(env.clone(), layers).await.map_err(|error| error.to_string())?;
+    let broker =
+        ottla_on_os::start(env.clone(), layers).await.map_err(|error| error.to_string())?;
     let serving = async {
         let address =
             broker.local_addrs().first().ok_or("the broker has no listener")?.1.to_string();
@@ -167,7 +167,7 @@ async fn serve(
         reason = broker.failed() => Err(reason),
         result = serving => result,
     };
-    broker.shutdown().await;
+    ottla_on_os::shutdown(broker).await;
     result
 }
 

@@ -3,21 +3,20 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-
-use crate::commands::Format;
-use crate::commands::acl::AclCommand;
-use crate::commands::cert::CertCommand;
-use crate::commands::cluster::ClusterCommand;
-use crate::commands::consume::Consume;
-use crate::commands::group::GroupCommand;
-use crate::commands::perf::PerfCommand;
-use crate::commands::produce::Produce;
-use crate::commands::quota::QuotaCommand;
-use crate::commands::scripts::ScriptsCommand;
-use crate::commands::token::DelegationCommand;
-use crate::commands::topic::TopicCommand;
-use crate::commands::txn::TxnCommand;
-use crate::commands::user::UserCommand;
+use ottla_tools::commands::Format;
+use ottla_tools::commands::acl::AclCommand;
+use ottla_tools::commands::cert::CertCommand;
+use ottla_tools::commands::cluster::ClusterCommand;
+use ottla_tools::commands::consume::Consume;
+use ottla_tools::commands::group::GroupCommand;
+use ottla_tools::commands::perf::PerfCommand;
+use ottla_tools::commands::produce::Produce;
+use ottla_tools::commands::quota::QuotaCommand;
+use ottla_tools::commands::scripts::ScriptsCommand;
+use ottla_tools::commands::token::DelegationCommand;
+use ottla_tools::commands::topic::TopicCommand;
+use ottla_tools::commands::txn::TxnCommand;
+use ottla_tools::commands::user::UserCommand;
 
 /// Apache Kafka, rebuilt in Rust: broker, controller and command-line tool.
 #[derive(Debug, Parser)]

@@ -5,13 +5,13 @@ use ottla_config::keys::keys;
 use ottla_config::resolve::{Overrides, broker_text, scoped_text};
 use ottla_config::{BrokerConfig, KeyDef, Layers, Remark, Scope, remarks};
 
+use ottla_tools::commands::Format;
+use ottla_tools::exit::Exit;
+use ottla_tools::output::{complain, print};
 use serde_json::{Value, json};
 
 use crate::cli::{ConfigCommand, ServerFlags};
-use crate::commands::Format;
-use crate::exit::Exit;
 use crate::loading::{self, Loaded};
-use crate::output::{complain, print};
 
 pub(crate) fn run(command: &ConfigCommand) -> Exit {
     match command {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use ottla_config::{listen_address, resolve};
 use ottla_env::{Env, os};
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
 
 use crate::cli::{HealthFlags, ServerFlags};
-use crate::exit::Exit;
-use crate::{loading, output};
+use crate::loading;
 
 const KEY: &str = "ottla.http.listen";
 

@@ -11,8 +11,8 @@ use ottla_env::os::OsDisk;
 use ottla_env::{File, open_read};
 
 use crate::cli::ServerFlags;
-use crate::container;
-use crate::image_security;
+use crate::drop_in::container;
+use crate::drop_in::logins;
 use crate::join::{self, Joining};
 
 /// Largest configuration file that is read.
@@ -51,7 +51,7 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
         return Err(errors);
     }
     let of_image = container::complete(&mut settings).map_err(|error| vec![error])?;
-    let secured = image_security::add_settings(&OsDisk, &environment.security, &mut settings);
+    let secured = logins::add_settings(&OsDisk, &environment.security, &mut settings);
     notes.extend(secured.map_err(|error| vec![error])?);
     // Settings from the cluster have the lowest priority.
     let given = find_metadata(&OsDisk, Layers::new(settings.clone()));

@@ -9,12 +9,11 @@ use ottla_env::os::OsEnv;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
-use crate::output;
-
 mod levels;
 mod lines;
 
 use levels::LogLevels;
+use ottla_tools::output;
 
 /// Variable with the log level or filter, as `tracing` defines it (`debug`, `ottla_log=trace,info`).
 const FILTER: &str = "OTTLA_LOG";

@@ -4,32 +4,25 @@ use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use clap::Parser;
-
-mod exit;
-mod output;
-
-mod image_security;
-
-mod commands;
+use ottla_tools::exit::Exit;
+use ottla_tools::{commands, output};
 
 mod cli;
-mod container;
+mod drop_in;
 mod exposure;
 mod join;
 mod loading;
 mod logging;
 mod manuals;
 mod readiness;
-mod zookeeper;
 
 mod config_command;
 mod health;
 mod server;
-mod server_scripts;
 mod storage;
 
 use cli::{Cli, Command};
-use exit::Exit;
+use drop_in::server_scripts;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

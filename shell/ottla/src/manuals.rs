@@ -7,12 +7,12 @@ use clap_complete::env::Shells;
 use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate};
 use ottla_env::Disk;
 use ottla_env::os::OsDisk;
+use ottla_tools::commands::ClusterFlags;
+use ottla_tools::commands::names::LiveNames;
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
 
 use crate::cli::Cli;
-use crate::commands::ClusterFlags;
-use crate::commands::names::LiveNames;
-use crate::exit::Exit;
-use crate::output;
 
 /// The shell sets this variable when it asks for completions.
 const VARIABLE: &str = "OTTLA_COMPLETE";

@@ -4,8 +4,7 @@ use std::convert::Infallible;
 
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
-
-use crate::output::announce;
+use ottla_tools::output::announce;
 
 /// The node accepts clients. With `as_kafka` it also prints the words that scripts look for in Kafka's log.
 pub(crate) fn ready(node_id: i32, as_kafka: bool) {

@@ -9,17 +9,17 @@ use ottla_broker::{Broker, Claim, LifecycleError, StartError};
 use ottla_config::{BrokerConfig, Remark, SettingOrigin, remarks};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
+use ottla_tools::exit::Exit;
+use ottla_tools::output::announce;
 
 use crate::cli::ServerFlags;
-use crate::container;
-use crate::exit::Exit;
+use crate::drop_in::container;
+use crate::drop_in::zookeeper::meeting::{self, Meeting};
 use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
-use crate::output::announce;
 use crate::readiness;
-use crate::zookeeper::meeting::{self, Meeting};
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
@@ -159,7 +159,7 @@ async fn serve(
         Err(error) => return Served::Ended(refuse(&[error])),
     };
     let claim = if joining == Joining::Now { Claim::FirstCome } else { Claim::Own };
-    let starting = Broker::start_as(claim, env.clone(), config.layers.clone());
+    let starting = ottla_on_os::start_as(claim, env.clone(), config.layers.clone());
     let broker = tokio::select! {
         biased;
         started = starting => started,
@@ -252,7 +252,7 @@ async fn give_back_memory(env: &OsEnv) -> Infallible {
 async fn stop(broker: Broker<OsEnv>, mut signals: ShutdownSignals) {
     tokio::select! {
         biased;
-        () = broker.shutdown() => {}
+        () = ottla_on_os::shutdown(broker) => {}
         (_, signal) = signals.next_named() => {
             tracing::warn!("{signal} again, stopping at once; the next start recovers");
             exit(Exit::Interrupted as i32);

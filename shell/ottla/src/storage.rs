@@ -9,10 +9,11 @@ use ottla_config::BrokerConfig;
 use ottla_env::os::{self, OsEnv};
 use ottla_log::DataDirOptions;
 use ottla_log::data_dir::random_id;
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
 
 use crate::cli::ServerFlags;
-use crate::exit::Exit;
-use crate::{loading, output};
+use crate::loading;
 
 mod aside;
 mod check;

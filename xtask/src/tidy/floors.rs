@@ -3,12 +3,13 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 23] = [
+const FLOORS: [(&str, &str, u8); 26] = [
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
     ("pure", "ottla-plant", 0),
     ("pure", "ottla-sasl", 0),
+    ("pure", "ottla-schema", 1),
     ("pure", "ottla-raft", 1),
     ("pure", "ottla-metadata", 1),
     ("pure", "ottla-replica", 2),
@@ -17,15 +18,17 @@ const FLOORS: [(&str, &str, u8); 23] = [
     ("shell", "ottla-tls", 0),
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 1),
-    ("shell", "ottla-scripts", 2),
+    ("shell", "ottla-tools", 2),
     ("shell", "ottla-broker", 3),
-    ("shell", "ottla-http", 4),
-    ("shell", "ottla", 5),
-    ("shell", "ottla-sim", 4),
-    ("shell", "ottla-testing", 4),
-    ("bench", "ottla-bench", 5),
-    ("bench", "hot-paths", 5),
-    ("conformance", "differential", 5),
+    ("shell", "ottla-on-os", 4),
+    ("shell", "ottla-on-sim", 4),
+    ("shell", "ottla-http", 5),
+    ("shell", "ottla", 6),
+    ("shell", "ottla-sim", 5),
+    ("shell", "ottla-testing", 5),
+    ("bench", "ottla-bench", 6),
+    ("bench", "hot-paths", 6),
+    ("conformance", "differential", 6),
     ("xtask", "xtask", 9),
 ];
 

@@ -14,8 +14,8 @@ use ottla_protocol::{ApiKey, ErrorCode, Str};
 use super::context::RequestContext;
 use super::named_topic::NamedTopic;
 use super::operations::NOT_ASKED;
-use crate::audit::AuditEvent;
 use crate::node::Node;
+use crate::security::audit::AuditEvent;
 
 /// Checks one request against the ACLs that were in force when it arrived. Methods named `check` log a denial.
 pub(super) struct RequestAccess {
@@ -39,7 +39,7 @@ impl RequestAccess {
         context: &RequestContext,
         key: ApiKey,
     ) -> Option<Box<Self>> {
-        Self::under(node.authorizer.as_ref()?, node, context, key)
+        Self::under(node.security.authorizer.as_ref()?, node, context, key)
     }
 
     #[inline(never)]
@@ -162,7 +162,8 @@ impl RequestAccess {
 }
 
 fn reporter<E: Env>(node: &Node<E>, context: &RequestContext) -> ReportDenial {
-    let (env, audit, context) = (node.env.clone(), Arc::clone(&node.audit), context.clone());
+    let (env, audit, context) =
+        (node.env.clone(), Arc::clone(&node.security.audit), context.clone());
     Box::new(move |key, Right { operation, resource_type, .. }, name, cause| {
         let (resource, operation) = (format!("{resource_type}:{name}"), operation.to_string());
         let details = [("api", key.name()), ("operation", &operation), ("resource", &resource)];

@@ -11,8 +11,8 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ErrorCode, Request, Str};
 
 use super::context::RequestContext;
-use crate::audit::AuditEvent;
 use crate::node::Node;
+use crate::security::audit::AuditEvent;
 
 /// A resource, the change to it, and the error code.
 type AuditedChange = (String, String, i16);
@@ -34,7 +34,7 @@ pub(super) fn record<E: Env>(
     api: &str,
     changes: &[AuditedChange],
 ) {
-    if !node.audit.is_on() {
+    if !node.security.audit.is_on() {
         return;
     }
     let source = context.audit_source(&node.env);
@@ -44,7 +44,7 @@ pub(super) fn record<E: Env>(
             error => (AuditEvent::ChangeFailed, error.name()),
         };
         let details = [("api", api), ("resource", resource), ("detail", detail), ("error", error)];
-        node.audit.record(event, &source, &details);
+        node.security.audit.record(event, &source, &details);
     }
 }
 

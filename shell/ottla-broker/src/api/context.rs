@@ -7,8 +7,8 @@ use ottla_env::Env;
 use ottla_protocol::{Str, Uuid};
 
 use super::principal::Principal;
-use crate::audit::AuditSource;
 use crate::meters::PeerTraits;
+use crate::security::audit::AuditSource;
 use crate::telemetry::TelemetryClient;
 
 /// Everything that a handler learns about a request besides its body. Each connection has one and updates it with each

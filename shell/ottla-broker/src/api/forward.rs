@@ -21,9 +21,10 @@ use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::body;
 use super::context::RequestContext;
 use super::guard::{self, Guarded};
+use super::handlers::delegation_tokens;
 use super::local_configs;
+use super::security_changes;
 use super::table::{CallFuture, ControllerCall};
-use super::{delegation_tokens, security_changes};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
 

@@ -59,7 +59,7 @@ pub(super) async fn serve<R: Guarded, E: Env, F: Future<Output = R::Response>>(
         Some(Admitted::Without(denied)) => Some(denied),
         Some(Admitted::Refused(response)) => return response,
     };
-    let changes_of = node.audit.is_on().then(|| audited::before(&request)).flatten();
+    let changes_of = node.security.audit.is_on().then(|| audited::before(&request)).flatten();
     let mut response = handle(request).await;
     if let Some(changes_of) = changes_of {
         audited::record(node, context, R::KEY.name(), &changes_of(&response));

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, Del
 use super::context::RequestContext;
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
-use crate::quotas::{Allowance, throttle_time};
+use crate::security::quotas::{Allowance, throttle_time};
 
 /// A request that creates or deletes partitions.
 pub(super) trait TopicMutation: ControllerRequest {
@@ -33,7 +33,7 @@ pub(super) trait TopicMutation: ControllerRequest {
 /// `None` if the client has no such quota.
 pub(super) fn allowance<E: Env>(node: &Node<E>, context: &RequestContext) -> Option<Allowance> {
     let image = node.metadata.has_quotas().then(|| node.metadata.image())?;
-    node.quotas.of_client(
+    node.security.quotas.of_client(
         &image.quotas,
         QuotaKind::Mutations,
         context.quota_names(),

@@ -23,7 +23,7 @@ use super::body;
 use super::context::RequestContext;
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
-use crate::users;
+use crate::security::users;
 
 /// Has `forward` answer the request, without a change that this broker could not put into force.
 pub(super) async fn serve<

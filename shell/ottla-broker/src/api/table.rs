@@ -47,9 +47,9 @@ impl On {
 
 /// The way from a request to its answer.
 pub(crate) enum Route<E: Env> {
-    /// `api/produce.rs`, in the connection's task. The answer waits until the records are committed.
+    /// `api/handlers/produce.rs`, in the connection's task. The answer waits until the records are committed.
     Produce,
-    /// `api/fetch.rs`, in the connection's task. The answer may wait for records.
+    /// `api/handlers/fetch.rs`, in the connection's task. The answer may wait for records.
     Fetch,
     /// The node that receives the request answers it.
     Plain(PlainCall<E>),
@@ -86,7 +86,7 @@ macro_rules! plain {
             route: Route::Plain(|node, context, body| {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
-                    let handle = |request| super::$module::handle(node, context, request);
+                    let handle = |request| super::handlers::$module::handle(node, context, request);
                     let response = super::guard::serve(node, context, request, handle).await;
                     answer::encode(messages::$request::KEY, context, &response)
                 })
@@ -106,7 +106,7 @@ macro_rules! quorum {
             route: Route::Controller(|node, context, body, _unreachable| {
                 Box::pin(async move {
                     let request = body::read::<messages::$request>(body, context.version)?;
-                    let handle = |request| super::$module::handle(node, context, request);
+                    let handle = |request| super::handlers::$module::handle(node, context, request);
                     let response = super::guard::serve(node, context, request, handle).await;
                     Ok(answer::encode(messages::$request::KEY, context, &response)?.into())
                 })
@@ -142,7 +142,7 @@ macro_rules! token {
             served_on: On::Both,
             route: Route::Controller(|node, context, body, unreachable| {
                 Box::pin(
-                    super::delegation_tokens::TokenCall { node, context, unreachable }
+                    super::handlers::delegation_tokens::TokenCall { node, context, unreachable }
                         .$handler(body),
                 )
             }),
@@ -167,7 +167,7 @@ impl<E: Env> Table<E> {
             versions: 0..=5,
             served_on: On::Both,
             route: Route::Plain(|node, context, body| {
-                Box::pin(async move { super::api_versions::serve(node, context, body) })
+                Box::pin(async move { super::handlers::api_versions::serve(node, context, body) })
             }),
         },
         plain!(ListOffsetsRequest, 0..=11, list_offsets),
@@ -252,7 +252,7 @@ impl<E: Env> Table<E> {
             versions: 0..=0,
             served_on: On::Controllers,
             route: Route::Plain(|node, context, body| {
-                Box::pin(super::envelope::serve(node, context, body))
+                Box::pin(super::handlers::envelope::serve(node, context, body))
             }),
         },
     ];
@@ -260,14 +260,19 @@ impl<E: Env> Table<E> {
 
 /// All APIs. The order has no meaning.
 pub(crate) fn rows<E: Env>() -> &'static [ApiRow<E>] {
-    const { with_rights(Table::<E>::ROWS) }
+    const { checked(Table::<E>::ROWS) }
 }
 
-/// Stops the compilation if an API is missing in the table of rights.
-const fn with_rights<E: Env>(rows: &[ApiRow<E>]) -> &[ApiRow<E>] {
+/// Stops the compilation if an API is listed twice or has no rights.
+const fn checked<E: Env>(rows: &[ApiRow<E>]) -> &[ApiRow<E>] {
     let mut at = 0;
     while at < rows.len() {
         assert!(rights::of(rows[at].key).is_some(), "an API has no row in the table of rights");
+        let mut earlier = 0;
+        while earlier < at {
+            assert!(rows[earlier].key as i16 != rows[at].key as i16, "an API is listed twice");
+            earlier += 1;
+        }
         at += 1;
     }
     rows
@@ -277,6 +282,3 @@ const fn with_rights<E: Env>(rows: &[ApiRow<E>]) -> &[ApiRow<E>] {
 pub(crate) fn row<E: Env>(key: ApiKey, is_controller: bool) -> Option<&'static ApiRow<E>> {
     rows::<E>().iter().find(|row| row.key == key && row.served_on.includes(is_controller))
 }
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use ottla_protocol::ApiKey;
 
-use crate::quotas::Allowance;
+use crate::security::quotas::Allowance;
 
 /// The quotas of one request.
 #[derive(Default)]

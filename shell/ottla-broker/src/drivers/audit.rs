@@ -18,7 +18,7 @@ use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use super::warning_pause::WarningPause;
-use crate::audit::{AuditDestination, AuditLog, AuditQueue};
+use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -18,7 +18,9 @@ use crate::partition::registry::PartitionRegistry;
 pub(crate) struct Coordinators<E: Env> {
     pub(crate) groups: Arc<GroupCoordinator<E>>,
     pub(crate) transactions: Arc<TransactionCoordinator<E>>,
+    /// Ends transactions in partitions.
     pub(crate) markers: Arc<MarkerDriver<E>>,
+    /// Knows the partitions of open transactions.
     pub(crate) membership: TransactionMembership<E>,
 }
 

@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
-use crate::partition::office::{Office, PartitionKey};
+use crate::partition::replica_context::{PartitionKey, ReplicaContext};
 
 /// Limit for replicas in a request, as in Kafka.
 const REPLICAS_MAX: usize = 2250;
@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The task that reports replicas' directories.
 pub(crate) struct DirectoryDriver<E: Env> {
     env: E,
-    office: Arc<Office<E>>,
+    node_wide: Arc<ReplicaContext<E>>,
     metadata: Arc<MetadataDriver<E>>,
     channel: Arc<ControllerChannel<E>>,
 }
@@ -35,11 +35,11 @@ pub(crate) struct DirectoryDriver<E: Env> {
 impl<E: Env> DirectoryDriver<E> {
     pub(crate) fn new(
         env: E,
-        office: Arc<Office<E>>,
+        node_wide: Arc<ReplicaContext<E>>,
         metadata: Arc<MetadataDriver<E>>,
         channel: Arc<ControllerChannel<E>>,
     ) -> Arc<Self> {
-        Arc::new(Self { env, office, metadata, channel })
+        Arc::new(Self { env, node_wide, metadata, channel })
     }
 
     /// Runs until it is aborted.
@@ -59,7 +59,7 @@ impl<E: Env> DirectoryDriver<E> {
                 images.wait_for(|image| image.features.has_directories() != had_directories);
             tokio::select! {
                 biased;
-                () = self.office.misplaced() => {}
+                () = self.node_wide.misplaced() => {}
                 Ok(_image) = is_raised => {}
             }
         }
@@ -71,9 +71,9 @@ impl<E: Env> DirectoryDriver<E> {
         if !self.metadata.image().features.has_directories() {
             return true;
         }
-        let me = self.office.me();
+        let me = self.node_wide.me();
         // Report even if the image already agrees: it may be older than an earlier report.
-        let mut misplaced = self.office.take_misplaced();
+        let mut misplaced = self.node_wide.take_misplaced();
         if misplaced.is_empty() {
             return true;
         }
@@ -113,7 +113,7 @@ impl<E: Env> DirectoryDriver<E> {
         }
         misplaced.append(&mut rest);
         let is_done = misplaced.is_empty();
-        self.office.put_back(misplaced);
+        self.node_wide.put_back(misplaced);
         is_done
     }
 }

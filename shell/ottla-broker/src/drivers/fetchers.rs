@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use crate::identity::ConfigCell;
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
-use crate::partition::office::{Office, PartitionKey};
 use crate::partition::registry::{Assigned, HostedPartition};
+use crate::partition::replica_context::{PartitionKey, ReplicaContext};
 
 mod session;
 
@@ -39,7 +39,7 @@ pub(crate) struct Fetchers<E: Env> {
     env: E,
     data_dirs: DataDirs<E>,
     config: ConfigCell,
-    office: Arc<Office<E>>,
+    node_wide: Arc<ReplicaContext<E>>,
     meters: Arc<NodeMeters>,
     image: Mutex<Arc<MetadataImage>>,
     state: Mutex<FetcherState<E>>,
@@ -64,7 +64,7 @@ impl<E: Env> Fetchers<E> {
         env: E,
         data_dirs: DataDirs<E>,
         config: ConfigCell,
-        office: Arc<Office<E>>,
+        node_wide: Arc<ReplicaContext<E>>,
         meters: Arc<NodeMeters>,
     ) -> Arc<Self> {
         let state = FetcherState {
@@ -75,7 +75,7 @@ impl<E: Env> Fetchers<E> {
             stopped: false,
         };
         let (image, state) = (Mutex::default(), Mutex::new(state));
-        Arc::new(Self { env, data_dirs, config, office, meters, image, state })
+        Arc::new(Self { env, data_dirs, config, node_wide, meters, image, state })
     }
 
     /// Applies a new image: leaders' addresses, changed partitions, and the number of fetchers.
@@ -194,17 +194,17 @@ impl<E: Env> Fetchers<E> {
         }
         let image = Arc::clone(&self.image.lock());
         let known = image.topics.by_id(partition.topic_id())?.partitions.get(&partition.index())?;
-        if known.isr.contains(&self.office.node_id()) {
+        if known.isr.contains(&self.node_wide.node_id()) {
             return None;
         }
-        self.office.fetching_closed_for()
+        self.node_wide.fetching_closed_for()
     }
 
     fn client_options(&self) -> ClientOptions {
         let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let timeout = millis(self.config.get().replication.replica_socket_timeout_ms);
         ClientOptions {
-            client_id: format!("broker-{}-fetcher", self.office.node_id()),
+            client_id: format!("broker-{}-fetcher", self.node_wide.node_id()),
             topics_by_id: true,
             connect_timeout: timeout,
             request_timeout: timeout,

@@ -18,8 +18,8 @@ use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 
 use crate::identity::ConfigCell;
-use crate::partition::office::PartitionKey;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
+use crate::partition::replica_context::PartitionKey;
 
 mod changes;
 
@@ -76,7 +76,7 @@ impl<E: Env> IsrDriver<E> {
         loop {
             tokio::select! {
                 biased;
-                () = self.registry.office().proposed() => {
+                () = self.registry.node_wide().proposed() => {
                     let is_first = changes.is_empty();
                     self.send_proposals(&mut changes).await;
                     if is_first {
@@ -104,7 +104,7 @@ impl<E: Env> IsrDriver<E> {
                 next_ms = next_ms.min(partition.tick().unwrap_or(i64::MAX));
             }
         }
-        let left = next_ms.saturating_sub(self.registry.office().now_ms());
+        let left = next_ms.saturating_sub(self.registry.node_wide().now_ms());
         let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
         // Check at half of `replica.lag.time.max.ms` as Kafka does, or earlier if a leader has a deadline.
         let lag_ms = self.config.get().replication.replica_lag_time_max_ms;
@@ -130,7 +130,7 @@ impl<E: Env> IsrDriver<E> {
     }
 
     async fn send_proposals(&self, changes: &mut IsrChanges) {
-        let mut proposals = self.registry.office().take_proposals();
+        let mut proposals = self.registry.node_wide().take_proposals();
         while !proposals.is_empty() {
             let rest = match proposals.keys().nth(PARTITIONS_MAX).copied() {
                 Some(at) => proposals.split_off(&at),
@@ -142,7 +142,7 @@ impl<E: Env> IsrDriver<E> {
     }
 
     async fn send(&self, proposals: &BTreeMap<PartitionKey, Proposal>, changes: &mut IsrChanges) {
-        let me = self.registry.office().me();
+        let me = self.registry.node_wide().me();
         // Take the old state now: the new image may arrive before the controller's answer.
         let isr_before = self.isr_before(proposals);
         let mut request = AlterPartitionRequest {
@@ -204,7 +204,7 @@ impl<E: Env> IsrDriver<E> {
         &self,
         proposals: &BTreeMap<PartitionKey, Proposal>,
     ) -> BTreeMap<PartitionKey, IsrBefore> {
-        let now_ms = self.registry.office().now_ms();
+        let now_ms = self.registry.node_wide().now_ms();
         let isr_before = proposals.keys().filter_map(|key| {
             let partition = self.partition(*key)?;
             Some((*key, partition.with_leader(|leader| IsrBefore::of(leader, now_ms))?))

@@ -23,8 +23,8 @@ use super::metadata::MetadataDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
 use crate::log::{self, CleaningHold, DataDirs, Headway, LogError, Mark, Offsets};
-use crate::partition::office::PartitionKey;
 use crate::partition::registry::{HostedPartition, PartitionRegistry, Replaced};
+use crate::partition::replica_context::PartitionKey;
 
 mod follow;
 
@@ -150,7 +150,7 @@ impl<E: Env> MoveDriver<E> {
         if !self.hold_still(&original.log, progress).await {
             return false;
         }
-        let now_ms = self.registry.office().now_ms();
+        let now_ms = self.registry.node_wide().now_ms();
         let rate = self.config.get().replication.replica_alter_log_dirs_io_max_bytes_per_second;
         if throttle.wait_ms(rate, now_ms).is_some() {
             return false;
@@ -209,7 +209,7 @@ impl<E: Env> MoveDriver<E> {
     /// Whether the metadata says that the replica is in its new directory. Levels below 3.7 have no directories.
     fn is_in_metadata(&self, key: PartitionKey, copy: &HostedPartition<E>) -> bool {
         let image = self.metadata.image();
-        let me = self.registry.office().node_id();
+        let me = self.registry.node_wide().node_id();
         let state = image.topics.partition(key.0, key.1);
         let recorded = state.and_then(|state| state.directory(me));
         !image.features.has_directories() || recorded == Some(copy.log.directory_id())

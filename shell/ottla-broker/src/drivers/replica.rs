@@ -41,8 +41,8 @@ pub(crate) struct ReplicaDriver<E: Env> {
 impl<E: Env> ReplicaDriver<E> {
     pub(crate) fn new(handles: &NodeHandles<E>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, data_dirs, meters } = handles.clone();
-        let office = Arc::clone(registry.office());
-        let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), office, meters);
+        let node_wide = Arc::clone(registry.node_wide());
+        let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), node_wide, meters);
         let (proofs, invalid_keys) = (Mutex::new(Some(RemovalProofs::default())), Mutex::default());
         Arc::new(Self { data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
     }

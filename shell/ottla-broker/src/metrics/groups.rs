@@ -15,7 +15,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {
     let (mut states, mut offsets) = (Vec::new(), 0);
     let counting = async {
-        for live in node.groups.live_shards() {
+        for live in node.coordinators.groups.live_shards() {
             let counted = live.inspect(|shard, soft| {
                 states.extend(shard.groups(soft).into_iter().map(|group| group.group_state));
                 let groups = shard.hard().offsets().committed().iter();

@@ -30,9 +30,9 @@ impl Budget {
         })
     }
 
-    /// An empty share. It can grow.
-    pub(crate) fn share(self: &Arc<Self>) -> Share {
-        Share { budget: Arc::clone(self), bytes: 0, overdraft: None }
+    /// An empty reservation. It can grow.
+    pub(crate) fn reserve(self: &Arc<Self>) -> Reservation {
+        Reservation { budget: Arc::clone(self), bytes: 0, overdraft: None }
     }
 
     /// The most bytes of all connections together.
@@ -65,14 +65,14 @@ impl Budget {
 }
 
 /// One connection's part of the budget. It is released when dropped.
-pub(crate) struct Share {
+pub(crate) struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
-impl Share {
-    /// Grows the share to a total of `bytes`. Waits until the budget has them. Cancel-safe.
+impl Reservation {
+    /// Grows the reservation to a total of `bytes`. Waits until the budget has them. Cancel-safe.
     pub(crate) async fn grow_to(&mut self, bytes: usize) {
         let Some(more) = bytes.checked_sub(self.bytes).filter(|more| *more > 0) else { return };
         if self.overdraft.is_none() && !self.budget.try_take(more) {
@@ -96,13 +96,17 @@ impl Share {
         }
     }
 
-    /// Moves all bytes to a new share, which belongs to a request.
-    pub(crate) fn split_off(&mut self) -> Share {
+    /// Moves all bytes to a new reservation, which belongs to a request.
+    pub(crate) fn split_off(&mut self) -> Reservation {
         let budget = Arc::clone(&self.budget);
-        Share { budget, bytes: std::mem::take(&mut self.bytes), overdraft: self.overdraft.take() }
+        Reservation {
+            budget,
+            bytes: std::mem::take(&mut self.bytes),
+            overdraft: self.overdraft.take(),
+        }
     }
 
-    /// Size of the share.
+    /// Size of the reservation.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -130,7 +134,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.release();
     }

@@ -17,17 +17,18 @@ use ottla_protocol::ApiKey;
 use tokio::sync::Notify;
 
 use super::intake::{FrameError, RequestFrame};
-use super::lobby::{LobbySeat, SeatLoss};
+use super::pending_logins::{PendingLogin, SlotLoss};
 use super::pool::BUFFER_BYTES;
 use super::report;
 use super::socket::{Socket, SocketError};
 use crate::api::answer::{RequestError, ResponsePart};
 use crate::api::context::RequestContext;
 use crate::api::dispatch::ParsedRequest;
-use crate::api::produce::{self, AppendStep, Unacknowledged};
+use crate::api::handlers::fetch;
+use crate::api::handlers::produce::{self, AppendStep, Unacknowledged};
 use crate::api::table::{CallFuture, Route};
 use crate::api::throttle::RequestThrottle;
-use crate::api::{dispatch, fetch, forward};
+use crate::api::{dispatch, forward};
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
@@ -67,7 +68,7 @@ pub(crate) enum ConnectionEnd {
     NotLoggedIn(ApiKey),
     LoginFailed(LoginFailure),
     /// The client had to leave before its login was complete.
-    Unseated(SeatLoss),
+    SlotLost(SlotLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
     /// A request that cannot be answered.
@@ -170,9 +171,9 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Serves requests until the client leaves, sends something invalid, or the node stops.
-    pub(crate) async fn run(mut self, seat: Option<LobbySeat>) -> ConnectionEnd {
-        let welcomed = match seat {
-            Some(seat) => Box::pin(self.serve_stranger(seat)).await,
+    pub(crate) async fn run(mut self, slot: Option<PendingLogin>) -> ConnectionEnd {
+        let welcomed = match slot {
+            Some(slot) => Box::pin(self.serve_anonymous(slot)).await,
             None => Ok(()),
         };
         let end = match welcomed {
@@ -225,7 +226,7 @@ impl<E: Env> ClientConnection<E> {
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
-        let RequestFrame { bytes, share } = frame;
+        let RequestFrame { bytes, reservation } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
         let length = bytes.len();
         let request =
@@ -234,7 +235,7 @@ impl<E: Env> ClientConnection<E> {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
         };
-        drop(share);
+        drop(reservation);
         served
     }
 

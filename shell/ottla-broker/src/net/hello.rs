@@ -61,9 +61,9 @@ impl std::fmt::Display for Hello {
 
 /// Clients of other protocols that were logged, with the time.
 #[derive(Default)]
-pub(crate) struct Strangers(Mutex<BTreeMap<(IpAddr, Hello), MonoTime>>);
+pub(crate) struct WrongHellos(Mutex<BTreeMap<(IpAddr, Hello), MonoTime>>);
 
-impl Strangers {
+impl WrongHellos {
     /// Logs a client, unless it was logged in the last [`REPORTED_FOR`].
     pub(crate) fn tell(&self, hello: Hello, client: IpAddr, port: u16, now: MonoTime) {
         if !self.is_due(hello, client, now) {
@@ -128,16 +128,16 @@ mod tests {
 
     #[test]
     fn a_client_is_logged_every_ten_minutes_and_a_crowd_is_not() {
-        let strangers = Strangers::default();
+        let wrong_hellos = WrongHellos::default();
         let at = |seconds| MonoTime::default() + Duration::from_secs(seconds);
         let client = |number: u32| IpAddr::from(number.to_be_bytes());
-        assert!(strangers.is_due(Hello::Http, client(1), at(0)));
-        assert!(!strangers.is_due(Hello::Http, client(1), at(599)));
-        assert!(strangers.is_due(Hello::Tls, client(1), at(599)));
-        assert!(strangers.is_due(Hello::Http, client(1), at(600)));
+        assert!(wrong_hellos.is_due(Hello::Http, client(1), at(0)));
+        assert!(!wrong_hellos.is_due(Hello::Http, client(1), at(599)));
+        assert!(wrong_hellos.is_due(Hello::Tls, client(1), at(599)));
+        assert!(wrong_hellos.is_due(Hello::Http, client(1), at(600)));
         let logged =
-            (10..5000).filter(|number| strangers.is_due(Hello::Http, client(*number), at(700)));
+            (10..5000).filter(|number| wrong_hellos.is_due(Hello::Http, client(*number), at(700)));
         assert_eq!(logged.count(), REPORTED_MAX - 2);
-        assert!(strangers.is_due(Hello::Http, client(9), at(1300)));
+        assert!(wrong_hellos.is_due(Hello::Http, client(9), at(1300)));
     }
 }

@@ -1,13 +1,13 @@
 //! The receiving side of a connection. Collects bytes and returns complete requests (frames).
 //!
 //! The length field of a request never decides how much memory is allocated. Memory grows with the bytes that have
-//! arrived, within the node's budget. An idle connection has no buffer and no share of the budget.
+//! arrived, within the node's budget. An idle connection has no buffer and no reservation of the budget.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::budget::{Budget, Share};
+use super::budget::{Budget, Reservation};
 use super::hello::Hello;
 use super::pool::{BUFFER_BYTES, BufferPool, LARGE_BYTES};
 
@@ -17,7 +17,7 @@ const UNCHARGED_MAX: usize = 4 * 1024;
 /// Least free space for a read.
 const ROOM_MIN: usize = 4 * 1024;
 /// The same before the login, whose messages are short.
-const STRANGER_ROOM: usize = 512;
+const ANONYMOUS_ROOM: usize = 512;
 /// A buffer may grow to this multiple of the bytes that have arrived.
 const GROWTH: usize = 4;
 /// Size of the length field before every request.
@@ -53,35 +53,35 @@ impl std::fmt::Display for FrameError {
 pub(crate) struct Intake {
     bytes: BytesMut,
     /// Part of the node's budget that `bytes` occupies.
-    share: Share,
+    reservation: Reservation,
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
     /// The last request was larger than half a buffer. The next one is probably as large and gets a large buffer.
     expects_large: bool,
     /// A complete request has arrived, so the client speaks Kafka's protocol.
     is_known: bool,
-    /// The client has not logged in. The lobby limits its memory, and it gets none from the budget or the pool.
-    pub(crate) is_stranger: bool,
+    /// The client has not logged in. `PendingLogins` limits its memory, and it gets none from the budget or the pool.
+    pub(crate) is_anonymous: bool,
 }
 
-/// A complete request without its length field, and its share of the budget.
+/// A complete request without its length field, and its reservation of the budget.
 pub(crate) struct RequestFrame {
     pub(crate) bytes: Bytes,
     /// Released when the request is answered.
-    pub(crate) share: Option<Share>,
+    pub(crate) reservation: Option<Reservation>,
 }
 
 impl Intake {
     pub(crate) fn new(pool: Arc<BufferPool>, budget: Arc<Budget>) -> Intake {
-        let (bytes, share) = (BytesMut::new(), budget.share());
+        let (bytes, reservation) = (BytesMut::new(), budget.reserve());
         Intake {
             bytes,
-            share,
+            reservation,
             pool,
             budget,
             expects_large: false,
             is_known: false,
-            is_stranger: false,
+            is_anonymous: false,
         }
     }
 
@@ -95,9 +95,9 @@ impl Intake {
         self.is_known = true;
         self.bytes.advance(PREFIX);
         let bytes = self.bytes.split_to(length).freeze();
-        // The request keeps its buffer in memory, so it takes the buffer's share of the budget with it.
-        let share = (length > UNCHARGED_MAX).then(|| self.share.split_off());
-        Ok(Some(RequestFrame { bytes, share }))
+        // The request keeps its buffer in memory, so it takes the buffer's reservation of the budget with it.
+        let reservation = (length > UNCHARGED_MAX).then(|| self.reservation.split_off());
+        Ok(Some(RequestFrame { bytes, reservation }))
     }
 
     /// Buffer for the next read. Waits until the node's budget allows it. Call this when the socket is readable, and
@@ -105,8 +105,8 @@ impl Intake {
     pub(crate) async fn buffer(&mut self, limit: usize) -> Result<&mut BytesMut, FrameError> {
         let needed = self.announced(limit)?.map_or(0, |length| PREFIX + length);
         let arrived = self.bytes.len();
-        if self.is_stranger {
-            self.room_of_stranger(needed);
+        if self.is_anonymous {
+            self.room_of_anonymous(needed);
             return Ok(&mut self.bytes);
         }
         let large = self.expects_large || arrived + ROOM_MIN > BUFFER_BYTES;
@@ -114,9 +114,9 @@ impl Intake {
         let free = self.bytes.capacity() - arrived;
         // The rest of the request fits, or the request is larger than any buffer of the pool.
         if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
-            self.share.grow_to(self.bytes.capacity()).await;
+            self.reservation.grow_to(self.bytes.capacity()).await;
         } else if arrived + ROOM_MIN <= size {
-            self.share.grow_to(size).await;
+            self.reservation.grow_to(size).await;
             self.room_pooled(size);
         } else {
             self.room_large(needed).await;
@@ -126,14 +126,14 @@ impl Intake {
 
     /// Releases memory before a wait. If few bytes have arrived, they are copied and the buffer returns to the pool.
     pub(crate) fn release_memory(&mut self) {
-        if self.bytes.len() > UNCHARGED_MAX || self.is_stranger {
+        if self.bytes.len() > UNCHARGED_MAX || self.is_anonymous {
             return;
         }
         if self.bytes.capacity() > UNCHARGED_MAX {
             let kept = BytesMut::from(&self.bytes[..]);
             self.pool.put(std::mem::replace(&mut self.bytes, kept));
         }
-        self.share.release();
+        self.reservation.release();
     }
 
     /// Whether a request has arrived in part.
@@ -143,7 +143,7 @@ impl Intake {
 
     /// Whether this connection occupies memory while other connections wait for some.
     pub(crate) fn starves_others(&self) -> bool {
-        self.share.bytes() > 0 && self.budget.is_short()
+        self.reservation.bytes() > 0 && self.budget.is_short()
     }
 
     /// Number of bytes that have arrived and are not yet served.
@@ -179,11 +179,11 @@ impl Intake {
         self.pool.put(old);
     }
 
-    fn room_of_stranger(&mut self, needed: usize) {
+    fn room_of_anonymous(&mut self, needed: usize) {
         let arrived = self.bytes.len();
         if self.bytes.capacity() == arrived {
             let mut larger =
-                BytesMut::with_capacity(needed.min(arrived * 2).max(arrived + STRANGER_ROOM));
+                BytesMut::with_capacity(needed.min(arrived * 2).max(arrived + ANONYMOUS_ROOM));
             larger.extend_from_slice(&self.bytes);
             self.bytes = larger;
         }
@@ -196,7 +196,7 @@ impl Intake {
             return;
         }
         let capacity = needed.min(arrived * GROWTH).max(arrived + ROOM_MIN);
-        self.share.grow_to(capacity).await;
+        self.reservation.grow_to(capacity).await;
         let mut larger = BytesMut::with_capacity(capacity);
         larger.extend_from_slice(&self.bytes);
         let old = std::mem::replace(&mut self.bytes, larger);

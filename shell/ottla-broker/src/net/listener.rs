@@ -18,9 +18,9 @@ use super::bound::BoundListener;
 use super::budget::Budget;
 use super::connection::{ClientConnection, ConnectionEnd, ConnectionLimits};
 use super::gate::{ConnectionPermit, ConnectionRefusal, Gate};
-use super::hello::Strangers;
+use super::hello::WrongHellos;
 use super::intake::FrameError;
-use super::lobby::{Lobby, LobbySeat, SeatLoss};
+use super::pending_logins::{PendingLogin, PendingLogins, SlotLoss};
 use super::pool::BufferPool;
 use super::socket::Socket;
 use super::tls::{self, HandshakeEnd};
@@ -36,31 +36,31 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Parts of the node that all listeners share.
-pub(crate) struct Doorway<E: Env> {
+pub(crate) struct ListenerContext<E: Env> {
     pub(crate) node: Arc<Node<E>>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) pool: Arc<BufferPool>,
     pub(crate) phase: PhaseWatch,
-    pub(crate) strangers: Strangers,
-    lobby: Arc<Lobby>,
+    pub(crate) wrong_hellos: WrongHellos,
+    pending_logins: Arc<PendingLogins>,
 }
 
-impl<E: Env> Doorway<E> {
+impl<E: Env> ListenerContext<E> {
     pub(crate) fn new(
         node: &Arc<Node<E>>,
         gate: Arc<Gate>,
         budget: Arc<Budget>,
         phase: &PhaseSender,
-    ) -> Arc<Doorway<E>> {
-        Arc::new(Doorway {
+    ) -> Arc<ListenerContext<E>> {
+        Arc::new(ListenerContext {
             node: Arc::clone(node),
-            lobby: Lobby::new(budget.limit_bytes()),
+            pending_logins: PendingLogins::new(budget.limit_bytes()),
             gate,
             budget,
             pool: Arc::default(),
             phase: phase.subscribe(),
-            strangers: Strangers::default(),
+            wrong_hellos: WrongHellos::default(),
         })
     }
 }
@@ -77,10 +77,13 @@ struct ListenerKind {
 }
 
 /// Serves all addresses of a listener.
-pub(crate) fn serve<E: Env>(doorway: &Arc<Doorway<E>>, listener: BoundListener<E>) -> Vec<Task> {
+pub(crate) fn serve<E: Env>(
+    listening: &Arc<ListenerContext<E>>,
+    listener: BoundListener<E>,
+) -> Vec<Task> {
     let name = Arc::from(listener.name.as_str());
     let BoundListener { is_controller, wants_login, .. } = listener;
-    let config = doorway.node.config.get();
+    let config = listening.node.config.get();
     let is_for_brokers =
         config.inter_broker_listener().is_some_and(|own| own.name == listener.name);
     let has_others =
@@ -91,37 +94,41 @@ pub(crate) fn serve<E: Env>(doorway: &Arc<Doorway<E>>, listener: BoundListener<E
         wants_login,
         is_protected: is_for_brokers && has_others,
     };
-    let accept = |socket| accept_loop(Arc::clone(doorway), socket, kind.clone());
+    let accept = |socket| accept_loop(Arc::clone(listening), socket, kind.clone());
     let sockets = listener.sockets.into_iter();
-    sockets.map(|socket| doorway.node.env.spawn_lasting("listener", accept(socket))).collect()
+    sockets.map(|socket| listening.node.env.spawn_lasting("listener", accept(socket))).collect()
 }
 
 /// Accepts connections until the node begins to shut down.
-async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, kind: ListenerKind) {
+async fn accept_loop<E: Env>(
+    listening: Arc<ListenerContext<E>>,
+    listener: E::Listener,
+    kind: ListenerKind,
+) {
     let name = &kind.name;
-    let mut phase = doorway.phase.clone();
+    let mut phase = listening.phase.clone();
     let mut back_off = BACK_OFF_MIN;
-    let (node, mut pause) = (&doorway.node, None);
+    let (node, mut pause) = (&listening.node, None);
     loop {
         let accepted = tokio::select! {
             biased;
             () = reached(&mut phase, NodePhase::Draining) => return,
-            accepted = accept(&doorway, &listener, &kind, pause.take()) => accepted,
+            accepted = accept(&listening, &listener, &kind, pause.take()) => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
                 back_off = BACK_OFF_MIN;
                 pause = pace::of_listener(node, name, kind.is_protected || kind.is_controller);
-                match doorway.gate.enter(name, peer.ip()) {
-                    Ok(permit) => admit(&doorway, stream, peer, &kind, permit),
-                    Err(ConnectionRefusal::Address) if !node.audit.may_complain(node.env.now()) => {
-                    }
+                match listening.gate.enter(name, peer.ip()) {
+                    Ok(permit) => admit(&listening, stream, peer, &kind, permit),
+                    Err(ConnectionRefusal::Address)
+                        if !node.security.audit.may_complain(node.env.now()) => {}
                     Err(refusal) => log_rejected(peer, name, refusal),
                 }
             }
             Err(error) => {
                 tracing::warn!(%error, listener = %name, "listener cannot accept connections; it tries again");
-                let env = &doorway.node.env;
+                let env = &listening.node.env;
                 tokio::select! {
                     biased;
                     () = reached(&mut phase, NodePhase::Draining) => return,
@@ -134,18 +141,18 @@ async fn accept_loop<E: Env>(doorway: Arc<Doorway<E>>, listener: E::Listener, ki
 }
 
 async fn accept<E: Env>(
-    doorway: &Doorway<E>,
+    listening: &ListenerContext<E>,
     listener: &E::Listener,
     kind: &ListenerKind,
     pause: Option<Duration>,
 ) -> std::io::Result<(E::Stream, SocketAddr)> {
     let room = async {
         if let Some(pause) = pause {
-            doorway.node.env.sleep(pause).await;
+            listening.node.env.sleep(pause).await;
         }
-        doorway.gate.has_room(&kind.name, kind.is_protected).await;
+        listening.gate.has_room(&kind.name, kind.is_protected).await;
     };
-    doorway.node.meters.blocked(&kind.name, room).await;
+    listening.node.meters.blocked(&kind.name, room).await;
     listener.accept().await
 }
 
@@ -174,7 +181,7 @@ fn log_rejected(peer: SocketAddr, listener: &str, refusal: ConnectionRefusal) {
 
 /// Starts the task of an accepted connection.
 fn admit<E: Env>(
-    doorway: &Arc<Doorway<E>>,
+    listening: &Arc<ListenerContext<E>>,
     stream: E::Stream,
     peer: SocketAddr,
     kind: &ListenerKind,
@@ -193,27 +200,29 @@ fn admit<E: Env>(
         principal: Principal::anonymous(),
     };
     let newcomer = AcceptedClient { stream, context, wants_login: kind.wants_login, permit };
-    let (node, env) = (&doorway.node, &doorway.node.env);
+    let (node, env) = (&listening.node, &listening.node.env);
     let tls = node.config.keyring().tls(&kind.name);
-    let seat = || doorway.lobby.enter(peer.ip(), doorway.gate.capacity(&kind.name), env.now());
+    let slot = || {
+        listening.pending_logins.enter(peer.ip(), listening.gate.capacity(&kind.name), env.now())
+    };
     if !kind.is_controller
         && let Some((limit, held)) =
             pace::of_address(node, peer.ip(), tls.is_some() || kind.wants_login)
     {
-        if node.audit.may_complain(env.now()) {
+        if node.security.audit.may_complain(env.now()) {
             tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
         }
-        let (mut seat, env) = (seat(), env.clone());
+        let (mut slot, env) = (slot(), env.clone());
         return drop(node.env.spawn("held", async move {
-            let _either = seat.during(&env, env.sleep(held)).await;
+            let _either = slot.during(&env, env.sleep(held)).await;
             drop(newcomer);
         }));
     }
     match tls {
         Some(tls) => {
-            drop(env.spawn("handshake", encrypt(Arc::clone(doorway), tls, newcomer, seat())))
+            drop(env.spawn("handshake", encrypt(Arc::clone(listening), tls, newcomer, slot())))
         }
-        None => start(doorway, newcomer, None, kind.wants_login.then(seat)),
+        None => start(listening, newcomer, None, kind.wants_login.then(slot)),
     }
 }
 
@@ -227,23 +236,23 @@ struct AcceptedClient<E: Env> {
 
 /// Makes the TLS handshake, then starts to serve the client.
 async fn encrypt<E: Env>(
-    doorway: Arc<Doorway<E>>,
+    listening: Arc<ListenerContext<E>>,
     tls: Arc<ServerTls>,
     mut client: AcceptedClient<E>,
-    mut seat: LobbySeat,
+    mut slot: PendingLogin,
 ) {
-    let (env, mut phase) = (&doorway.node.env, doorway.phase.clone());
+    let (env, mut phase) = (&listening.node.env, listening.phase.clone());
     // With SASL the login names the user, and the certificate is only checked.
     let handshake = tls::handshake(env, &tls, &mut client.stream, !client.wants_login);
     let outcome = tokio::select! {
         biased;
         () = reached(&mut phase, NodePhase::Draining) => return,
-        outcome = seat.during(env, handshake) => outcome,
+        outcome = slot.during(env, handshake) => outcome,
     };
     let (peer, port) = (client.context.peer, client.context.local.port());
     let outcome = match outcome {
         Ok(outcome) => outcome,
-        Err(loss) => return log_end(&doorway.node, peer, ConnectionEnd::Unseated(loss)),
+        Err(loss) => return log_end(&listening.node, peer, ConnectionEnd::SlotLost(loss)),
     };
     match outcome {
         Ok((session, user)) => {
@@ -251,48 +260,53 @@ async fn encrypt<E: Env>(
                 tracing::debug!(%peer, user, "client has shown a certificate");
                 client.context.principal = Principal::user(Str::from(user));
             }
-            return start(&doorway, client, Some(Box::new(session)), Some(seat));
+            return start(&listening, client, Some(Box::new(session)), Some(slot));
         }
         Err(HandshakeEnd::Left) => return,
         Err(HandshakeEnd::Foreign(hello)) => {
-            doorway.strangers.tell(hello, peer.ip(), port, env.now())
+            listening.wrong_hellos.tell(hello, peer.ip(), port, env.now())
         }
         Err(HandshakeEnd::Refused(reason)) => {
             let listener = &*client.context.listener;
-            report::failed_login(&doorway.node, &client.context, &format!("TLS: {reason}"));
-            if doorway.node.audit.may_complain(env.now()) {
+            report::failed_login(&listening.node, &client.context, &format!("TLS: {reason}"));
+            if listening.node.security.audit.may_complain(env.now()) {
                 tracing::info!(%peer, listener, "TLS handshake with a client failed: {reason}");
             }
         }
     }
-    let _either = seat.during(env, tls::linger(env, client.stream)).await;
+    let _either = slot.during(env, tls::linger(env, client.stream)).await;
 }
 
 /// Starts the task that serves a client's requests.
 fn start<E: Env>(
-    doorway: &Arc<Doorway<E>>,
+    listening: &Arc<ListenerContext<E>>,
     client: AcceptedClient<E>,
     session: Option<Box<TlsSession>>,
-    seat: Option<LobbySeat>,
+    slot: Option<PendingLogin>,
 ) {
     let AcceptedClient { stream, context, wants_login, permit } = client;
     let (peer, local) = (context.peer, context.local);
-    let meter = doorway.node.meters.new_connection(&context.listener);
-    let socket =
-        Socket::new(stream, session, meter, Arc::clone(&doorway.pool), Arc::clone(&doorway.budget));
-    let node = Arc::clone(&doorway.node);
+    let meter = listening.node.meters.new_connection(&context.listener);
+    let socket = Socket::new(
+        stream,
+        session,
+        meter,
+        Arc::clone(&listening.pool),
+        Arc::clone(&listening.budget),
+    );
+    let node = Arc::clone(&listening.node);
     let limits = limits(&node);
     let login = wants_login.then(|| SaslSession::new(Arc::clone(&context.listener)));
-    let phase = doorway.phase.clone();
+    let phase = listening.phase.clone();
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
-    let doorway_of_task = Arc::clone(doorway);
-    doorway.node.env.spawn("connection", async move {
-        let end = connection.run(seat).await;
+    let listening_of_task = Arc::clone(listening);
+    listening.node.env.spawn("connection", async move {
+        let end = connection.run(slot).await;
         if let ConnectionEnd::Frame(FrameError::Foreign(hello)) = end {
-            let now = doorway_of_task.node.env.now();
-            doorway_of_task.strangers.tell(hello, peer.ip(), local.port(), now);
+            let now = listening_of_task.node.env.now();
+            listening_of_task.wrong_hellos.tell(hello, peer.ip(), local.port(), now);
         } else {
-            log_end(&doorway_of_task.node, peer, end);
+            log_end(&listening_of_task.node, peer, end);
         }
         drop(permit);
     });
@@ -317,11 +331,11 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
     match end {
         ConnectionEnd::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
         ConnectionEnd::Left | ConnectionEnd::Idle | ConnectionEnd::Stopping => {}
-        _ if !node.audit.may_complain(node.env.now()) => {}
-        ConnectionEnd::Unseated(SeatLoss::TooSlow) => {
+        _ if !node.security.audit.may_complain(node.env.now()) => {}
+        ConnectionEnd::SlotLost(SlotLoss::TooSlow) => {
             tracing::info!(%peer, "connection closed: the client did not finish its login in time")
         }
-        ConnectionEnd::Unseated(SeatLoss::Crowded) => tracing::info!(
+        ConnectionEnd::SlotLost(SlotLoss::Crowded) => tracing::info!(
             %peer,
             "connection closed: too many clients have not logged in yet, and this address has the most of them"
         ),

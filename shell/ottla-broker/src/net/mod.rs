@@ -5,7 +5,7 @@ pub(crate) mod budget;
 pub(crate) mod gate;
 pub(crate) mod hello;
 pub(crate) mod pool;
-mod lobby;
+mod pending_logins;
 mod pace;
 mod report;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_env::Env;
 
 use crate::node::Node;
-use crate::quotas::Allowance;
+use crate::security::quotas::Allowance;
 
 /// Counts a connection of a listener, and returns the pause before the next may be accepted. A protected listener has
 /// only its own limit.
@@ -21,7 +21,7 @@ pub(super) fn of_listener<E: Env>(
     let of_node = Some(config.listener.max_connection_creation_rate).filter(|_| !is_protected);
     let pauses = [(Some(name), own), (None, of_node)].into_iter().filter_map(|(name, limit)| {
         let (limit, now) = (limit.filter(|limit| *limit < i32::MAX)?, node.env.now());
-        let allowance = node.quotas.of_listener(name.cloned(), limit, now);
+        let allowance = node.security.quotas.of_listener(name.cloned(), limit, now);
         pause(&allowance, allowance.spend(now, 1.0))
     });
     pauses.max()
@@ -41,7 +41,7 @@ pub(super) fn of_address<E: Env>(
         }
     }
     let image = node.metadata.has_quotas().then(|| node.metadata.image())?;
-    let allowance = node.quotas.of_address(&image.quotas, ip, node.env.now())?;
+    let allowance = node.security.quotas.of_address(&image.quotas, ip, node.env.now())?;
     let held = pause(&allowance, allowance.try_spend(node.env.now(), 1.0).err()?)?;
     Some(("connection_creation_rate", held))
 }
@@ -51,7 +51,11 @@ pub(super) fn count_failed_login<E: Env>(node: &Node<E>, ip: IpAddr) {
 }
 
 fn failures<E: Env>(node: &Node<E>, ip: IpAddr) -> Allowance {
-    node.quotas.of_failures(ip, node.config.get().ottla.login_failures_per_ip, node.env.now())
+    node.security.quotas.of_failures(
+        ip,
+        node.config.get().ottla.login_failures_per_ip,
+        node.env.now(),
+    )
 }
 
 fn pause(allowance: &Allowance, wait_ms: u64) -> Option<Duration> {

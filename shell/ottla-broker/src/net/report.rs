@@ -4,13 +4,13 @@ use ottla_env::Env;
 
 use super::pace;
 use crate::api::context::RequestContext;
-use crate::audit::AuditEvent;
 use crate::node::Node;
+use crate::security::audit::AuditEvent;
 
 pub(super) fn login<E: Env>(node: &Node<E>, context: &RequestContext) {
-    if node.audit.is_on() {
+    if node.security.audit.is_on() {
         let detail = if context.principal.token_authenticated { "delegation token" } else { "" };
-        node.audit.record(
+        node.security.audit.record(
             AuditEvent::Login,
             &context.audit_source(&node.env),
             &[("detail", detail)],
@@ -20,8 +20,8 @@ pub(super) fn login<E: Env>(node: &Node<E>, context: &RequestContext) {
 
 pub(super) fn failed_login<E: Env>(node: &Node<E>, context: &RequestContext, reason: &str) {
     pace::count_failed_login(node, context.peer.ip());
-    if node.audit.is_on() {
-        node.audit.record(
+    if node.security.audit.is_on() {
+        node.security.audit.record(
             AuditEvent::LoginFailed,
             &context.audit_source(&node.env),
             &[("error", reason)],

@@ -90,8 +90,8 @@ impl<S: Stream> Socket<S> {
         self.intake.release_memory();
     }
 
-    pub(crate) fn set_stranger(&mut self, is_stranger: bool) {
-        self.intake.is_stranger = is_stranger;
+    pub(crate) fn set_anonymous(&mut self, is_anonymous: bool) {
+        self.intake.is_anonymous = is_anonymous;
     }
 
     /// Whether a request has arrived in part.

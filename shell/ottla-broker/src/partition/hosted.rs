@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 use super::commits::Ticket;
-use super::office::Office;
 use super::replica::{Replica, ReplicaRole, RoleKind};
+use super::replica_context::ReplicaContext;
 use super::watchers::PartitionWatchers;
 use crate::log::{self, LogConfig, LogError, ProgressListener};
 
@@ -47,9 +47,9 @@ impl<E: Env> HostedPartition<E> {
     /// Creates a partition without a role. The metadata will assign one.
     pub(super) fn new(
         log: Arc<log::PartitionLog<E>>,
-        office: Arc<Office<E>>,
+        node_wide: Arc<ReplicaContext<E>>,
     ) -> Arc<HostedPartition<E>> {
-        let replica = Replica::new((log.id().topic_id, log.id().partition), office);
+        let replica = Replica::new((log.id().topic_id, log.id().partition), node_wide);
         log.on_progress(Arc::clone(&replica) as Arc<dyn ProgressListener>);
         Arc::new(HostedPartition { log, replica })
     }
@@ -164,8 +164,8 @@ impl<E: Env> HostedPartition<E> {
         config: &LogConfig,
     ) -> Result<(), LogError> {
         let replica = &*self.replica;
-        let office = &replica.office;
-        let alone = state.replicas.iter().all(|id| *id == office.node_id());
+        let node_wide = &replica.node_wide;
+        let alone = state.replicas.iter().all(|id| *id == node_wide.node_id());
         let before = replica.standing();
         let mut role = replica.role.lock();
         let is_newer = before.epoch != state.leader_epoch || !self.is_leader();
@@ -203,7 +203,7 @@ impl<E: Env> HostedPartition<E> {
     }
 
     fn new_leader(&self, state: &PartitionState<'_>, config: &LogConfig) -> Leader {
-        let office = &self.replica.office;
+        let node_wide = &self.replica.node_wide;
         let offsets = self.log.offsets();
         let own_epoch = self.log.last_epoch().filter(|last| last.epoch == state.leader_epoch);
         let own = OwnLog {
@@ -212,9 +212,10 @@ impl<E: Env> HostedPartition<E> {
             log_end: offsets.log_end,
             epoch_start: own_epoch.map_or(offsets.log_end, |own_epoch| own_epoch.start_offset),
         };
-        let settings = office.settings(config.min_insync_replicas);
+        let settings = node_wide.settings(config.min_insync_replicas);
         let mut actions = Vec::new();
-        let leader = Leader::new(office.now_ms(), office.me(), state, &own, settings, &mut actions);
+        let leader =
+            Leader::new(node_wide.now_ms(), node_wide.me(), state, &own, settings, &mut actions);
         self.carry_out(&leader, &actions);
         leader
     }
@@ -233,7 +234,7 @@ impl<E: Env> HostedPartition<E> {
         self.log.follow(epoch);
         self.log.set_replicated(true)?;
         replica.publish_role(epoch, RoleKind::Follower);
-        let follower = Follower::new(leader, epoch, replica.office.backoff_ms());
+        let follower = Follower::new(leader, epoch, replica.node_wide.backoff_ms());
         *role = ReplicaRole::Follower(Box::new(follower));
         replica.commits.end(ErrorCode::NotLeaderOrFollower);
         drop(role);
@@ -246,7 +247,7 @@ impl<E: Env> HostedPartition<E> {
     pub(super) fn configure(&self, settings: &TopicSettings) {
         self.log.set_config(Arc::clone(&settings.log));
         self.throttle(settings);
-        let settings = self.replica.office.settings(settings.log.min_insync_replicas);
+        let settings = self.replica.node_wide.settings(settings.log.min_insync_replicas);
         self.as_leader(|leader| self.step(leader, leader::LeaderEvent::Configured(settings)));
     }
 
@@ -356,7 +357,7 @@ impl<E: Env> HostedPartition<E> {
 
     pub(super) fn step(&self, leader: &mut Leader, event: leader::LeaderEvent<'_>) {
         let mut actions = Vec::new();
-        leader.handle(self.replica.office.now_ms(), event, &mut actions);
+        leader.handle(self.replica.node_wide.now_ms(), event, &mut actions);
         self.carry_out(leader, &actions);
     }
 

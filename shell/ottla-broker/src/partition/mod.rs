@@ -5,7 +5,7 @@ pub(crate) mod watchers;
 
 pub(crate) mod commits;
 
-pub(crate) mod office;
+pub(crate) mod replica_context;
 
 mod replica;
 

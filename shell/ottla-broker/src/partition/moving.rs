@@ -54,7 +54,8 @@ impl<E: Env> HostedPartition<E> {
             ReplicaRole::Follower(follower) => {
                 copy.follow(epoch);
                 // A fetch in progress was for the old log.
-                **follower = Follower::new(follower.leader(), epoch, replica.office.backoff_ms());
+                **follower =
+                    Follower::new(follower.leader(), epoch, replica.node_wide.backoff_ms());
             }
         }
         drop(role);

@@ -6,7 +6,7 @@ use ottla_env::Env;
 use ottla_protocol::records::{batches, records};
 
 use super::hosted::HostedPartition;
-use super::office::PartitionKey;
+use super::replica_context::PartitionKey;
 use crate::log::ReadOptions;
 
 /// Limit for the remembered timestamps of one generation.

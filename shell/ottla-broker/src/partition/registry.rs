@@ -13,7 +13,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::PartitionState;
 use parking_lot::{Mutex, RwLock};
 
-use super::office::{Office, PartitionKey};
+use super::replica_context::{PartitionKey, ReplicaContext};
 use crate::log::{AsideReason, DataDirs, LogConfig, LogError, RemovalReason, TopicIdPartition};
 use crate::meters::TopicMeters;
 
@@ -75,7 +75,7 @@ pub(crate) enum Assigned<E: Env> {
 /// All topics with partitions on this node.
 pub(crate) struct PartitionRegistry<E: Env> {
     data_dirs: DataDirs<E>,
-    office: Arc<Office<E>>,
+    node_wide: Arc<ReplicaContext<E>>,
     topics: RwLock<HostedTopics<E>>,
     /// Held during a change of the partitions, or of the log behind one.
     changing: Mutex<()>,
@@ -91,16 +91,19 @@ struct HostedTopics<E: Env> {
 }
 
 impl<E: Env> PartitionRegistry<E> {
-    pub(crate) fn new(data_dirs: DataDirs<E>, office: Office<E>) -> Arc<PartitionRegistry<E>> {
+    pub(crate) fn new(
+        data_dirs: DataDirs<E>,
+        node_wide: ReplicaContext<E>,
+    ) -> Arc<PartitionRegistry<E>> {
         let topics = HostedTopics { by_name: HashMap::new(), by_id: HashMap::default() };
-        let (office, topics) = (Arc::new(office), RwLock::new(topics));
+        let (node_wide, topics) = (Arc::new(node_wide), RwLock::new(topics));
         let (changing, bound_for, reach) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(PartitionRegistry { data_dirs, office, topics, changing, bound_for, reach })
+        Arc::new(PartitionRegistry { data_dirs, node_wide, topics, changing, bound_for, reach })
     }
 
     /// State that all replicas of this node share.
-    pub(crate) fn office(&self) -> &Arc<Office<E>> {
-        &self.office
+    pub(crate) fn node_wide(&self) -> &Arc<ReplicaContext<E>> {
+        &self.node_wide
     }
 
     /// Finds a topic by its name.
@@ -140,7 +143,7 @@ impl<E: Env> PartitionRegistry<E> {
             let Some(state) = topic.partitions.get(index) else { continue };
             let at = usize::try_from(*index).expect("the controller counts from 0");
             let known = partitions.get_mut(at).and_then(Option::take);
-            let is_here = state.replicas.contains(&self.office.node_id());
+            let is_here = state.replicas.contains(&self.node_wide.node_id());
             let partition = match known {
                 Some(partition) if is_here => partition,
                 Some(partition) => {
@@ -183,9 +186,9 @@ impl<E: Env> PartitionRegistry<E> {
         let key = (partition.topic_id(), partition.index());
         let bound_for = self.bound_for.lock().get(&key).copied();
         let directory = bound_for.unwrap_or(partition.log.directory_id());
-        let recorded = state.directory(self.office.node_id());
+        let recorded = state.directory(self.node_wide.node_id());
         if recorded.is_some_and(|recorded| recorded != directory) {
-            self.office.misplace(key, directory);
+            self.node_wide.misplace(key, directory);
         }
     }
 
@@ -195,7 +198,7 @@ impl<E: Env> PartitionRegistry<E> {
         state: &image::PartitionRegistration,
         config: &LogConfig,
     ) -> Result<Assigned<E>, LogError> {
-        if state.leader != self.office.node_id() {
+        if state.leader != self.node_wide.node_id() {
             partition.follow(state.leader, state.leader_epoch)?;
             return Ok(Assigned::Follows(Arc::clone(partition), state.leader));
         }
@@ -242,7 +245,7 @@ impl<E: Env> PartitionRegistry<E> {
             }
             opened => opened?,
         };
-        Ok(HostedPartition::new(log, Arc::clone(&self.office)))
+        Ok(HostedPartition::new(log, Arc::clone(&self.node_wide)))
     }
 
     fn remove(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::commits::Commits;
-use super::office::{Office, PartitionKey};
+use super::replica_context::{PartitionKey, ReplicaContext};
 use super::watchers::PartitionWatchers;
 use crate::log::{MovedOffset, Offsets, ProgressListener, TopicIdPartition};
 
@@ -71,7 +71,7 @@ impl Standing {
 /// This node's replica of one partition.
 pub(crate) struct Replica<E: Env> {
     pub(super) key: PartitionKey,
-    pub(super) office: Arc<Office<E>>,
+    pub(super) node_wide: Arc<ReplicaContext<E>>,
     standing: AtomicU64,
     /// Whether enough replicas are in sync for `acks=all`.
     has_enough: AtomicBool,
@@ -88,11 +88,11 @@ pub(crate) struct Replica<E: Env> {
 }
 
 impl<E: Env> Replica<E> {
-    pub(super) fn new(key: PartitionKey, office: Arc<Office<E>>) -> Arc<Replica<E>> {
+    pub(super) fn new(key: PartitionKey, node_wide: Arc<ReplicaContext<E>>) -> Arc<Replica<E>> {
         let standing = Standing { epoch: -1, role: RoleKind::Nothing };
         Arc::new(Replica {
             key,
-            office,
+            node_wide,
             standing: AtomicU64::new(standing.pack()),
             has_enough: AtomicBool::new(true),
             sends_throttled: AtomicBool::new(false),
@@ -130,7 +130,7 @@ impl<E: Env> Replica<E> {
 
     /// Sets whether this replica is in the topic's lists of throttled replicas.
     pub(super) fn throttle(&self, leaders: &ThrottledReplicas, followers: &ThrottledReplicas) {
-        let holds = |listed: &ThrottledReplicas| listed.holds(self.key.1, self.office.node_id());
+        let holds = |listed: &ThrottledReplicas| listed.holds(self.key.1, self.node_wide.node_id());
         self.sends_throttled.store(holds(leaders), Ordering::Relaxed);
         self.fetches_throttled.store(holds(followers), Ordering::Relaxed);
     }
@@ -153,7 +153,7 @@ impl<E: Env> Replica<E> {
             match action {
                 LeaderAction::RaiseHighWatermark(offset) => raise(*offset),
                 LeaderAction::AlterPartition(proposal) => {
-                    self.office.propose(self.key, proposal.clone())
+                    self.node_wide.propose(self.key, proposal.clone())
                 }
                 LeaderAction::IsrChanged => {
                     tracing::debug!(
@@ -192,7 +192,7 @@ impl<E: Env> ProgressListener for Replica<E> {
         let Offsets { durable_end, log_end, .. } = offsets;
         let mut actions = Vec::new();
         let event = leader::LeaderEvent::Durable { durable_end, log_end };
-        leader.handle(self.office.now_ms(), event, &mut actions);
+        leader.handle(self.node_wide.now_ms(), event, &mut actions);
         self.carry_out(leader, &actions, raise);
     }
 }

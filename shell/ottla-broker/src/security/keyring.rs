@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::issuer::TokenIssuer;
 use super::sources::{self, PeerSource};
 use super::token_keys::TokenKeys;
-use crate::users;
+use crate::security::users;
 
 /// The same warning is logged again after this time.
 const WARNED_FOR: Duration = Duration::from_secs(600);

@@ -16,7 +16,7 @@ use ottla_sasl::plain::PlainLogin;
 use ottla_sasl::scram::{Challenge, ClientFirst, ScramKeys, ScramMechanism, SecretBytes};
 
 use super::keyring::{Keyring, PeerRole};
-use crate::users::{self, PLAIN};
+use crate::security::users::{self, PLAIN};
 
 /// Random bytes of the server's nonce.
 const NONCE_BYTES: usize = 26;

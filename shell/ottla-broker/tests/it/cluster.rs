@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ottla_broker::{Broker, StartError};
+use ottla_broker::StartError;
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
@@ -178,7 +178,7 @@ impl Cluster {
         let (sender, started) = oneshot::channel();
         let env = seat.env();
         seat.env().spawn("start", async move {
-            let broker = Broker::start(env.clone(), layers).await;
+            let broker = ottla_on_sim::start(env.clone(), layers).await;
             let address = SocketAddr::new(env.ip(), CLIENTS);
             let _ = sender.send(broker.map(|broker| Node { env, broker, address }));
         });

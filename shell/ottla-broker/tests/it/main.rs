@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_macros)]
 
+// Scenarios that run in both environments are generic. With this line they link the broker, and do not compile it.
+use ottla_on_os as _;
+
 #[macro_use]
 mod world;
 

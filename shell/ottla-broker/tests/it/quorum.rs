@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_broker::Broker;
 use ottla_config::{Layers, Setting};
 use ottla_env::sim::{Call, DiskFault, Errno, Sim, SimEnv};
 use ottla_env::{Disk, Env};
@@ -72,7 +71,8 @@ impl Quorum {
         let run = {
             let env = env.clone();
             async move {
-                let broker = Broker::start(env, layers).await.map_err(|error| error.to_string());
+                let broker =
+                    ottla_on_sim::start(env, layers).await.map_err(|error| error.to_string());
                 let (broker, outcome) = match broker {
                     Ok(broker) => (Some(broker), Ok(())),
                     Err(error) => (None, Err(error)),

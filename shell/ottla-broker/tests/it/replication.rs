@@ -95,7 +95,7 @@ impl<'a> Cluster<'a> {
         let settings = settings.into_iter().map(|(key, value)| Setting::flag(key, value));
         let more = self.settings.iter().map(|(key, value)| Setting::flag(*key, *value));
         let settings = settings.chain(more);
-        let starting = Broker::start(self.envs[at].clone(), Layers::new(settings));
+        let starting = ottla_on_sim::start(self.envs[at].clone(), Layers::new(settings));
         let started = self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time");
         started.unwrap_or_else(|error| panic!("{}: {error}", name(at)))
     }

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ottla_broker::Broker;
 use ottla_client::{
     Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
     NewTopic, OffsetSpec, Target, TopicPartition,
@@ -67,7 +66,7 @@ impl World {
         let (sender, started) = oneshot::channel();
         let node = env.clone();
         drop(env.spawn("node", async move {
-            let broker = Broker::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
+            let broker = ottla_on_sim::start(node, layers).await.unwrap_or_else(|e| panic!("{e}"));
             let _ = sender.send(());
             std::future::pending::<()>().await;
             drop(broker);

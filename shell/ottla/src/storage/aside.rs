@@ -11,10 +11,10 @@ use ottla_env::os::{OsDisk, OsEnv};
 use ottla_log::{AsideLog, inspect};
 use ottla_protocol::Str;
 use ottla_protocol::records::{BatchHeader, records};
+use ottla_tools::commands::{record_json, table};
+use ottla_tools::output;
 
 use super::StorageSources;
-use crate::commands::{record_json, table};
-use crate::output;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AsideCommand {

@@ -7,9 +7,8 @@ use ottla_env::os::OsDisk;
 use ottla_log::data_dir::read_identity;
 use ottla_log::data_dirs::check_roll;
 use ottla_log::inspect::{self, Inventory};
-
-use crate::exit::Exit;
-use crate::output;
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
 
 /// Describes each directory. Fails if one lacks something or cannot be read, or if the node had other directories.
 pub(super) fn check(config: &BrokerConfig) -> Exit {

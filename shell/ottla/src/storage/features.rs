@@ -6,8 +6,7 @@ use ottla_config::keys::ottla::{METADATA_VERSIONS, metadata_version_level};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::{KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use ottla_protocol::messages::FeatureLevelRecord;
-
-use crate::output;
+use ottla_tools::output;
 
 /// Features of Kafka that stay off, because Ottla lacks their APIs.
 const ABSENT: [&str; 2] = ["share.version", "streams.version"];

@@ -11,9 +11,9 @@ use ottla_env::{Disk, Env};
 use ottla_log::data_dir::{random_id, read_identity, write_identity};
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
 use ottla_protocol::Uuid;
+use ottla_tools::output;
 
 use super::{StorageSources, features, scram};
-use crate::output;
 
 /// `metadata.version` 3.5-IV2.
 const SCRAM_SINCE: i16 = 11;

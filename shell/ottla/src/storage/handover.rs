@@ -6,8 +6,9 @@ use ottla_config::BrokerConfig;
 use ottla_env::os::{self, OsDisk, OsEnv};
 use ottla_log::data_dir::read_identity;
 use ottla_log::{DataDirOptions, DataDirs, handover};
+use ottla_tools::output;
 
-use crate::{logging, output};
+use crate::logging;
 
 /// Open segment files during a recovery: well below the usual limit of a process.
 const HANDLES_MAX: usize = 512;

@@ -7,9 +7,8 @@ use ottla_env::os::OsDisk;
 use ottla_env::{Disk, FileKind};
 use ottla_log::data_dir::read_identity;
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
-
-use crate::exit::Exit;
-use crate::output;
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
 
 /// Prints the directories, their ids and their problems. Fails if there is a problem.
 pub(super) fn run(config: &BrokerConfig) -> Exit {

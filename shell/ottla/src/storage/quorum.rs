@@ -6,9 +6,10 @@ use clap::Args;
 use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
 use ottla_env::os::{self, OsDisk, OsEnv};
 use ottla_env::{Disk, Env};
+use ottla_tools::output;
 
 use super::StorageSources;
-use crate::{logging, output};
+use crate::logging;
 
 /// Size limit: the file is read into memory as a whole. No real cluster has this much metadata.
 const BYTES_MAX: u64 = 8 << 30;

@@ -12,9 +12,10 @@ use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::ELIGIBLE_LEADER_REPLICAS;
 use ottla_protocol::messages::{ConfigRecord, PartitionRecord, ProducerIdsRecord, TopicRecord};
 use ottla_protocol::{Str, Uuid};
+use ottla_tools::output;
 
 use super::features;
-use crate::{logging, output};
+use crate::logging;
 
 /// The snapshot ends here. One at 0 would only hold the first records for a controller.
 const METADATA_START: i64 = 1;

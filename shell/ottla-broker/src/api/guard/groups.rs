@@ -16,7 +16,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{Admitted, Guarded, take_denied};
 use crate::api::access::{RequestAccess, message};
-use crate::api::{find_coordinator, join_group};
+use crate::api::handlers::{find_coordinator, join_group};
 
 impl Guarded for FindCoordinatorRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {

@@ -18,8 +18,8 @@ use ottla_protocol::messages::{
 
 use super::{Admitted, Guarded, take_denied};
 use crate::api::access::RequestAccess;
+use crate::api::handlers::{offset_commit, txn_offset_commit};
 use crate::api::named_topic::NamedTopic;
-use crate::api::{offset_commit, txn_offset_commit};
 
 impl Guarded for OffsetCommitRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {

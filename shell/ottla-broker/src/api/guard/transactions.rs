@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 
 use super::{Admitted, Guarded, take_denied};
 use crate::api::access::RequestAccess;
-use crate::api::add_partitions_to_txn;
+use crate::api::handlers::add_partitions_to_txn;
 
 impl Guarded for InitProducerIdRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {

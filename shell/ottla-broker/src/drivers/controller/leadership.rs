@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::machine::ControllerMachine;
 use super::{ControllerDriver, Decided, Submission};
 use crate::drivers::raft::{QuorumView, Unplaced};
-use crate::users;
+use crate::security::users;
 
 /// Pause before a new leader retries to become the active controller, and before a failed timer is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::CoordinatedTopic;
 use crate::drivers::peers::BrokerConnections;
-use crate::partition::office::PartitionKey;
+use crate::partition::replica_context::PartitionKey;
 
 /// The leader epoch in which a shard of another node was last seen to work, by topic id and partition.
 #[derive(Default)]

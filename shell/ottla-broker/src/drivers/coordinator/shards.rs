@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use super::committed::led_in;
 use super::live_shard::{LedPartition, LiveShard, ShardWorld};
 use super::{CoordinatedTopic, CoordinatorDriver, LOAD_WAIT, LiveShardOf, load};
-use crate::partition::office::PartitionKey;
 use crate::partition::registry::HostedPartition;
+use crate::partition::replica_context::PartitionKey;
 
 /// Shards by topic id and partition.
 pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;

@@ -14,8 +14,8 @@ use super::line::LeaderConnection;
 use super::members::{DueFetch, FetchSchedule};
 use crate::log::{AppendError, LogError, Mark};
 use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse, found_error};
-use crate::partition::office::PartitionKey;
 use crate::partition::registry::HostedPartition;
+use crate::partition::replica_context::PartitionKey;
 
 /// First version of Fetch that names topics by id.
 const BY_ID: i16 = 13;
@@ -56,7 +56,7 @@ pub(super) async fn absorb<E: Env>(
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
             {
-                fetchers.office.fetches(records.len());
+                fetchers.node_wide.fetches(records.len());
             }
             let Some(taken) = take_in(fetchers, line, due, &found).await else { continue };
             let place = due.partition.log.dir_index();
@@ -74,11 +74,11 @@ pub(super) async fn absorb<E: Env>(
         }
     }
     line.note_cuts(&fetchers.env, leader, cut_back);
-    line.trouble.response_applied(fetchers.office.now_ms());
+    line.trouble.response_applied(fetchers.node_wide.now_ms());
     fetchers.data_dirs.commit().await;
     // If a log has failed, its records are not durable, and nothing more is fetched for it.
     let is_durable = fetchers.data_dirs.wait_durable(&mark).await.is_ok();
-    let now_ms = fetchers.office.now_ms();
+    let now_ms = fetchers.node_wide.now_ms();
     for due in appended {
         if is_durable || !due.partition.log.is_offline() {
             due.partition.done(due.point.leader_epoch, now_ms);
@@ -127,7 +127,7 @@ async fn take_in<E: Env>(
     found: &PartitionFetchResponse,
 ) -> Option<AppliedFetch> {
     loop {
-        match due.partition.take_in(due.point, found, fetchers.office.now_ms()) {
+        match due.partition.take_in(due.point, found, fetchers.node_wide.now_ms()) {
             Ok(taken) => return Some(taken),
             Err(AppendError::Busy) => {
                 fetchers.data_dirs.commit().await;
@@ -139,7 +139,7 @@ async fn take_in<E: Env>(
             Err(error) if error.kafka_code() == ErrorCode::KafkaStorageError => return None,
             Err(error) => {
                 let problem = "cannot append the leader's records to this replica";
-                let now_ms = fetchers.office.now_ms();
+                let now_ms = fetchers.node_wide.now_ms();
                 line.trouble.partition_failed(due.partition.log.id(), problem, &error, now_ms);
                 return None;
             }
@@ -161,12 +161,12 @@ async fn truncate_if_asked<E: Env>(
     if taken.asks_for_bounds {
         match line.bounds(fetchers, leader, partition, epoch).await {
             Ok((log_start, log_end)) => {
-                let now_ms = fetchers.office.now_ms();
+                let now_ms = fetchers.node_wide.now_ms();
                 cut_now = partition.take_bounds(epoch, log_start, log_end, now_ms);
             }
             Err(error) => {
                 let problem = "cannot get the start and end of the leader's log";
-                let now_ms = fetchers.office.now_ms();
+                let now_ms = fetchers.node_wide.now_ms();
                 line.trouble.partition_failed(partition.log.id(), problem, &error, now_ms);
                 partition.unreachable(epoch, now_ms);
             }
@@ -186,7 +186,7 @@ async fn cut<E: Env>(
     loop {
         let work = Arc::clone(partition);
         let done = fetchers.env.run_blocking(move || work.cut(epoch, cut)).await;
-        let now_ms = fetchers.office.now_ms();
+        let now_ms = fetchers.node_wide.now_ms();
         match done {
             Ok(Ok(lsn)) => {
                 // The records of the same response may not be durable yet. The caller waits for them.

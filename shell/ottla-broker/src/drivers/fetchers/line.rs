@@ -73,7 +73,7 @@ impl<E: Env> LeaderConnection<E> {
         let connection = self.connected(fetchers, leader).await?;
         let version = connection.version_of::<FetchRequest>()?;
         let settings = &fetchers.config.get().replication;
-        let me = fetchers.office.me();
+        let me = fetchers.node_wide.me();
         let mut request = FetchRequest {
             max_wait_ms: max_wait_ms(settings.replica_fetch_wait_max_ms, plan.wait_ms),
             min_bytes: settings.replica_fetch_min_bytes,
@@ -136,7 +136,7 @@ impl<E: Env> LeaderConnection<E> {
             ..ListOffsetsTopic::default()
         };
         let request = ListOffsetsRequest {
-            replica_id: fetchers.office.node_id(),
+            replica_id: fetchers.node_wide.node_id(),
             topics: vec![topic],
             ..ListOffsetsRequest::default()
         };

@@ -8,8 +8,8 @@ use ottla_replica::FetchPoint;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::partition::office::PartitionKey;
 use crate::partition::registry::HostedPartition;
+use crate::partition::replica_context::PartitionKey;
 
 /// The partitions of one fetcher.
 pub(super) struct Members<E: Env> {

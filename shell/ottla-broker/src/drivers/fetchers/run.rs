@@ -21,7 +21,7 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
     loop {
         // Changes from here on cause another round.
         changes.mark_unchanged();
-        let now_ms = fetchers.office.now_ms();
+        let now_ms = fetchers.node_wide.now_ms();
         let plan = members.plan(now_ms, |partition| fetchers.throttled_for(partition));
         if plan.due.is_empty() {
             if plan.next_ms.is_none() {
@@ -49,7 +49,7 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
             }
             Some(Err(error)) => {
                 line.close();
-                let now_ms = fetchers.office.now_ms();
+                let now_ms = fetchers.node_wide.now_ms();
                 line.trouble.no_answer(leader, &error, now_ms);
                 for due in plan.due.values() {
                     due.partition.unreachable(due.point.leader_epoch, now_ms);

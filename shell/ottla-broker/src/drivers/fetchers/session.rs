@@ -9,7 +9,7 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 use ottla_protocol::{Str, Uuid};
 
 use super::members::DueFetch;
-use crate::partition::office::PartitionKey;
+use crate::partition::replica_context::PartitionKey;
 
 /// The id that means no session, and the epoch that asks for a new one.
 const NONE: i32 = 0;

@@ -31,7 +31,8 @@ impl<E: Env> MoveDriver<E> {
         copy: &Arc<HostedPartition<E>>,
         max_bytes: usize,
     ) -> CopyStep {
-        let (me, now_ms) = (self.registry.office().node_id(), self.registry.office().now_ms());
+        let (me, now_ms) =
+            (self.registry.node_wide().node_id(), self.registry.node_wide().now_ms());
         let epoch = original.leader_epoch();
         if epoch < 0 || copy.follow_here(me, epoch).is_err() {
             return CopyStep::Waits;
@@ -65,7 +66,7 @@ impl<E: Env> MoveDriver<E> {
         if self.data_dirs.wait_durable(&mark).await.is_err() {
             return CopyStep::Waits;
         }
-        copy.done(epoch, self.registry.office().now_ms());
+        copy.done(epoch, self.registry.node_wide().now_ms());
         if bytes == 0 && !was_cut && matches!(found, PartitionFetchResponse::Records { .. }) {
             return CopyStep::HasAll;
         }
@@ -79,7 +80,7 @@ impl<E: Env> MoveDriver<E> {
         found: &PartitionFetchResponse,
     ) -> Option<AppliedFetch> {
         loop {
-            match copy.take_in(point, found, self.registry.office().now_ms()) {
+            match copy.take_in(point, found, self.registry.node_wide().now_ms()) {
                 Ok(taken) => return Some(taken),
                 Err(AppendError::Busy) => {
                     self.data_dirs.commit().await;
@@ -108,7 +109,7 @@ impl<E: Env> MoveDriver<E> {
         let mut cut = taken.cut;
         if taken.asks_for_bounds {
             let offsets = original.log.offsets();
-            let now_ms = self.registry.office().now_ms();
+            let now_ms = self.registry.node_wide().now_ms();
             cut = copy.take_bounds(epoch, offsets.log_start, offsets.log_end, now_ms);
         }
         let cut: Cut = cut?;
@@ -122,7 +123,7 @@ impl<E: Env> MoveDriver<E> {
                         partition = %copy.log.id(), %error,
                         "cannot truncate the replica's copy in its new data directory; retrying"
                     );
-                    copy.unreachable(epoch, self.registry.office().now_ms());
+                    copy.unreachable(epoch, self.registry.node_wide().now_ms());
                     return None;
                 }
                 Err(_stopped) => return None,

@@ -6,7 +6,7 @@ use ottla_raft::{ElectionState, NodeId, ReplicaKey};
 use serde_json::{Value, json};
 
 /// Name of the file, in the folder of the metadata log.
-pub(super) const FILE: &str = crate::format::QUORUM_STATE;
+pub(super) const FILE: &str = crate::founding::QUORUM_STATE;
 /// Size limit, far above that of any real file.
 pub(super) const BYTES_MAX: u64 = 1 << 20;
 

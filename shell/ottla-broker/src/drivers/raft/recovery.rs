@@ -13,7 +13,7 @@ use ottla_raft::{ElectionState, OffsetAndEpoch, VoterSet};
 
 use super::metadata_log::{BATCH_BYTES_MAX, MetadataLog};
 use super::{quorum_state, snapshot};
-use crate::format::METADATA_FOLDER;
+use crate::founding::METADATA_FOLDER;
 use crate::log::DataDir;
 
 /// The first words of the file, with the version of its format.

@@ -102,7 +102,7 @@ impl<E: Env> ReplicaDriver<E> {
     /// AlterPartition.
     pub(super) fn note_brokers(&self, image: &MetadataImage) {
         if let Some(me) = image.brokers.get(self.node.node_id) {
-            self.registry.office().set_broker_epoch(me.epoch);
+            self.registry.node_wide().set_broker_epoch(me.epoch);
         }
         let active: Vec<IsrMember> = image
             .live_brokers()

@@ -10,7 +10,7 @@ use ottla_metadata::image::{MetadataImage, TopicImage};
 use super::ReplicaDriver;
 use super::log_config::log_config;
 use crate::partition::registry::TopicSettings;
-use crate::users;
+use crate::security::users;
 
 impl<E: Env> ReplicaDriver<E> {
     /// The dynamic settings override those that this node was started with.

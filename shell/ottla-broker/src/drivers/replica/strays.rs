@@ -10,7 +10,7 @@ use ottla_protocol::Uuid;
 
 use super::ReplicaDriver;
 use crate::log::{AsideReason, LogError, RemovalReason, TopicIdPartition};
-use crate::partition::office::PartitionKey;
+use crate::partition::replica_context::PartitionKey;
 
 /// The committed records that have removed replicas before this node took its roles.
 #[derive(Debug, Default)]

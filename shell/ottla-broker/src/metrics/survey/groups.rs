@@ -96,7 +96,7 @@ async fn own<E: Env>(node: &Node<E>, survey: &ClusterSurvey) -> (SurveyedGroups,
     let partitions = topic.iter().flat_map(|topic| topic.partitions());
     let led: Vec<i32> = partitions.filter(|one| one.is_leader()).map(|one| one.index()).collect();
     for index in led {
-        let Ok(live) = node.groups.shard_at(index).await else {
+        let Ok(live) = node.coordinators.groups.shard_at(index).await else {
             is_complete = false;
             continue;
         };

@@ -9,7 +9,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
 use super::{ClusterSurvey, SurveyedPartition};
-use crate::api::list_offsets::{CONSUMER, EARLIEST, LATEST};
+use crate::api::handlers::list_offsets::{CONSUMER, EARLIEST, LATEST};
 use crate::api::record_times;
 use crate::metrics::Monitor;
 use crate::partition::record_times::RecordTime;

@@ -10,15 +10,15 @@ fn ready<F: Future<Output = ()>>(future: F) -> bool {
     matches!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(()))
 }
 
-/// Goal: only one share can exceed the limit, and dropped shares return their bytes.
+/// Goal: only one reservation can exceed the limit, and dropped reservations return their bytes.
 #[test]
 fn the_limit_holds_for_all_but_one_overdraft() {
     let budget = Budget::new(100);
-    let (mut first, mut second, mut third) = (budget.share(), budget.share(), budget.share());
+    let (mut first, mut second, mut third) = (budget.reserve(), budget.reserve(), budget.reserve());
     assert!(ready(first.grow_to(80)));
     assert!(ready(second.grow_to(20)));
     assert_eq!(budget.used(), 100);
-    // The first share that asks for too much gets the overdraft, the next one waits.
+    // The first reservation that asks for too much gets the overdraft, the next one waits.
     assert!(ready(second.grow_to(50)));
     assert!(!ready(third.grow_to(1)));
     assert_eq!(third.bytes(), 0);
@@ -30,28 +30,28 @@ fn the_limit_holds_for_all_but_one_overdraft() {
     assert_eq!(budget.used(), 0);
 }
 
-/// Goal: a share that was split off keeps its bytes until it is dropped.
+/// Goal: a reservation that was split off keeps its bytes until it is dropped.
 #[test]
 fn a_share_belongs_to_its_request() {
     let budget = Budget::new(100);
-    let mut share = budget.share();
-    assert!(ready(share.grow_to(60)));
-    let of_request = share.split_off();
-    assert_eq!((share.bytes(), of_request.bytes()), (0, 60));
-    drop(share);
+    let mut reservation = budget.reserve();
+    assert!(ready(reservation.grow_to(60)));
+    let of_request = reservation.split_off();
+    assert_eq!((reservation.bytes(), of_request.bytes()), (0, 60));
+    drop(reservation);
     assert_eq!(budget.used(), 60);
     drop(of_request);
     assert_eq!(budget.used(), 0);
 }
 
-/// Goal: a release wakes a waiting share. Method: poll, release, poll again.
+/// Goal: a release wakes a waiting reservation. Method: poll, release, poll again.
 #[test]
 fn a_release_wakes_a_waiter() {
     let budget = Budget::new(10);
-    let (mut first, mut overdrawn) = (budget.share(), budget.share());
+    let (mut first, mut overdrawn) = (budget.reserve(), budget.reserve());
     assert!(ready(first.grow_to(10)));
     assert!(ready(overdrawn.grow_to(5)));
-    let mut third = budget.share();
+    let mut third = budget.reserve();
     let mut wait = pin!(third.grow_to(4));
     let mut cx = Context::from_waker(Waker::noop());
     assert!(wait.as_mut().poll(&mut cx).is_pending());

@@ -12,7 +12,7 @@ use ottla_protocol::{ApiKey, Str};
 use super::{ClientConnection, ConnectionEnd};
 use crate::api::dispatch::ParsedRequest;
 use crate::api::throttle::RequestThrottle;
-use crate::quotas::{Allowance, throttle_time};
+use crate::security::quotas::{Allowance, throttle_time};
 
 /// The quotas of a connection. They hold until the metadata or the client's id changes.
 pub(super) struct ConnectionQuotas {
@@ -86,7 +86,12 @@ impl<E: Env> ClientConnection<E> {
             known.metadata_offset == image.next_offset && known.client_id == context.client_id
         });
         let of = |kind| {
-            node.quotas.of_client(&image.quotas, kind, context.quota_names(), node.env.now())
+            node.security.quotas.of_client(
+                &image.quotas,
+                kind,
+                context.quota_names(),
+                node.env.now(),
+            )
         };
         known.unwrap_or_else(|| {
             Box::new(ConnectionQuotas {

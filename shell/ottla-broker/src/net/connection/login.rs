@@ -14,8 +14,9 @@ use ottla_sasl::scram::SecretBytes;
 
 use super::{ClientConnection, ConnectionEnd, ConnectionLimits};
 use crate::api::answer::{self, EncodedResponse, RequestError};
+use crate::api::handlers::api_versions;
 use crate::api::principal::Principal;
-use crate::api::{api_versions, body, dispatch};
+use crate::api::{body, dispatch};
 use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslSession, SaslStep};
 
 /// Time that a client has for its login.

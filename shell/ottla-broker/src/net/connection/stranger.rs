@@ -3,26 +3,26 @@
 use ottla_env::Env;
 
 use super::{ClientConnection, ConnectionEnd};
-use crate::net::lobby::{LobbySeat, SeatLoss};
+use crate::net::pending_logins::{PendingLogin, SlotLoss};
 use crate::net::report;
 
 /// Limit of requests before the login. Clients need five at most.
 const REQUESTS_MAX: usize = 16;
 
 impl<E: Env> ClientConnection<E> {
-    pub(super) async fn serve_stranger(
+    pub(super) async fn serve_anonymous(
         &mut self,
-        mut seat: LobbySeat,
+        mut slot: PendingLogin,
     ) -> Result<(), ConnectionEnd> {
         let env = self.node.env.clone();
-        self.socket.set_stranger(true);
-        let outcome = seat.during(&env, self.until_logged_in()).await;
-        if let Err(end) = outcome.map_err(ConnectionEnd::Unseated).flatten() {
+        self.socket.set_anonymous(true);
+        let outcome = slot.during(&env, self.until_logged_in()).await;
+        if let Err(end) = outcome.map_err(ConnectionEnd::SlotLost).flatten() {
             // The last answer tells the client that its login has failed.
             let _gone = self.socket.send();
             return Err(end);
         }
-        self.socket.set_stranger(false);
+        self.socket.set_anonymous(false);
         report::login(&self.node, &self.context);
         Ok(())
     }
@@ -32,7 +32,7 @@ impl<E: Env> ClientConnection<E> {
         while self.login.as_ref().is_some_and(|login| !login.is_done()) {
             match self.socket.next_frame(self.limits.frame_bytes).map_err(ConnectionEnd::Frame)? {
                 Some(_) if requests == REQUESTS_MAX => {
-                    return Err(ConnectionEnd::Unseated(SeatLoss::TooSlow));
+                    return Err(ConnectionEnd::SlotLost(SlotLoss::TooSlow));
                 }
                 Some(frame) => {
                     requests += 1;

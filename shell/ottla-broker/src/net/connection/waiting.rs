@@ -8,7 +8,7 @@ use super::{
     ClientConnection, ConnectionEnd, STALL_BYTES, STALL_MAX, UNACKNOWLEDGED_MAX, UNSENT_MAX,
     check_node,
 };
-use crate::api::produce::Unacknowledged;
+use crate::api::handlers::produce::Unacknowledged;
 use crate::net::socket::Moved;
 use crate::node::Node;
 use crate::phase::{NodePhase, reached};

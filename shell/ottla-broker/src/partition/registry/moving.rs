@@ -9,7 +9,7 @@ use ottla_protocol::Uuid;
 
 use super::{HostedPartition, HostedTopic, PartitionRegistry};
 use crate::log::{self, LogError};
-use crate::partition::office::PartitionKey;
+use crate::partition::replica_context::PartitionKey;
 
 /// A replica after the swap.
 pub(crate) struct Replaced<E: Env> {
@@ -22,14 +22,14 @@ impl<E: Env> PartitionRegistry<E> {
     /// Creates a partition for a copy, which follows the original as a follower does its leader. Requests cannot find
     /// it.
     pub(crate) fn host_copy(&self, copy: Arc<log::PartitionLog<E>>) -> Arc<HostedPartition<E>> {
-        HostedPartition::new(copy, Arc::clone(&self.office))
+        HostedPartition::new(copy, Arc::clone(&self.node_wide))
     }
 
     /// Reports `directory`, which has the copy, to the controller as the replica's directory. The controller must
     /// know this before the swap (KIP-858): if that disk fails, the replica is offline.
     pub(crate) fn begin_swap(&self, key: PartitionKey, directory: Uuid) {
         if self.bound_for.lock().insert(key, directory) != Some(directory) {
-            self.office.misplace(key, directory);
+            self.node_wide.misplace(key, directory);
         }
     }
 
@@ -38,7 +38,7 @@ impl<E: Env> PartitionRegistry<E> {
         let was_bound = self.bound_for.lock().remove(&key).is_some();
         let topic = self.topic_by_id(key.0).filter(|_| was_bound);
         if let Some(partition) = topic.as_ref().and_then(|topic| topic.partition(key.1)) {
-            self.office.misplace(key, partition.log.directory_id());
+            self.node_wide.misplace(key, partition.log.directory_id());
         }
     }
 

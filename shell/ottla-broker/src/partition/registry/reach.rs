@@ -8,7 +8,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 
 use super::PartitionRegistry;
-use crate::partition::office::PartitionKey;
+use crate::partition::replica_context::PartitionKey;
 
 /// Replicas that this node did not find.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl<E: Env> PartitionRegistry<E> {
             // The only replica on the controller's own node stays the leader in a restart, without an election.
             let was_missed = reach.missed.remove(&key) || !reach.is_open;
             let is_absent = is_elsewhere && !has_log;
-            if is_absent && was_missed && state.leader == self.office.node_id() {
+            if is_absent && was_missed && state.leader == self.node_wide.node_id() {
                 reach.missed.insert(key);
                 return true;
             }
@@ -79,7 +79,7 @@ impl<E: Env> PartitionRegistry<E> {
 
     /// The directory that the metadata names for this node's replica, if the node lacks it and nobody has given it up.
     fn absent_directory(&self, state: &image::PartitionRegistration) -> Option<Uuid> {
-        let id = state.directory(self.office.node_id())?;
+        let id = state.directory(self.node_wide.node_id())?;
         let mut own = self.data_dirs.iter();
         let is_absent = match own.find(|dir| dir.directory_id() == id) {
             Some(dir) => dir.failed().is_some(),

@@ -73,7 +73,7 @@ impl<'a> Site<'a> {
         ];
         let all = own.iter().chain(self.settings).chain(more);
         let layers = Layers::new(all.map(|(key, value)| Setting::flag(*key, *value)));
-        let starting = Broker::start(self.envs[&id].clone(), layers);
+        let starting = ottla_on_sim::start(self.envs[&id].clone(), layers);
         let broker =
             self.probe.timeout(PATIENCE, starting).await.expect("a node starts in time")?;
         self.brokers.insert(id, broker);

@@ -1,0 +1,266 @@
+//! Fetch (key 1): v4-18. Returns records, and waits until there are at least `min.bytes` of them.
+//!
+//! - Consumers get records below the high watermark. `read_committed` consumers get records below the last stable
+//!   offset, and a list of the aborted transactions.
+//! - Followers get all records. Their fetch offsets tell the leader how far they have replicated. v15+ (KIP-903) has
+//!   the follower's broker epoch, so that requests from before its restart are rejected. If consumers may read from it,
+//!   a follower learns of committed records at once, not with the next records.
+//! - If there are more records than fit into the answer, it is sent at once, even if it has less than `min.bytes`.
+//! - The answer has at least one batch if there is one, even if the batch is larger than the limits (KIP-74).
+//! - v7+ (KIP-227): in fetch sessions, requests and answers contain only changes. v9+ (KIP-320): the client's leader
+//!   epoch is checked. v11+ (KIP-392): consumers may read from followers. v12+: the answer has the offset where the
+//!   client's log diverges. v13+ (KIP-516): topics are named by id. v16+ (KIP-951): errors come with the leader and its
+//!   address.
+//! - A client that leaves a partition out of its session while it still holds records of it does not wait longer than it
+//!   needs for these records (`fetch/left_out.rs`).
+//! - On controller listeners: fetches the metadata log (`drivers/raft`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::{Disk, Env, File, MonoTime};
+use ottla_metadata::rights::RightCase;
+use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::{ApiKey, ErrorCode};
+
+use crate::api::access::RequestAccess;
+use crate::api::answer::{self, EncodedResponse, PartedAnswer, RequestError, ResponsePart};
+use crate::api::body;
+use crate::api::context::RequestContext;
+use crate::api::fetch_response::{self, FetchedPartition};
+use crate::api::named_topic::NamedTopic;
+use crate::api::throttle::RequestThrottle;
+use crate::node::Node;
+use crate::partition::session::{NO_SESSION, SentOffsets, Turn, UnreadablePartitions};
+use crate::partition::watchers::{Registration, Sight, Waiter};
+use crate::phase::{NodePhase, PhaseWatch, reached};
+
+mod leaders;
+mod left_out;
+mod measure;
+mod pass;
+mod quota;
+mod request;
+
+use pass::{FetchPass, FetchTerms};
+
+/// Type of the files that hold the records.
+type FileOf<E> = <<E as Env>::Disk as Disk>::File;
+
+/// Serves one request.
+pub(crate) async fn serve<E: Env>(
+    node: &Arc<Node<E>>,
+    context: &RequestContext,
+    body: Bytes,
+    phase: &mut PhaseWatch,
+    mut throttle: Option<&mut RequestThrottle>,
+) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
+    let request: FetchRequest = body::read(body, context.version)?;
+    if context.is_controller {
+        return metadata_log(node, context, &request, phase).await;
+    }
+    let now = node.env.now();
+    let access = RequestAccess::of(node, context, ApiKey::Fetch);
+    let mut reader = FetchTerms::of(&request, context.version, &node.config.get(), access);
+    if let Some(throttle) = &mut throttle {
+        quota::limit(throttle, &mut reader);
+    }
+    let limits = FetchWait::of(&request, reader.max_bytes, now);
+    let turn = node.sessions.turn(request::session_request(request, context.version), now);
+    let mut turn = match turn {
+        Ok(turn) => turn,
+        Err(error) => {
+            let empty = (Vec::new(), Vec::new());
+            return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty)?);
+        }
+    };
+    let pass = read_until_enough(node, &reader, &limits, &mut turn, phase).await;
+    if throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now())) {
+        // The session learns nothing, so a later answer has all that this one leaves out.
+        let session_id = if let Turn::Next(lease) = turn { lease.id() } else { NO_SESSION };
+        return Ok(fetch_response::encode(context, None, session_id, (Vec::new(), Vec::new()))?);
+    }
+    let keeps_session = remember_in_session(&mut turn, &pass);
+    let session_id = match turn {
+        Turn::Alone(_) => NO_SESSION,
+        Turn::First(..) if !keeps_session => NO_SESSION,
+        Turn::First(interests, uses_topic_ids) => {
+            let random = || node.env.random_u64();
+            let is_follower = reader.sight() == Sight::All;
+            node.sessions.create(interests, uses_topic_ids, is_follower, now, random)
+        }
+        Turn::Next(lease) => {
+            if !keeps_session {
+                // The client learns it with its next request, as it does after an eviction.
+                node.sessions.close(lease.id());
+            }
+            lease.id()
+        }
+    };
+    measure::count(node, context, reader.sight(), &pass.fetched);
+    let leaders = leaders::nodes(node, context, &pass.fetched);
+    Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders))?)
+}
+
+/// Serves a request on a controller listener, where the only log is the metadata log (KIP-595).
+async fn metadata_log<E: Env>(
+    node: &Arc<Node<E>>,
+    context: &RequestContext,
+    request: &FetchRequest,
+    phase: &mut PhaseWatch,
+) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
+    let access = RequestAccess::of(node, context, ApiKey::Fetch);
+    let checked = access.map(|access| access.check_case(RightCase::OnController, CLUSTER_NAME));
+    let response = match checked {
+        Some(Err(error)) => denied(request, context.version, error),
+        _ => tokio::select! {
+            biased;
+            response = node.raft.fetch(request, context.version) => response,
+            () = reached(phase, NodePhase::Draining) => FetchResponse {
+                error_code: ErrorCode::BrokerNotAvailable.code(),
+                ..FetchResponse::default()
+            },
+        },
+    };
+    let EncodedResponse { chunks, length } = answer::encode(ApiKey::Fetch, context, &response)?;
+    Ok(PartedAnswer { parts: chunks.into_iter().map(ResponsePart::Bytes).collect(), length })
+}
+
+/// As in Kafka, the versions with names of topics repeat the error in each partition.
+fn denied(request: &FetchRequest, version: i16, error: ErrorCode) -> FetchResponse {
+    let error_code = error.code();
+    let topics = request.topics.iter().filter(|_| version < request::BY_ID).map(|topic| {
+        let partitions = topic.partitions.iter().map(|asked| PartitionData {
+            partition_index: asked.partition,
+            error_code,
+            high_watermark: -1,
+            records: Some(Bytes::new()),
+            ..Default::default()
+        });
+        FetchableTopicResponse {
+            topic: topic.topic.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    FetchResponse { error_code, responses: topics.collect(), ..Default::default() }
+}
+
+/// Deadline of a waiting fetch, and the bytes it waits for.
+struct FetchWait {
+    min_bytes: usize,
+    began: MonoTime,
+    deadline: Option<MonoTime>,
+}
+
+impl FetchWait {
+    /// Limits `min.bytes` to the largest answer. The fetch could never get more.
+    fn of(request: &FetchRequest, max_bytes: usize, now: MonoTime) -> FetchWait {
+        let wait = u64::try_from(request.max_wait_ms).ok().filter(|wait| *wait > 0);
+        FetchWait {
+            min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+            began: now,
+            deadline: wait.map(|wait| now + Duration::from_millis(wait)),
+        }
+    }
+}
+
+/// Reads the partitions. If there are too few bytes, watches all partitions and reads again after new records.
+async fn read_until_enough<E: Env>(
+    node: &Arc<Node<E>>,
+    reader: &FetchTerms,
+    limits: &FetchWait,
+    turn: &mut Turn,
+    phase: &mut PhaseWatch,
+) -> FetchPass<FileOf<E>> {
+    let pass = pass::read(node, reader, turn).await;
+    let Some(deadline) = limits.deadline else { return pass };
+    if is_enough(&pass, limits) || turn.interests().is_empty() {
+        return pass;
+    }
+    drop(pass);
+    let waiter = Arc::new(Waiter::default());
+    let _registrations = register(node, turn, &waiter, reader.sight());
+    let _commits = reader.informs_follower.then(|| register(node, turn, &waiter, Sight::Committed));
+    let refilled = left_out::refilled(node, reader, turn.left_out(), limits.began);
+    let mut refilled = std::pin::pin!(refilled);
+    let mut timer = node.env.sleep_until(deadline);
+    let mut woken_early = false;
+    loop {
+        waiter.reset();
+        let pass = pass::read(node, reader, turn).await;
+        if is_enough(&pass, limits) {
+            return pass;
+        }
+        // Bytes are counted when they are appended, but they become visible later. If the fetch was woken before all of
+        // them were visible, they are not counted again. Therefore it then reads after any progress.
+        let missing = if woken_early { 1 } else { limits.min_bytes - pass.bytes };
+        tokio::select! {
+            biased;
+            () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
+            () = &mut timer => return pass,
+            () = &mut refilled => return pass,
+            () = unthrottled(node, &pass) => {}
+            () = reached(phase, NodePhase::Draining) => return pass,
+        }
+    }
+}
+
+/// Waits until the replication throttle allows more records. Waits forever if it held nothing back.
+async fn unthrottled<E: Env>(node: &Node<E>, pass: &FetchPass<FileOf<E>>) {
+    match pass.throttled_for.and_then(|wait| u64::try_from(wait).ok()) {
+        Some(wait) => node.env.sleep(Duration::from_millis(wait)).await,
+        None => std::future::pending().await,
+    }
+}
+
+fn is_enough<F>(pass: &FetchPass<F>, limits: &FetchWait) -> bool {
+    pass.bytes >= limits.min_bytes || pass.is_urgent
+}
+
+/// Watches all requested partitions that have a replica on this node.
+fn register<E: Env>(
+    node: &Node<E>,
+    turn: &mut Turn,
+    waiter: &Arc<Waiter>,
+    sight: Sight,
+) -> Vec<Registration> {
+    let keys = turn.interests().keys();
+    let found = keys.filter_map(|key| NamedTopic::from(key).partition(node, key.partition).ok());
+    found.map(|partition| partition.watchers().watch(waiter, sight)).collect()
+}
+
+/// Stores in the session which offsets this answer contains, and with which partition the next answer begins. Returns
+/// whether the session is worth keeping.
+fn remember_in_session<F: File>(turn: &mut Turn, pass: &FetchPass<F>) -> bool {
+    if let Turn::Alone(_) = turn {
+        return false;
+    }
+    let mut unreadable = UnreadablePartitions::default();
+    let interests = turn.interests();
+    for fetched in &pass.fetched {
+        let (key, interest) = interests.get_index_mut(fetched.place).expect("it was requested");
+        if let Some(error) = fetched.error {
+            unreadable.count(key, error);
+        }
+        interest.sent = sent_offsets(fetched);
+        if fetched.bytes > 0 {
+            interest.next_offset = fetched.next_offset;
+        }
+    }
+    if let Turn::Next(lease) = turn {
+        lease.start = pass.next_start;
+    }
+    unreadable.allow_session(turn.interests().len())
+}
+
+/// The offsets of a partition in the answer. `None` after an error, so that the next answer contains them again.
+fn sent_offsets<F>(fetched: &FetchedPartition<F>) -> Option<SentOffsets> {
+    fetched.error.is_none().then_some(SentOffsets {
+        high_watermark: fetched.high_watermark,
+        log_start_offset: fetched.log_start_offset,
+    })
+}

@@ -1,0 +1,216 @@
+//! ListOffsets (key 2): v0-11. Finds offsets by timestamp. Negative timestamps stand for positions: the latest offset,
+//! the earliest offset, the record with the largest timestamp and others.
+//!
+//! - Consumers get only offsets up to the high watermark. `read_committed` consumers (v2+) get only offsets up to the
+//!   last stable offset.
+//! - v0 answers with a list of offsets. Kafka 4 does not support v0, but older clients still use it.
+//! - INVALID_REQUEST for partitions that the request names twice. UNSUPPORTED_VERSION for positions that were added in
+//!   a later version.
+//! - Ottla has no tiered storage: the earliest local offset is the log start offset, and no offset is tiered.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_plant::{Plant, planted};
+use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use ottla_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::api::context::RequestContext;
+use crate::api::named_topic::{led_partition, replica_partition};
+use crate::api::record_times;
+use crate::log::TimestampedOffset;
+use crate::node::Node;
+use crate::partition::registry::HostedPartition;
+
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// First version that can return OFFSET_NOT_AVAILABLE.
+const OFFSET_NOT_AVAILABLE: i16 = 5;
+/// Stands for no offset and no timestamp.
+const NONE: i64 = -1;
+/// Replica id that consumers send.
+pub(crate) const CONSUMER: i32 = -1;
+/// Replica id of debugging tools, which may also ask followers.
+const DEBUGGER: i32 = -2;
+/// The answer if no offset was found.
+const NOT_FOUND: TimestampedOffset =
+    TimestampedOffset { offset: NONE, timestamp: NONE, leader_epoch: -1 };
+
+pub(crate) async fn handle<E: Env>(
+    node: &Arc<Node<E>>,
+    context: &RequestContext,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    if record_times::is_asked(node, context, &request) {
+        return record_times::answer(node, request).await;
+    }
+    let reads_committed = request.isolation_level == 1;
+    let is_consumer = request.replica_id == CONSUMER;
+    let wants_leader = request.replica_id != DEBUGGER;
+    let duplicates = duplicates(&request);
+    let mut response = ListOffsetsResponse::default();
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut answers = HashSet::new();
+        for asked in &topic.partitions {
+            if !answers.insert(asked.partition_index) {
+                continue;
+            }
+            let outcome = if duplicates.contains(&(&topic.name, asked.partition_index)) {
+                Err(ErrorCode::InvalidRequest)
+            } else if is_unsupported(asked.timestamp, context.version) {
+                Err(ErrorCode::UnsupportedVersion)
+            } else {
+                let reader = OffsetReader { is_consumer, wants_leader, reads_committed };
+                find(node, &topic.name, asked, &reader, context.version).await
+            };
+            partitions.push(answered(asked.partition_index, outcome, context.version));
+        }
+        let name = topic.name.clone();
+        let topic = ListOffsetsTopicResponse { name, partitions, ..Default::default() };
+        response.topics.push(topic);
+    }
+    response
+}
+
+/// The partitions that the request names more than once.
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
+    let mut seen = HashSet::new();
+    let asked = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
+    });
+    asked.filter(|asked| !seen.insert(*asked)).collect()
+}
+
+/// The kind of client. Only consumers are limited to the high watermark.
+struct OffsetReader {
+    is_consumer: bool,
+    /// False for debugging tools, which may ask any replica.
+    wants_leader: bool,
+    reads_committed: bool,
+}
+
+fn is_unsupported(timestamp: i64, version: i16) -> bool {
+    let since = match timestamp {
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        LATEST_TIERED => 9,
+        EARLIEST_PENDING_UPLOAD => 11,
+        // No version has such a position.
+        ..EARLIEST_PENDING_UPLOAD => i16::MAX,
+        _ => 0,
+    };
+    version < since
+}
+
+async fn find<E: Env>(
+    node: &Arc<Node<E>>,
+    topic: &Str,
+    asked: &ListOffsetsPartition,
+    reader: &OffsetReader,
+    version: i16,
+) -> Result<TimestampedOffset, ErrorCode> {
+    let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
+    let partition = match reader.wants_leader {
+        true => led_partition(node, topic, index, epoch)?,
+        false => replica_partition(node, topic, index, epoch)?,
+    };
+    if reader.is_consumer
+        && depends_on_high_watermark(asked.timestamp)
+        && !partition.knows_committed_end()
+        && !planted(Plant::LatestTooEarly)
+    {
+        // A new leader may have a lower high watermark than consumers have already seen.
+        return Err(match version {
+            OFFSET_NOT_AVAILABLE.. => ErrorCode::OffsetNotAvailable,
+            _ => ErrorCode::LeaderNotAvailable,
+        });
+    }
+    let offsets = partition.log.offsets();
+    let upper = match reader {
+        _ if planted(Plant::LatestIsLogEnd) => offsets.log_end,
+        OffsetReader { is_consumer: true, reads_committed: true, .. } => offsets.last_stable,
+        OffsetReader { is_consumer: true, .. } => offsets.high_watermark,
+        _ => offsets.log_end,
+    };
+    let leader_epoch = partition.leader_epoch();
+    match asked.timestamp {
+        LATEST => Ok(TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch }),
+        EARLIEST | EARLIEST_LOCAL => {
+            let (offset, timestamp) = (offsets.log_start, NONE);
+            // A log without records has the epoch of its next record.
+            let leader_epoch = epoch_of(&partition, offset).unwrap_or(leader_epoch);
+            Ok(TimestampedOffset { offset, timestamp, leader_epoch })
+        }
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOT_FOUND),
+        timestamp => look_up(node, partition, timestamp, upper).await,
+    }
+}
+
+/// Whether the answer depends on the high watermark.
+fn depends_on_high_watermark(timestamp: i64) -> bool {
+    timestamp == LATEST || timestamp == MAX_TIMESTAMP || timestamp >= 0
+}
+
+/// Searches the records. May read from the disk.
+async fn look_up<E: Env>(
+    node: &Arc<Node<E>>,
+    partition: Arc<HostedPartition<E>>,
+    timestamp: i64,
+    upper: i64,
+) -> Result<TimestampedOffset, ErrorCode> {
+    let found = node.env.run_blocking(move || match timestamp {
+        MAX_TIMESTAMP => partition.log.max_timestamp_offset(upper),
+        timestamp => partition.log.offset_for_timestamp(timestamp, upper),
+    });
+    let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
+    found.map(|found| found.unwrap_or(NOT_FOUND)).map_err(|error| error.kafka_code())
+}
+
+/// The leader epoch of the record at `offset`: the lowest epoch that ends after it.
+fn epoch_of<E: Env>(partition: &HostedPartition<E>, offset: i64) -> Option<i32> {
+    let (mut low, mut high) = (0, partition.leader_epoch());
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match partition.log.end_offset_for_epoch(middle) {
+            (_, end) if end > offset => high = middle,
+            _ => low = middle + 1,
+        }
+    }
+    let (found, end) = partition.log.end_offset_for_epoch(high);
+    (found >= 0 && end > offset).then_some(found)
+}
+
+fn answered(
+    partition_index: i32,
+    outcome: Result<TimestampedOffset, ErrorCode>,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let (found, error) = match outcome {
+        Ok(found) => (found, None),
+        Err(error) => (NOT_FOUND, Some(error)),
+    };
+    let mut answered = ListOffsetsPartitionResponse {
+        partition_index,
+        error_code: error.map_or(0, ErrorCode::code),
+        ..ListOffsetsPartitionResponse::default()
+    };
+    match version {
+        0 if found.offset == NONE => {}
+        0 => answered.old_style_offsets.push(found.offset),
+        _ => (answered.timestamp, answered.offset) = (found.timestamp, found.offset),
+    }
+    if version >= 4 {
+        answered.leader_epoch = found.leader_epoch;
+    }
+    answered
+}

@@ -1,0 +1,151 @@
+//! Creates the parts of a node and connects them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, Task};
+use ottla_metadata::authorizer::Authorizer;
+use ottla_plant::{Plant, planted};
+use ottla_protocol::ErrorCode;
+
+use super::StartError;
+use crate::drivers::NodeHandles;
+use crate::drivers::audit;
+use crate::drivers::channel::ControllerChannel;
+use crate::drivers::controller::ControllerDriver;
+use crate::drivers::coordinators::Coordinators;
+use crate::drivers::directories::DirectoryDriver;
+use crate::drivers::isr::{Ask, IsrDriver};
+use crate::drivers::lifecycle::LifecycleDriver;
+use crate::drivers::metadata::MetadataDriver;
+use crate::drivers::moves::MoveDriver;
+use crate::drivers::producer_ids::ProducerIds;
+use crate::drivers::raft::RaftDriver;
+use crate::drivers::replica::ReplicaDriver;
+use crate::identity::{ConfigCell, NodeIdentity};
+use crate::log::DataDirs;
+use crate::node::{Node, NodeSecurity};
+use crate::partition::refused::Refusals;
+use crate::partition::registry::PartitionRegistry;
+use crate::partition::replica_context::ReplicaContext;
+use crate::partition::session::FetchSessions;
+use crate::security::audit::AuditLog;
+use crate::security::quotas::QuotaLedger;
+
+/// Time limit for the controller to answer a request for a change of in-sync replicas.
+const ISR_ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// Creates the node's parts. Except for the quorum they do nothing before they are started.
+pub(super) async fn create_parts<E: Env>(
+    env: E,
+    config: ConfigCell,
+    data_dirs: DataDirs<E>,
+    bound: &[(String, SocketAddr)],
+    founds_quorum: bool,
+) -> Result<Arc<Node<E>>, StartError> {
+    let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
+    let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
+    let identity = NodeIdentity::new(&env, data_dirs.main());
+    let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
+    let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
+    let node_wide = ReplicaContext::new(env.clone(), identity.node_id, config.clone());
+    let partitions = PartitionRegistry::new(data_dirs.clone(), node_wide);
+    let raft = RaftDriver::open(&handles, bound, founds_quorum).await;
+    let raft = raft.map_err(|error| StartError::Raft(error.advised(env.disk())))?;
+    let replica = ReplicaDriver::new(&handles, Arc::clone(&partitions));
+    let metadata = MetadataDriver::new(&handles, Arc::clone(&raft), Arc::clone(&replica));
+    let moves = MoveDriver::new(
+        &handles,
+        Arc::clone(&partitions),
+        Arc::clone(&replica),
+        Arc::clone(&metadata),
+    );
+    let controller = ControllerDriver::new(&handles, Arc::clone(&raft), Arc::clone(&metadata));
+    let channel = ControllerChannel::new(
+        &handles,
+        Arc::clone(&raft),
+        Arc::clone(&metadata),
+        Arc::clone(&controller),
+    );
+    let lifecycle =
+        LifecycleDriver::new(&handles, bound, Arc::clone(&metadata), Arc::clone(&channel));
+    let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
+    let coordinators = Coordinators::new(&handles, &partitions, &metadata, &channel);
+    let NodeHandles { env, identity, config, data_dirs, meters } = handles;
+    Ok(Arc::new(Node {
+        security: NodeSecurity {
+            authorizer: Authorizer::of(&config.get()),
+            quotas: QuotaLedger::new(&config.get()),
+            audit: Arc::new(AuditLog::new(&config.get())),
+        },
+        env,
+        identity,
+        config,
+        data_dirs,
+        partitions,
+        sessions,
+        meters,
+        loggers: Default::default(),
+        telemetry: Default::default(),
+        record_times: Default::default(),
+        refusals: Refusals::default(),
+        raft,
+        replica,
+        moves,
+        metadata,
+        controller,
+        channel,
+        lifecycle,
+        producer_ids,
+        coordinators,
+    }))
+}
+
+/// Starts the drivers that a node needs before it joins its cluster.
+pub(super) fn start_cluster_drivers<E: Env>(node: &Node<E>) -> Vec<Task> {
+    let mut tasks = node.raft.start();
+    tasks.extend(node.metadata.start());
+    tasks.extend(node.controller.start());
+    tasks.extend(node.lifecycle.start());
+    tasks.extend(audit::start(
+        &node.security.audit,
+        &node.handles(),
+        &node.metadata,
+        &node.channel,
+    ));
+    tasks
+}
+
+pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
+    let mut tasks = node.coordinators.groups.start();
+    tasks.push(node.coordinators.groups.follow_deletions());
+    tasks.extend(node.coordinators.transactions.start());
+    tasks
+}
+
+/// Creates the driver that asks the controller to change ISRs.
+pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
+    let (channel, metadata) = (Arc::clone(&node.channel), Arc::clone(&node.metadata));
+    let ask: Ask = Arc::new(move |request| {
+        let (channel, metadata) = (Arc::clone(&channel), Arc::clone(&metadata));
+        Box::pin(async move {
+            let is_no_broker = |id| metadata.image().brokers.get(id).is_none();
+            if planted(Plant::DedicatedControllerMissed)
+                && channel.raft().watch().borrow().leader.is_none_or(is_no_broker)
+            {
+                return Err(ErrorCode::RequestTimedOut);
+            }
+            channel.call(request, ISR_ANSWER_MAX).await
+        })
+    });
+    let (env, config) = (node.env.clone(), node.config.clone());
+    IsrDriver::new(env, Arc::clone(&node.partitions), config, ask)
+}
+
+/// Creates the driver that reports the replicas' data directories to the controller.
+pub(super) fn directory_driver<E: Env>(node: &Node<E>) -> Arc<DirectoryDriver<E>> {
+    let node_wide = Arc::clone(node.partitions.node_wide());
+    let (metadata, channel) = (Arc::clone(&node.metadata), Arc::clone(&node.channel));
+    DirectoryDriver::new(node.env.clone(), node_wide, metadata, channel)
+}

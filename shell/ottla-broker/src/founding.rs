@@ -1,0 +1,324 @@
+//! Chooses the cluster id for a node with an empty data directory. Writes nothing: the caller creates the directory.
+//!
+//! The first row that applies decides:
+//!
+//! | node | cluster id |
+//! |--|--|
+//! | has data, and `CLUSTER_ID` or `KAFKA_KRAFT_CLUSTER_ID` | the id in the data directory, with a warning if they differ |
+//! | has `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` or `ottla.cluster.id` | this one. Data of another cluster is rejected |
+//! | has data | the id in the data directory |
+//! | has no other nodes in its configuration | a random id |
+//! | gets an answer from a controller | the controller's |
+//! | is one of the static voters | a hash of the list of voters, so that all voters compute the same id |
+//! | is the first of the bootstrap servers, and all others are up and empty | a random id: it founds the cluster |
+//! | any other | waits until a controller answers |
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::ClientOptions;
+use ottla_config::{BrokerConfig, SettingOrigin, VoterAddress};
+use ottla_env::{Disk, Env};
+use ottla_log::data_dir::read_identity;
+use ottla_log::error::DiskError;
+use ottla_log::kafka_dir::META_PROPERTIES;
+use ottla_protocol::messages::DescribeClusterRequest;
+use ottla_protocol::{ErrorCode, Uuid};
+use tokio::sync::mpsc;
+
+use crate::identity::ConfigCell;
+use crate::log::OpenError;
+use crate::security::keyring::{Keyring, PeerRole};
+
+mod founder;
+mod listener;
+
+/// Folder of the metadata log in the data directory.
+pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
+/// File in that folder once the node has taken part in a quorum.
+pub(crate) const QUORUM_STATE: &str = "quorum-state";
+/// File in that folder once the node was formatted with the first voters.
+const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
+
+/// Time in which all controllers must answer.
+const ASK_MAX: Duration = Duration::from_secs(1);
+/// Pause before the controllers are asked again.
+const ASK_PAUSE: Duration = Duration::from_millis(100);
+/// Number of rounds between two log lines about waiting.
+const ROUNDS_BETWEEN_LINES: u32 = 50;
+/// Answer to DescribeCluster from a controller that belongs to no cluster yet.
+const WAITING: ErrorCode = ErrorCode::BrokerNotAvailable;
+/// Endpoint type for controllers in DescribeCluster.
+const CONTROLLERS: i8 = 2;
+
+/// The cluster id could not be determined.
+#[derive(Debug)]
+pub enum FormatError {
+    /// The data directory cannot be read.
+    DataDir(OpenError),
+    /// The data directory is empty, and no controller answered within `waited`.
+    NoController { asked: Vec<String>, waited: Duration },
+}
+
+impl fmt::Display for FormatError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DataDir(error) => error.fmt(f),
+            Self::NoController { asked, waited } => write!(
+                f,
+                "the data directory is empty, so this node must ask a controller which cluster to join, and none \
+                 answered within {} s: asked {}; start the controllers, correct \
+                 controller.quorum.bootstrap.servers or controller.quorum.voters, or set the cluster's id with \
+                 ottla.cluster.id (CLUSTER_ID)",
+                waited.as_secs(),
+                asked.join(", ")
+            ),
+        }
+    }
+}
+
+impl std::error::Error for FormatError {}
+
+/// The decision with which a node starts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Beginning {
+    /// Cluster id for the data directory. `None` if the directory has one, or if the id shall be random.
+    pub(crate) cluster_id: Option<String>,
+    /// If the data directory is empty, this node creates a new metadata quorum.
+    pub(crate) founds_quorum: bool,
+}
+
+/// Waits until the decision is possible. Meanwhile answers other controllers on the listeners `doors`, so that they see
+/// that this node is up.
+pub(crate) async fn begin<E: Env>(
+    env: &E,
+    cell: &ConfigCell,
+    doors: &[(&str, &E::Listener)],
+) -> Result<Beginning, FormatError> {
+    let (config, keyring) = (&*cell.get(), cell.keyring());
+    let deciding = async {
+        let has_peers = config.has_peers();
+        if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
+            return Ok(founder::decide(env, config, keyring).await);
+        }
+        let cluster_id = cluster_id(env, config, keyring).await?;
+        Ok(Beginning { cluster_id, founds_quorum: config.founds_quorum() && !has_peers })
+    };
+    tokio::select! {
+        biased;
+        begun = deciding => prefer_disk(env, config, begun?),
+        never = listener::answer(env, cell, doors) => match never {},
+    }
+}
+
+/// The id on the disk wins over the variables of Kafka's images: they may have a new value in each container, while the
+/// volume stays.
+fn prefer_disk<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    begun: Beginning,
+) -> Result<Beginning, FormatError> {
+    let origin = config.layers.fixed("ottla.cluster.id").map(|set| &set.origin);
+    let variable = match origin {
+        Some(SettingOrigin::Environment { variable }) if !variable.contains("OTTLA_") => variable,
+        _ => return Ok(begun),
+    };
+    let found = read_identity(env.disk(), Path::new(&config.data_dir));
+    let found = found.map_err(|error| FormatError::DataDir(error.advised(env.disk())))?;
+    let Some(on_disk) = found.map(|found| found.cluster_id) else { return Ok(begun) };
+    if begun.cluster_id.as_ref() != Some(&on_disk) {
+        tracing::warn!(
+            "{variable} is ignored, because the data directory belongs to cluster {on_disk}; set it to this id, or \
+             use an empty directory for a new cluster"
+        );
+    }
+    Ok(Beginning { cluster_id: Some(on_disk), ..begun })
+}
+
+/// Whether this node has taken part in a metadata quorum, or was formatted for one. Also true if the disk cannot be
+/// read: the caller then opens the data directory and reports the error.
+fn remembers<E: Env>(env: &E, data_dir: &str) -> bool {
+    let folder = Path::new(data_dir).join(METADATA_FOLDER);
+    let files = [folder.join(QUORUM_STATE), folder.join(FIRST_SNAPSHOT)];
+    files.iter().any(|path| env.disk().try_exists(path).unwrap_or(true))
+}
+
+async fn cluster_id<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    keyring: &Arc<Keyring>,
+) -> Result<Option<String>, FormatError> {
+    let configured = config.ottla.cluster_id.clone();
+    if configured.is_some() || !config.has_peers() || is_formatted(env, &config.data_dir)? {
+        return Ok(configured);
+    }
+    let asked = controllers(config);
+    let limit = config.node.initial_broker_registration_timeout_ms.try_into().unwrap_or(0);
+    let (mut began, waited) = (env.now(), Duration::from_millis(limit));
+    for round in 1_u32.. {
+        match ask_all(env, keyring, &asked).await {
+            QuorumFindings::Cluster(found) => return Ok(Some(found)),
+            // The controllers wait for each other. Their cluster begins when all of them are up.
+            QuorumFindings::Waiting => began = env.now(),
+            QuorumFindings::Nobody => {}
+        }
+        if config.quorum.voters.iter().any(|voter| voter.id == config.node_id) {
+            return Ok(Some(of_voters(&config.quorum.voters)));
+        }
+        if config.founds_quorum() {
+            return Ok(None);
+        }
+        if env.now() - began >= waited {
+            break;
+        }
+        if round % ROUNDS_BETWEEN_LINES == 1 {
+            tracing::info!(
+                controllers = asked.join(", "),
+                "empty node waits for a controller to learn which cluster to join"
+            );
+        }
+        env.sleep(ASK_PAUSE).await;
+    }
+    Err(FormatError::NoController { asked, waited })
+}
+
+fn is_formatted<E: Env>(env: &E, data_dir: &str) -> Result<bool, FormatError> {
+    let path = Path::new(data_dir).join(META_PROPERTIES);
+    match env.disk().read_file_if_any(&path, 1 << 16) {
+        Ok(bytes) => Ok(bytes.is_some_and(|bytes| !bytes.is_empty())),
+        // Not treated as empty: the node would then join a new cluster although it has data of another.
+        Err(error) => {
+            let error = OpenError::from(DiskError::at("read", &path)(error));
+            Err(FormatError::DataDir(error.advised(env.disk())))
+        }
+    }
+}
+
+/// Addresses of all controllers in the configuration, without this node's own.
+fn controllers(config: &BrokerConfig) -> Vec<String> {
+    let voters = config.quorum.voters.iter().filter(|voter| voter.id != config.node_id);
+    let servers = config.quorum.bootstrap_servers.iter().filter(|server| !config.is_own(server));
+    let mut addresses: Vec<String> = voters
+        .map(VoterAddress::address)
+        .chain(servers.cloned())
+        .map(|to| to.to_string())
+        .collect();
+    addresses.sort();
+    addresses.dedup();
+    addresses
+}
+
+/// Answers of the controllers, combined.
+enum QuorumFindings {
+    /// A controller belongs to this cluster.
+    Cluster(String),
+    /// A controller answered, but belongs to no cluster yet.
+    Waiting,
+    /// No controller answered.
+    Nobody,
+}
+
+/// Asks all controllers at once. Returns the first cluster that one of them names.
+async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) -> QuorumFindings {
+    let (tell, mut answers) = mpsc::channel(addresses.len().max(1));
+    for address in addresses {
+        let keyring = Arc::clone(keyring);
+        let (env_of_task, address, tell) = (env.clone(), address.clone(), tell.clone());
+        let asking = async move {
+            if let Some(id) = ask(&env_of_task, &keyring, &address).await {
+                // Fails if another controller has answered before.
+                let _ = tell.send(id).await;
+            }
+        };
+        drop(env.spawn("format", asking));
+    }
+    drop(tell);
+    let mut findings = QuorumFindings::Nobody;
+    let listening = async {
+        while let Some(id) = answers.recv().await {
+            if !id.is_empty() {
+                findings = QuorumFindings::Cluster(id);
+                return;
+            }
+            findings = QuorumFindings::Waiting;
+        }
+    };
+    let _in_time = env.timeout(ASK_MAX, listening).await;
+    findings
+}
+
+/// Asks a controller for its cluster id. The id is empty if the controller belongs to no cluster yet.
+async fn ask<E: Env>(env: &E, keyring: &Keyring, address: &str) -> Option<String> {
+    let options = ClientOptions {
+        connect_timeout: ASK_MAX,
+        request_timeout: ASK_MAX,
+        ..ClientOptions::new(address)
+    };
+    let connection = keyring.connect(env, PeerRole::Controller, address, &options).await.ok()?;
+    let request =
+        DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
+    let response = connection.call(&request, Duration::ZERO).await.ok()?;
+    match response.error_code {
+        0 => Some(response.cluster_id.to_string()),
+        code if code == WAITING.code() => Some(String::new()),
+        _ => None,
+    }
+}
+
+/// Computes a cluster id from the list of voters: the 128-bit FNV-1a hash, with the version bits of a random UUID. As
+/// in Kafka, the id never begins with a dash.
+fn of_voters(voters: &[VoterAddress]) -> String {
+    let mut sorted: Vec<&VoterAddress> = voters.iter().collect();
+    sorted.sort();
+    let mut hash: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    let mut add = |text: &str| {
+        for byte in text.bytes() {
+            hash = (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b);
+        }
+        hash
+    };
+    for voter in sorted {
+        add(&voter.to_string().to_ascii_lowercase());
+        add("\n");
+    }
+    loop {
+        let mut bytes = add("ottla").to_be_bytes();
+        bytes[6] = bytes[6] & 0x0f | 0x40;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
+        let text = Uuid(bytes).to_string();
+        if !text.starts_with('-') {
+            return text;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn voters(text: &str) -> Vec<VoterAddress> {
+        text.split(',').map(|word| VoterAddress::parse(word).unwrap()).collect()
+    }
+
+    #[test]
+    fn the_order_of_the_voters_does_not_change_the_cluster_id() {
+        let id = of_voters(&voters("1@a:9093,2@b:9093,3@c:9093"));
+        assert_eq!(id, of_voters(&voters("3@c:9093,1@A:9093,2@b:9093")));
+        assert_eq!(id.len(), 22);
+        for other in
+            ["1@a:9093,2@b:9093", "1@a:9093,2@b:9093,3@c:9094", "1@a:9093,2@b:9093,4@c:9093"]
+        {
+            assert_ne!(id, of_voters(&voters(other)), "{other}");
+        }
+    }
+
+    #[test]
+    fn no_cluster_id_begins_with_a_dash() {
+        for port in 1..2_000 {
+            let id = of_voters(&voters(&format!("1@a:{port},2@b:{port}")));
+            assert!(!id.starts_with('-'), "{id}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The connections that have not finished their TLS handshake or their login. Their number and their time are limited,
+//! so that strangers take neither the memory nor the connections of users.
+//!
+//! A full table closes the oldest connection of the address that has the most. Rejecting the newest instead would let
+//! a stranger lock everybody out by sitting still.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Time from the connect to the end of the login.
+const STAY_MAX: Duration = Duration::from_secs(30);
+/// Memory that one stranger can occupy: a message of the handshake or of the login, and the session.
+const SLOT_BYTES: usize = 96 << 10;
+/// Even one client logs in on several connections at once.
+const SLOTS_MIN: usize = 8;
+
+pub(crate) struct PendingLogins {
+    slots_for_memory: usize,
+    table: Mutex<PendingTable>,
+}
+
+#[derive(Default)]
+struct PendingTable {
+    /// By address and arrival. Dropping the sender ends the connection.
+    slots: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
+    /// Each address with its number of slots and its first arrival.
+    ranking: BTreeSet<(usize, Reverse<u64>, IpAddr)>,
+    count: usize,
+    arrivals: u64,
+}
+
+/// The reason why a stranger has to go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SlotLoss {
+    TooSlow,
+    Crowded,
+}
+
+impl PendingLogins {
+    pub(crate) fn new(memory_bytes: usize) -> Arc<PendingLogins> {
+        let slots_for_memory = memory_bytes / SLOT_BYTES;
+        Arc::new(PendingLogins { slots_for_memory, table: Mutex::default() })
+    }
+
+    /// Admits a new connection. Anonymous clients get half of the `connections` that the node allows.
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        ip: IpAddr,
+        connections: usize,
+        now: MonoTime,
+    ) -> PendingLogin {
+        let (mut table, ip) = (self.table.lock(), ip.to_canonical());
+        if table.count >= self.slots_for_memory.min(connections / 2).max(SLOTS_MIN)
+            && let Some(&(_, Reverse(oldest), most)) = table.ranking.last()
+        {
+            table.set(most, oldest, None);
+        }
+        let ((sender, ended), arrival) = (oneshot::channel(), table.arrivals);
+        table.arrivals += 1;
+        table.set(ip, arrival, Some(sender));
+        PendingLogin {
+            pending_logins: Arc::clone(self),
+            ip,
+            arrival,
+            ended,
+            deadline: now + STAY_MAX,
+        }
+    }
+}
+
+impl PendingTable {
+    fn set(&mut self, ip: IpAddr, arrival: u64, sender: Option<oneshot::Sender<()>>) {
+        let mut slots = self.slots.remove(&ip).unwrap_or_default();
+        if let Some(first) = slots.keys().next() {
+            self.ranking.remove(&(slots.len(), Reverse(*first), ip));
+        }
+        self.count -= slots.len();
+        slots.remove(&arrival);
+        slots.extend(sender.map(|sender| (arrival, sender)));
+        self.count += slots.len();
+        if let Some(first) = slots.keys().next() {
+            self.ranking.insert((slots.len(), Reverse(*first), ip));
+            self.slots.insert(ip, slots);
+        }
+    }
+}
+
+/// The place of one connection. Dropping it frees the slot.
+pub(crate) struct PendingLogin {
+    pending_logins: Arc<PendingLogins>,
+    ip: IpAddr,
+    arrival: u64,
+    ended: oneshot::Receiver<()>,
+    deadline: MonoTime,
+}
+
+impl PendingLogin {
+    /// Runs `work` unless the slot is lost first. After a loss the connection must end.
+    pub(crate) async fn during<F: Future>(
+        &mut self,
+        env: &impl Env,
+        work: F,
+    ) -> Result<F::Output, SlotLoss> {
+        tokio::select! {
+            biased;
+            _dropped = &mut self.ended => Err(SlotLoss::Crowded),
+            () = env.sleep_until(self.deadline) => Err(SlotLoss::TooSlow),
+            output = work => Ok(output),
+        }
+    }
+}
+
+impl Drop for PendingLogin {
+    fn drop(&mut self) {
+        self.pending_logins.table.lock().set(self.ip, self.arrival, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+
+    #[test]
+    fn a_crowd_from_one_address_displaces_only_itself() {
+        let pending_logins = PendingLogins::new(0);
+        let enter =
+            |last| pending_logins.enter(IpAddr::from([10, 0, 0, last]), 8, MonoTime::default());
+        let mut slots = [1, 2, 2, 2, 2, 2, 3, 4, 5, 6, 7].map(enter);
+        let kept = slots.each_mut().map(|slot| slot.ended.try_recv() == Err(TryRecvError::Empty));
+        assert_eq!(kept, [true, false, false, false, true, true, true, true, true, true, true]);
+        drop(slots);
+        let table = pending_logins.table.lock();
+        assert_eq!((table.count, table.slots.len(), table.ranking.len()), (0, 0, 0));
+    }
+}

@@ -1,0 +1,101 @@
+//! Divides memory and open files among the parts of a node: requests, staging buffers, logs and connections. These
+//! are limits only; nothing is allocated here.
+
+/// Largest default for `ottla.memory.budget`, in bytes.
+const MEMORY_MAX: u64 = 1 << 30;
+/// On smaller machines, the default is the memory divided by this.
+const MEMORY_PARTS: u64 = 4;
+/// The budget divided by this is the limit for requests that are being received.
+const REQUESTS_PARTS: u64 = 4;
+/// The budget divided by this is the limit for staging buffers. More than `BUFFERS_MAX` would not help them.
+const BUFFERS_PARTS: u64 = 4;
+const BUFFERS_MAX: u64 = 48 << 20;
+/// The limit of open files divided by this is for logs. More than `LOG_FILES_MAX` would not help them.
+const LOG_FILES_PARTS: u64 = 8;
+const LOG_FILES_MAX: u64 = 4096;
+/// File descriptors for everything else: this node's own connections, files that it reads, and listeners.
+const OTHER_FILES: u64 = 48;
+/// The number of connections divided by this is for the controller listeners.
+const CONTROLLER_PARTS: u64 = 16;
+/// At least so many are, unless that is more than a quarter. A busy broker keeps about 20 connections to a controller,
+/// and all brokers connect to a new one at the same time. A broker that finds no place there is fenced.
+const CONTROLLER_MIN: u64 = 256;
+
+/// The limits of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ResourceLimits {
+    /// Memory for requests that are being received, in bytes.
+    pub(crate) requests: usize,
+    /// Memory for the staging buffers of all data directories, in bytes.
+    pub(crate) buffers: usize,
+    /// Open files of all data directories.
+    pub(crate) log_files: usize,
+    /// Connections of clients and other brokers.
+    pub(crate) connections: usize,
+    /// Connections to the controller's listeners.
+    pub(crate) controller_connections: usize,
+}
+
+impl ResourceLimits {
+    /// `budget` is `ottla.memory.budget`, -1 for the default. `memory` and `files` are the limits of this process, if
+    /// there are any. A node that is not a broker needs no connections of clients.
+    pub(crate) fn new(
+        budget: i64,
+        memory: Option<u64>,
+        files: Option<u64>,
+        is_broker: bool,
+    ) -> ResourceLimits {
+        let own = memory.map_or(MEMORY_MAX, |memory| (memory / MEMORY_PARTS).min(MEMORY_MAX));
+        let budget = u64::try_from(budget).unwrap_or(own);
+        let files = files.unwrap_or(u64::MAX);
+        let log_files = (files / LOG_FILES_PARTS).min(LOG_FILES_MAX);
+        // Readers may still use files that the log has closed: allow for half as many again.
+        let places = files.saturating_sub(log_files + log_files / 2 + OTHER_FILES).max(2);
+        let controller = match is_broker {
+            true => (places / CONTROLLER_PARTS).max(CONTROLLER_MIN.min(places / 4)).max(1),
+            false => places - 1,
+        };
+        let whole = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+        ResourceLimits {
+            requests: whole((budget / REQUESTS_PARTS).max(1 << 20)),
+            buffers: whole((budget / BUFFERS_PARTS).clamp(4 << 20, BUFFERS_MAX)),
+            log_files: whole(log_files),
+            connections: whole(places - controller),
+            controller_connections: whole(controller),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ResourceLimits;
+
+    #[test]
+    fn limits_for_typical_machines() {
+        const MIB: usize = 1 << 20;
+        // budget, memory, open files | requests, buffers, log files, connections of clients and to controllers
+        let table = [
+            ((-1, Some(64 << 30), Some(1 << 20)), (256 * MIB, 48 * MIB, 4096, 977_235, 65_149)),
+            ((-1, Some(128 << 20), Some(1024)), (8 * MIB, 8 * MIB, 128, 588, 196)),
+            ((8 << 20, Some(64 << 30), Some(256)), (2 * MIB, 4 * MIB, 32, 120, 40)),
+            ((-1, None, Some(60)), (256 * MIB, 48 * MIB, 7, 1, 1)),
+        ];
+        for ((budget, memory, files), expected) in table {
+            let found = ResourceLimits::new(budget, memory, files, true);
+            let ResourceLimits {
+                requests,
+                buffers,
+                log_files,
+                connections,
+                controller_connections,
+            } = found;
+            let all = (requests, buffers, log_files, connections, controller_connections);
+            assert_eq!(all, expected, "{budget} {memory:?} {files:?}");
+        }
+        assert_eq!(ResourceLimits::new(-1, None, Some(1024), false).controller_connections, 783);
+        assert!(
+            ResourceLimits::new(-1, None, None, true).connections > 1 << 30,
+            "unlimited files allow any number of connections"
+        );
+    }
+}

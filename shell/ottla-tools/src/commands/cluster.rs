@@ -1,0 +1,78 @@
+//! `ottla cluster`: run a cluster on this machine, show its state, move its leaders and replicas.
+
+use clap::{Args, Subcommand};
+use ottla_client::Admin;
+
+use super::{ClusterFlags, CommandResult, Failure, Format, table};
+use crate::exit::Exit;
+
+mod ask;
+mod elect;
+mod closing;
+mod health;
+mod moves;
+mod plan;
+mod start;
+mod status;
+mod view;
+
+/// `ottla cluster ...`
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Run a whole cluster on this machine until Ctrl-C.
+    Start(start::StartFlags),
+    /// Show the nodes, the metadata quorum and the state of the partitions.
+    #[command(aliases = ["info", "describe"])]
+    Status(StatusFlags),
+    /// List problems, the worst first. Exits with 1 if there are any.
+    Health(StatusFlags),
+    /// Move replicas and leaders until all nodes have equal shares.
+    Rebalance(moves::Rebalance),
+    /// Move all replicas away from a node, and remove it from the cluster once it is stopped.
+    Decommission(moves::Decommission),
+    /// Let a decommissioned node take replicas again.
+    Recommission(closing::Recommission),
+    /// Return leadership to the preferred replicas, or elect leaders uncleanly.
+    Elect(elect::Elect),
+}
+
+/// Flags of the commands that only read.
+#[derive(Debug, Args)]
+pub struct StatusFlags {
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+pub fn run(command: ClusterCommand) -> Exit {
+    match command {
+        ClusterCommand::Start(flags) => start::run(&flags),
+        ClusterCommand::Status(flags) => ClusterFlags::run_unconnected(|env| async move {
+            status::status(&env, &flags.connection, flags.output).await
+        }),
+        ClusterCommand::Health(flags) => ClusterFlags::run_unconnected(|env| async move {
+            health::health(&env, &flags.connection, flags.output).await
+        }),
+        ClusterCommand::Rebalance(flags) => {
+            let connection = flags.connection.clone();
+            connection
+                .run(|client| async move { moves::rebalance(&Admin::new(client), &flags).await })
+        }
+        ClusterCommand::Decommission(flags) => {
+            let connection = flags.connection.clone();
+            connection
+                .run(|client| async move { moves::decommission(&Admin::new(client), &flags).await })
+        }
+        ClusterCommand::Recommission(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move {
+                closing::recommission(&Admin::new(client), flags.id).await
+            })
+        }
+        ClusterCommand::Elect(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { elect::elect(&Admin::new(client), &flags).await })
+        }
+    }
+}

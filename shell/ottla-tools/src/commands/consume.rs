@@ -1,0 +1,290 @@
+//! `ottla consume`: writes the records of topics to standard output.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::pin::pin;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use ottla_client::admin::GroupDescription;
+use ottla_client::{
+    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, GroupProtocol, Isolation, OffsetSpec,
+    TopicPartition,
+};
+use ottla_env::Env;
+use ottla_env::os::{OsEnv, ShutdownSignals, Signal, output_closed, shutdown_signal};
+use ottla_protocol::Str;
+
+use super::position::{self, Position};
+use super::template::Template;
+use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
+use crate::exit::Exit;
+
+/// `ottla consume ...`
+#[derive(Debug, Args)]
+pub struct Consume {
+    /// Topics to read.
+    #[arg(required = true)]
+    topics: Vec<String>,
+    /// Read only this partition; repeat the flag for more.
+    #[arg(short, long, conflicts_with = "group")]
+    partition: Vec<i32>,
+    /// Where to begin: beginning, end, an offset, -N (N before the end), @time (ms, 2026-11-22T18:00Z or -1h). A group
+    /// starts there only if it has no committed offsets.
+    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true)]
+    from: Position,
+    /// Read as a member of this group, and commit the offsets of written records.
+    #[arg(short, long)]
+    group: Option<String>,
+    /// Who assigns the partitions of the group: one of its members, or the cluster (KIP-848).
+    #[arg(long, value_enum, default_value_t, requires = "group")]
+    protocol: AssignedBy,
+    /// Stop at the current end of the topics instead of waiting for more records.
+    #[arg(short, long)]
+    exit: bool,
+    /// Stop after this many records.
+    #[arg(short, long, value_name = "N")]
+    num: Option<u64>,
+    /// Format of a record, with the tokens of kcat and rpk: '%t/%p@%o %k=%v\n'.
+    #[arg(short, long, value_name = "TEMPLATE", conflicts_with = "output", value_parser = Template::parse)]
+    format: Option<Template>,
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    /// Records of transactions to read.
+    #[arg(long, value_enum, default_value_t)]
+    isolation: TransactionView,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+enum TransactionView {
+    /// Only committed records.
+    #[default]
+    Committed,
+    /// All records.
+    Uncommitted,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+enum AssignedBy {
+    /// A member, by the protocol that every Kafka cluster knows.
+    #[default]
+    Classic,
+    /// The cluster. The others keep reading while a member comes or goes.
+    Consumer,
+}
+
+pub fn run(flags: Consume) -> Exit {
+    let connection = flags.connection.clone();
+    connection.run(|client| async move { consume(client, &flags).await })
+}
+
+async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
+    let mut signals = shutdown_signal()?;
+    let topics: Vec<Str> = flags.topics.iter().map(Str::from).collect();
+    client.topics(&topics, false).await?;
+    let isolation = match flags.isolation {
+        TransactionView::Committed => Isolation::ReadCommitted,
+        TransactionView::Uncommitted => Isolation::ReadUncommitted,
+    };
+    let admin = Admin::new(client.clone());
+    let partitions = partitions(&client, &topics, &flags.partition)?;
+    let now_ms = client.env().wall_ms();
+    let find = |at| position::find(&admin, &partitions, at, isolation, now_ms);
+    let starts = find(flags.from).await?;
+    let ends = if flags.exit { Some(find(Position::End).await?) } else { None };
+
+    let protocol = match flags.protocol {
+        AssignedBy::Classic => GroupProtocol::Classic,
+        AssignedBy::Consumer => GroupProtocol::Consumer { assignor: None },
+    };
+    let consumer = Consumer::new(client.clone(), options(flags, isolation));
+    let mut consumer = consumer.with_protocol(protocol);
+    if flags.group.is_some() {
+        consumer.subscribe(topics)?;
+    } else {
+        consumer.assign(partitions.iter().cloned());
+        for (partition, offset) in &starts {
+            consumer.seek(partition, *offset)?;
+        }
+    }
+    let mut writing = Writing { flags, admin, written: 0, ends };
+    let exit = writing.run(&mut consumer, &mut signals).await?;
+    consumer.close().await?;
+    Ok(exit)
+}
+
+fn options(flags: &Consume, isolation: Isolation) -> ConsumerOptions {
+    ConsumerOptions {
+        group: flags.group.as_ref().map(Str::from),
+        reset: Some(reset(flags.from)),
+        isolation,
+        // Each poll commits only records of earlier polls, which are already written.
+        auto_commit: flags.group.is_some().then_some(Duration::from_secs(1)),
+        ..ConsumerOptions::default()
+    }
+}
+
+/// Start of a group without committed offsets.
+pub(super) fn reset(from: Position) -> OffsetSpec {
+    match from {
+        Position::End => OffsetSpec::Latest,
+        Position::Time(ms) => OffsetSpec::Timestamp(ms),
+        _ => OffsetSpec::Earliest,
+    }
+}
+
+/// The given partitions of each topic, or all partitions if none are given.
+pub(super) fn partitions(
+    client: &Client<OsEnv>,
+    topics: &[Str],
+    asked: &[i32],
+) -> CommandResult<Vec<TopicPartition>> {
+    let cluster = client.cluster();
+    let mut found = Vec::new();
+    for name in topics {
+        let Some(topic) = cluster.topic(name) else { continue };
+        let wanted = topic.partitions.iter().map(|partition| partition.index);
+        let wanted: Vec<i32> = if asked.is_empty() { wanted.collect() } else { asked.to_vec() };
+        for index in wanted {
+            if topic.partition(index).is_none() {
+                let count = topic.partitions.len();
+                let text =
+                    format!("{name} has no partition {index}: it has {count}, counted from 0");
+                return Err(Failure::Input(text));
+            }
+            found.push(TopicPartition::new(name.clone(), index));
+        }
+    }
+    Ok(found)
+}
+
+/// Whether every assigned partition was read to its end.
+pub(super) fn is_at_end(consumer: &Consumer<OsEnv>, ends: &BTreeMap<TopicPartition, i64>) -> bool {
+    let mut assigned = consumer.assignment().peekable();
+    let nothing_yet = assigned.peek().is_none();
+    let reached = |partition: &TopicPartition| {
+        let end = ends.get(partition).copied().unwrap_or(0);
+        consumer.position(partition).is_some_and(|position| position >= end)
+    };
+    // A member without partitions is done as soon as it has joined.
+    if nothing_yet { consumer.membership().1 >= 0 } else { assigned.all(reached) }
+}
+
+/// Whether the consumer reads what the cluster has assigned to it. It takes over more partitions in its next poll.
+fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> bool {
+    let (member_id, _) = consumer.membership();
+    let own = group.members.iter().find(|member| member.member_id == member_id);
+    own.is_some_and(|own| {
+        own.assignment.iter().collect::<BTreeSet<_>>() == consumer.assignment().collect()
+    })
+}
+
+/// The loop: poll, write, check whether to stop.
+struct Writing<'a> {
+    flags: &'a Consume,
+    admin: Admin<OsEnv>,
+    written: u64,
+    /// Offset to stop at, for each partition.
+    ends: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+impl Writing<'_> {
+    async fn run(
+        &mut self,
+        consumer: &mut Consumer<OsEnv>,
+        signals: &mut ShutdownSignals,
+    ) -> CommandResult {
+        const POLL: Duration = Duration::from_millis(500);
+        let mut unread = pin!(output_closed());
+        while !self.is_done(consumer).await? {
+            let records = tokio::select! {
+                biased;
+                signal = signals.next() => {
+                    return Ok(match signal {
+                        Signal::Interrupt => Exit::Interrupted,
+                        Signal::Terminate => Exit::Done,
+                    });
+                }
+                () = &mut unread => break,
+                records = consumer.poll(POLL) => records?,
+            };
+            if !self.write(consumer, records)? {
+                break;
+            }
+        }
+        Ok(Exit::Done)
+    }
+
+    /// Whether all requested records are written.
+    async fn is_done(&self, consumer: &Consumer<OsEnv>) -> CommandResult<bool> {
+        if self.flags.num.is_some_and(|limit| self.written >= limit) {
+            return Ok(true);
+        }
+        let at_end = self.ends.as_ref().is_some_and(|ends| is_at_end(consumer, ends));
+        match (&self.flags.group, self.flags.protocol) {
+            // The cluster may assign more partitions to this member in a moment.
+            (Some(group), AssignedBy::Consumer) if at_end => {
+                let described = self.admin.describe_group(&Str::from(group)).await?;
+                Ok(described.state == "Stable" && has_all_assigned(consumer, &described))
+            }
+            _ => Ok(at_end),
+        }
+    }
+
+    /// Writes records. Returns false if nobody reads standard output.
+    fn write(
+        &mut self,
+        consumer: &mut Consumer<OsEnv>,
+        records: Vec<ConsumedRecord>,
+    ) -> CommandResult<bool> {
+        let mut out = Vec::new();
+        let mut skipped = BTreeSet::new();
+        for record in &records {
+            let partition = TopicPartition::new(record.topic.clone(), record.partition);
+            let end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
+            let is_enough = self.flags.num.is_some_and(|limit| self.written >= limit);
+            if is_enough || end.is_some_and(|end| record.offset >= *end) {
+                // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
+                if skipped.insert(partition.clone()) {
+                    consumer.seek(&partition, record.offset)?;
+                    consumer.pause(&partition)?;
+                }
+                continue;
+            }
+            self.written += 1;
+            self.write_one(record, &mut out);
+        }
+        let mut stdout = std::io::stdout().lock();
+        match stdout.write_all(&out).and_then(|()| stdout.flush()) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+                // Some of these records were not written, so none must be committed: seek back to the first ones.
+                for record in records.iter().rev() {
+                    let partition = TopicPartition::new(record.topic.clone(), record.partition);
+                    consumer.seek(&partition, record.offset)?;
+                }
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn write_one(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
+        if let Some(template) = &self.flags.format {
+            template.write(record, self.written, out);
+            return;
+        }
+        match self.flags.output {
+            Format::Text => out.extend_from_slice(record.value.as_deref().unwrap_or_default()),
+            Format::Json => {
+                out.extend_from_slice(format!("{:#}", record_json::to_json(record)).as_bytes());
+            }
+            Format::Jsonl => {
+                out.extend_from_slice(record_json::to_json(record).to_string().as_bytes());
+            }
+        }
+        out.push(b'\n');
+    }
+}

@@ -1,0 +1,355 @@
+//! `ottla group`: lists, describes, moves and deletes consumer groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::{Args, Subcommand};
+use ottla_client::admin::{GroupDescription, GroupListing};
+use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
+use serde_json::{Value, json};
+
+use super::position::{self, Position};
+use super::{ClusterFlags, CommandResult, Failure, Format, table};
+use crate::exit::Exit;
+use crate::output;
+
+/// `ottla group ...`
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List groups.
+    #[command(alias = "ls")]
+    List(ListGroups),
+    /// Show a group's members, offsets and lag.
+    Describe(DescribeGroup),
+    /// Move a group's committed offsets; the group must have no members.
+    Seek(Seek),
+    /// Delete groups with their offsets; they must have no members.
+    #[command(alias = "rm")]
+    Delete(DeleteGroups),
+}
+
+#[derive(Debug, Args)]
+pub struct ListGroups {
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct DescribeGroup {
+    /// Group to describe.
+    group: String,
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct Seek {
+    /// Group whose offsets are moved.
+    group: String,
+    /// New position: beginning, end, an offset, -N (N before the end), @time.
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    to: Position,
+    /// Move only this topic, or TOPIC:PARTITION; repeat the flag for more. By default, all partitions with committed
+    /// offsets are moved.
+    #[arg(short, long = "topic", value_name = "TOPIC[:PARTITION]")]
+    topics: Vec<String>,
+    /// Only show the new offsets.
+    #[arg(long)]
+    dry_run: bool,
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteGroups {
+    /// Groups to delete.
+    #[arg(required = true)]
+    groups: Vec<String>,
+    /// Succeed if a group does not exist.
+    #[arg(long)]
+    if_exists: bool,
+    /// Only show which groups would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+pub fn run(command: GroupCommand) -> Exit {
+    match command {
+        GroupCommand::List(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
+        }
+        GroupCommand::Describe(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { describe(&Admin::new(client), &flags).await })
+        }
+        GroupCommand::Seek(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { seek(&Admin::new(client), &flags).await })
+        }
+        GroupCommand::Delete(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { delete(&Admin::new(client), &flags).await })
+        }
+    }
+}
+
+async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
+    let groups = admin.list_groups().await?;
+    let to_json = |listed: &GroupListing| {
+        json!({
+            "group": &*listed.group,
+            "type": &*listed.kind,
+            "protocol_type": &*listed.protocol_type,
+            "state": &*listed.state,
+            "coordinator": listed.coordinator,
+        })
+    };
+    match flags.output {
+        Format::Text => {
+            let mut table = table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR"]);
+            for listed in &groups {
+                let coordinator = listed.coordinator.to_string();
+                table.add_row([&*listed.group, &*listed.kind, &*listed.state, &coordinator]);
+            }
+            output::print(&table::text(&table));
+        }
+        Format::Json => {
+            let all: Vec<Value> = groups.iter().map(to_json).collect();
+            output::print(&format!("{:#}\n", Value::from(all)));
+        }
+        Format::Jsonl => {
+            groups.iter().for_each(|listed| output::print(&format!("{}\n", to_json(listed))));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// A partition with a committed offset or an assigned member.
+struct GroupRow {
+    partition: TopicPartition,
+    committed: Option<i64>,
+    end: Option<i64>,
+    /// Index among the members.
+    member: Option<usize>,
+}
+
+impl GroupRow {
+    fn lag(&self) -> Option<i64> {
+        Some((self.end? - self.committed?).max(0))
+    }
+}
+
+async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult {
+    let group = Str::from(&flags.group);
+    let (kind, described) = admin.describe_typed_group(&group).await?;
+    let rows = rows(admin, &described).await?;
+    // Brokers before 3.9 describe a group that does not exist as dead.
+    if described.state == "Dead" && rows.is_empty() {
+        let doing = format!("describe group \"{group}\"");
+        let code = ErrorCode::GroupIdNotFound;
+        return Err(ottla_client::Error::Answer { code, doing, message: None }.into());
+    }
+    match flags.output {
+        Format::Text => output::print(&described_text(kind, &described, &rows)),
+        Format::Json => output::print(&format!("{:#}\n", described_json(kind, &described, &rows))),
+        Format::Jsonl => output::print(&format!("{}\n", described_json(kind, &described, &rows))),
+    }
+    Ok(Exit::Done)
+}
+
+/// One row for each partition that has a committed offset or is assigned to a member.
+async fn rows(admin: &Admin<OsEnv>, described: &GroupDescription) -> CommandResult<Vec<GroupRow>> {
+    let committed = admin.group_offsets(&described.group).await?;
+    let assigned = described.members.iter().enumerate().flat_map(|(index, member)| {
+        member.assignment.iter().map(move |partition| (partition.clone(), index))
+    });
+    let assigned: BTreeMap<TopicPartition, usize> = assigned.collect();
+    let all: BTreeSet<TopicPartition> = committed.keys().chain(assigned.keys()).cloned().collect();
+    let mut rows = Vec::with_capacity(all.len());
+    for partition in all {
+        // The topic may have been deleted: show the row without its end.
+        let wanted = [(partition.clone(), OffsetSpec::Latest)];
+        let end = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await;
+        rows.push(GroupRow {
+            committed: committed.get(&partition).map(|found| found.offset),
+            end: end.ok().and_then(|found| found.get(&partition).map(|found| found.offset)),
+            member: assigned.get(&partition).copied(),
+            partition,
+        });
+    }
+    Ok(rows)
+}
+
+fn described_text(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -> String {
+    let total: i64 = rows.iter().filter_map(GroupRow::lag).sum();
+    let protocol = if described.protocol.is_empty() { "-" } else { &described.protocol };
+    let mut text = format!(
+        "group {}, type {kind}, state {}, assignor {protocol}, coordinator {}, members {}, lag \
+         {total}\n",
+        described.group,
+        described.state,
+        described.coordinator,
+        described.members.len(),
+    );
+    if rows.is_empty() {
+        return text;
+    }
+    let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "CLIENT", "HOST"];
+    let mut table = table::table(&header);
+    for row in rows {
+        let number = |number: Option<i64>| number.map_or("-".to_owned(), |n| n.to_string());
+        let member = row.member.map(|index| &described.members[index]);
+        table.add_row([
+            row.partition.topic.to_string(),
+            row.partition.partition.to_string(),
+            number(row.committed),
+            number(row.end),
+            number(row.lag()),
+            member.map_or("-".to_owned(), |member| member.member_id.to_string()),
+            member.map_or("-".to_owned(), |member| member.client_id.to_string()),
+            member.map_or("-".to_owned(), |member| member.host.to_string()),
+        ]);
+    }
+    text.push('\n');
+    text.push_str(&table::text(&table));
+    text
+}
+
+fn described_json(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -> Value {
+    let members = described.members.iter().map(|member| {
+        json!({
+            "member_id": &*member.member_id,
+            "instance_id": member.instance_id.as_deref(),
+            "client_id": &*member.client_id,
+            "host": &*member.host,
+            "partitions": member.assignment.iter().map(partition_json).collect::<Vec<_>>(),
+        })
+    });
+    let partitions = rows.iter().map(|row| {
+        json!({
+            "topic": &*row.partition.topic,
+            "partition": row.partition.partition,
+            "committed": row.committed,
+            "end_offset": row.end,
+            "lag": row.lag(),
+            "member_id": row.member.map(|index| described.members[index].member_id.to_string()),
+        })
+    });
+    json!({
+        "group": &*described.group,
+        "type": kind,
+        "state": &*described.state,
+        "protocol_type": &*described.protocol_type,
+        "assignor": &*described.protocol,
+        "coordinator": described.coordinator,
+        "members": members.collect::<Vec<_>>(),
+        "partitions": partitions.collect::<Vec<_>>(),
+    })
+}
+
+fn partition_json(partition: &TopicPartition) -> Value {
+    json!({ "topic": &*partition.topic, "partition": partition.partition })
+}
+
+async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
+    let group = Str::from(&flags.group);
+    let before = admin.group_offsets(&group).await?;
+    let partitions = if flags.topics.is_empty() {
+        before.keys().cloned().collect()
+    } else {
+        named_partitions(admin, &flags.topics).await?
+    };
+    if partitions.is_empty() {
+        let text = format!("group {group} has no committed offsets: name topics with --topic");
+        return Err(Failure::Input(text));
+    }
+    let now_ms = admin.client().env().wall_ms();
+    let isolation = Isolation::ReadUncommitted;
+    let to = position::find(admin, &partitions, flags.to, isolation, now_ms).await?;
+    if !flags.dry_run {
+        admin.set_group_offsets(&group, &to).await?;
+    }
+    match flags.output {
+        Format::Text => {
+            let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
+            for (partition, offset) in &to {
+                let before = before.get(partition).map_or("-".to_owned(), |p| p.offset.to_string());
+                let index = partition.partition.to_string();
+                table.add_row([&*partition.topic, &index, &before, &offset.to_string()]);
+            }
+            output::print(&table::text(&table));
+        }
+        Format::Json | Format::Jsonl => {
+            let all = to.iter().map(|(partition, offset)| {
+                let before = before.get(partition).map(|found| found.offset);
+                let topic = &*partition.topic;
+                json!({ "topic": topic, "partition": partition.partition, "before": before, "after": offset })
+            });
+            output::print(&format!("{:#}\n", Value::from(all.collect::<Vec<_>>())));
+        }
+    }
+    if flags.dry_run {
+        output::complain("nothing was committed: this was a dry run");
+    }
+    Ok(Exit::Done)
+}
+
+/// `topic` means all of its partitions, `topic:3` one of them.
+async fn named_partitions(
+    admin: &Admin<OsEnv>,
+    names: &[String],
+) -> CommandResult<Vec<TopicPartition>> {
+    let mut found = BTreeSet::new();
+    for name in names {
+        let (topic, index) = match name.rsplit_once(':') {
+            None => (name.as_str(), None),
+            Some((topic, index)) => {
+                let number = index.parse::<i32>();
+                let bad = |_| Failure::Input(format!("\"{name}\" is not TOPIC or TOPIC:PARTITION"));
+                (topic, Some(number.map_err(bad)?))
+            }
+        };
+        let described = admin.describe_topic(&Str::copy_from(topic)).await?;
+        let indexes = described.partitions.iter().map(|partition| partition.index);
+        let wanted = indexes.filter(|known| index.is_none_or(|index| index == *known));
+        let before = found.len();
+        found.extend(wanted.map(|index| TopicPartition::new(described.name.clone(), index)));
+        if index.is_some() && found.len() == before {
+            return Err(Failure::Input(format!(
+                "\"{name}\": the partition does not exist, or is named twice"
+            )));
+        }
+    }
+    Ok(found.into_iter().collect())
+}
+
+async fn delete(admin: &Admin<OsEnv>, flags: &DeleteGroups) -> CommandResult {
+    for name in &flags.groups {
+        let group = Str::from(name);
+        let deleted = if flags.dry_run {
+            admin.describe_group(&group).await.map(|_| ())
+        } else {
+            admin.delete_group(&group).await
+        };
+        match deleted.map_err(Failure::from) {
+            Ok(()) if flags.dry_run => output::print(&format!("{name} would be deleted\n")),
+            Ok(()) => output::print(&format!("{name} deleted\n")),
+            Err(failure) if flags.if_exists && failure.is_not_found() => {
+                output::print(&format!("{name} does not exist\n"));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,147 @@
+//! `ottla produce`: sends the lines of standard input as records.
+
+use std::time::Duration;
+
+use crate::scripts::properties::{acks, compression};
+use clap::{Args, ValueEnum};
+use ottla_client::{Acks, Client, Delivery, Producer, ProducerOptions};
+use ottla_env::os::OsEnv;
+use ottla_protocol::Str;
+use ottla_protocol::records::Compression;
+
+use super::topic::key_value;
+use super::{ClusterFlags, CommandResult};
+use crate::exit::Exit;
+use crate::output;
+
+mod input;
+mod transactions;
+
+use input::InputRecords;
+use transactions::CommitEvery;
+
+/// `ottla produce ...`
+#[derive(Debug, Args)]
+pub struct Produce {
+    /// Topic to write to; created on first use if the broker allows that.
+    topic: String,
+    /// Key of every record.
+    #[arg(short, long)]
+    key: Option<String>,
+    /// Text between key and value in each line.
+    #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key")]
+    key_separator: Option<String>,
+    /// A header of every record; repeat the flag for more.
+    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
+    headers: Vec<(String, String)>,
+    /// Partition of every record. By default, the key decides, or any partition is used.
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// Compression of batches: none, gzip, snappy, lz4, zstd.
+    #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
+    compression: Compression,
+    /// Format of the lines: text, or jsonl as written by `consume -o jsonl`.
+    #[arg(short, long, value_enum, default_value_t)]
+    input: Input,
+    /// With jsonl: use each line's partition.
+    #[arg(long)]
+    keep_partition: bool,
+    /// With jsonl: use each line's timestamp.
+    #[arg(long)]
+    keep_timestamp: bool,
+    /// Send a null value for each empty value (a tombstone, if there is a key).
+    #[arg(short = 'Z', long)]
+    null: bool,
+    /// Replicas that must acknowledge a record: 0, 1 or all.
+    #[arg(short, long, default_value = "all", value_parser = acks)]
+    acks: Acks,
+    /// Send all input as one transaction of this transactional id: consumers see either all records or none. An earlier
+    /// command with the same id is fenced.
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+    /// Commit after this many records, or after a time such as 500ms or 10s, and go on with the next transaction.
+    #[arg(long, value_name = "N|TIME", requires = "transactional_id", value_parser = CommitEvery::parse)]
+    commit_every: Option<CommitEvery>,
+    /// The cluster aborts a transaction that takes longer.
+    #[arg(long, value_name = "SECONDS", requires = "transactional_id", default_value_t = 60)]
+    transaction_timeout: u64,
+    /// How long a batch waits for more records.
+    #[arg(long, value_name = "MS", default_value_t = 5)]
+    linger: u64,
+    /// Print the partition and offset of each record.
+    #[arg(short, long)]
+    verbose: bool,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+enum Input {
+    #[default]
+    Text,
+    Jsonl,
+}
+
+/// Most acknowledgements to collect before reading on.
+const DELIVERIES_MAX: usize = 10_000;
+
+pub fn run(flags: Produce) -> Exit {
+    let connection = flags.connection.clone();
+    connection.run(|client| async move { produce(client, &flags).await })
+}
+
+async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
+    let topic = Str::from(&flags.topic);
+    // Fail before reading any input if the topic does not exist.
+    client.topics(std::slice::from_ref(&topic), true).await?;
+    let env = client.env().clone();
+    let options = ProducerOptions {
+        acks: flags.acks,
+        idempotent: flags.acks == Acks::All,
+        compression: flags.compression,
+        linger: Duration::from_millis(flags.linger),
+        delivery_timeout: Duration::from_secs(flags.connection.timeout.max(1)),
+        ..ProducerOptions::default()
+    };
+    if let Some(id) = &flags.transactional_id {
+        return transactions::produce(client, id, options, &topic, flags).await;
+    }
+    let producer = Producer::new(client, options)?;
+    let mut deliveries = Vec::new();
+    let sent = send_input(&env, &producer, &topic, flags, &mut deliveries).await;
+    // Records before a bad line are still sent, so that the line's number tells where to continue.
+    producer.flush().await;
+    settle(&mut deliveries, flags.verbose).await?;
+    sent.map(|()| Exit::Done)
+}
+
+async fn send_input(
+    env: &OsEnv,
+    producer: &Producer<OsEnv>,
+    topic: &Str,
+    flags: &Produce,
+    deliveries: &mut Vec<Delivery>,
+) -> CommandResult<()> {
+    let mut input = InputRecords::new(env, topic, flags);
+    while input.read().await? {
+        while let Some(record) = input.next() {
+            deliveries.push(producer.send(record?).await?);
+        }
+        if deliveries.len() >= DELIVERIES_MAX || flags.verbose {
+            settle(deliveries, flags.verbose).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the acknowledgements.
+async fn settle(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandResult<()> {
+    for delivery in deliveries.drain(..) {
+        let delivered = delivery.await?;
+        if verbose {
+            let (partition, offset) = (delivered.partition, delivered.offset);
+            output::complain(&format!("{} partition {partition} offset {offset}", delivered.topic));
+        }
+    }
+    Ok(())
+}

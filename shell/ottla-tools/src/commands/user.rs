@@ -1,0 +1,111 @@
+//! `ottla user`: the users who may log in by SCRAM.
+
+use std::io::BufRead as _;
+
+use clap::{Args, Subcommand};
+use ottla_client::Admin;
+use ottla_client::admin::UserListing;
+use ottla_env::os::OsEnv;
+use ottla_protocol::Str;
+use serde_json::{Value, json};
+
+use super::{ClusterFlags, CommandResult, Failure, Format, table};
+use crate::exit::Exit;
+use crate::output;
+
+/// `ottla user ...`
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// List the users.
+    #[command(alias = "ls")]
+    List(ListUsers),
+    /// Create a user, or give one another password. The password is the first line of standard input.
+    Set(ChangeUser),
+    /// Delete a user. Open connections stay open.
+    #[command(alias = "rm")]
+    Delete(ChangeUser),
+}
+
+#[derive(Debug, Args)]
+pub struct ListUsers {
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct ChangeUser {
+    name: String,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+pub fn run(command: UserCommand) -> Exit {
+    match command {
+        UserCommand::List(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
+        }
+        UserCommand::Set(flags) => {
+            let password = match password() {
+                Ok(password) => password,
+                Err(failure) => return failure.report(),
+            };
+            let connection = flags.connection.clone();
+            connection.run(|client| async move {
+                Admin::new(client).set_password(&Str::from(&flags.name), &password).await?;
+                output::print(&format!("{} can log in\n", flags.name));
+                Ok(Exit::Done)
+            })
+        }
+        UserCommand::Delete(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { delete(&Admin::new(client), &flags.name).await })
+        }
+    }
+}
+
+/// Reads the password.
+fn password() -> Result<String, Failure> {
+    let mut line = String::new();
+    std::io::stdin().lock().read_line(&mut line)?;
+    let password = line.trim_end_matches(['\r', '\n']);
+    if password.is_empty() {
+        let message = "the password is empty; pass it as a line of standard input";
+        return Err(Failure::Input(message.to_owned()));
+    }
+    Ok(password.to_owned())
+}
+
+async fn list(admin: &Admin<OsEnv>, flags: &ListUsers) -> CommandResult {
+    let users = admin.list_users().await?;
+    let to_json = |user: &UserListing| json!({"name": &*user.name, "mechanisms": user.mechanisms});
+    match flags.output {
+        Format::Text => {
+            let mut table = table::table(&["USER", "MECHANISMS"]);
+            for user in &users {
+                table.add_row([&*user.name, &user.mechanisms.join(", ")]);
+            }
+            output::print(&table::text(&table));
+        }
+        Format::Json => {
+            let all: Vec<Value> = users.iter().map(to_json).collect();
+            output::print(&format!("{:#}\n", Value::from(all)));
+        }
+        Format::Jsonl => {
+            users.iter().for_each(|user| output::print(&format!("{}\n", to_json(user))));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn delete(admin: &Admin<OsEnv>, name: &str) -> CommandResult {
+    let users = admin.list_users().await?;
+    let Some(user) = users.iter().find(|user| &*user.name == name) else {
+        return Err(Failure::NotFound(format!("there is no user {name:?}")));
+    };
+    admin.delete_user(user).await?;
+    output::print(&format!("{name} deleted\n"));
+    Ok(Exit::Done)
+}

@@ -1,0 +1,26 @@
+//! Exit codes. Scripts test for them, so their numbers must not change.
+
+use std::process::ExitCode;
+
+/// Result of a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    Done = 0,
+    Failed = 1,
+    /// Wrong flags or arguments; clap exits with the same code.
+    Usage = 2,
+    CannotConnect = 3,
+    Denied = 4,
+    NotFound = 5,
+    TimedOut = 6,
+    /// A bug in Ottla. Rust programs exit with this code after a panic.
+    Panicked = 101,
+    Interrupted = 130,
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        ExitCode::from(exit as u8)
+    }
+}

@@ -1,0 +1,17 @@
+//! The command-line tools: Ottla's own commands, and Kafka's scripts. Both read flags and print. They use only Kafka's
+//! protocol.
+//!
+//! Modules are listed lowest first: each uses only those above it.
+
+pub mod exit;
+pub mod output;
+
+pub mod jaas_file;
+pub mod position;
+pub mod schedule;
+pub mod template;
+pub mod text_input;
+
+pub mod scripts;
+
+pub mod commands;

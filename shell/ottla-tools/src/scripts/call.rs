@@ -1,0 +1,191 @@
+//! One run of a script: its flags, its output and its way to the cluster.
+
+use std::cell::OnceCell;
+use std::io::{self, Write};
+
+use ottla_client::cluster::Broker;
+use ottla_client::{Admin, Client, ClientSecurity, Error, Target};
+use ottla_env::os::OsEnv;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+
+use crate::scripts::error::{ScriptOutcome, usage};
+use crate::scripts::flags::ScriptFlags;
+use crate::scripts::layout::escaped;
+use crate::scripts::properties::ScriptProperties;
+
+/// Makes TLS and login from the keys of a `client.properties`, or says what is wrong with them.
+pub type ReadSecurity = fn(&dyn Fn(&str) -> Option<String>) -> Result<ClientSecurity, String>;
+
+pub(crate) type OsAdmin = Admin<OsEnv>;
+
+pub(crate) struct ScriptCall {
+    pub(crate) env: OsEnv,
+    pub(crate) flags: ScriptFlags,
+    /// From `--command-config` and `--command-property`.
+    pub(crate) properties: ScriptProperties,
+    pub(crate) security: ReadSecurity,
+    /// The first failure of standard output. A script finishes its changes all the same.
+    pub(crate) output_error: OnceCell<io::Error>,
+}
+
+/// Writes a line to standard output.
+macro_rules! say {
+    ($call:expr, $($text:tt)*) => { $call.line(&format!($($text)*)) };
+}
+pub(crate) use say;
+
+/// Writes a line to standard error.
+pub(crate) fn note(text: &str) {
+    let _gone = writeln!(io::stderr().lock(), "{}", escaped(text, "\t\n"));
+}
+
+impl ScriptCall {
+    pub(crate) fn line(&self, text: &str) {
+        self.write((escaped(text, "\t\n") + "\n").as_bytes());
+    }
+
+    /// Writes to standard output, and returns whether that worked.
+    pub(crate) fn write(&self, bytes: &[u8]) -> bool {
+        let mut out = io::stdout().lock();
+        let written = out.write_all(bytes).and_then(|()| out.flush());
+        written.map_err(|error| self.output_error.set(error)).is_ok()
+    }
+
+    /// Connects to the brokers, or with `--bootstrap-controller` to the active controller. It waits for a cluster that is
+    /// still starting: setup containers rely on that.
+    pub(crate) async fn connect(&self) -> ScriptOutcome<OsAdmin> {
+        if self.flags.has("bootstrap-controller") {
+            let admin = self.admin_of(&self.bootstrap()?)?;
+            let found = self.nodes(&admin).await?;
+            let active = found.brokers.iter().find(|node| node.broker_id == found.controller_id);
+            return active.map_or(Ok(admin), |node| self.admin_of(&address(node)));
+        }
+        let admin = self.try_connect().await?;
+        if admin.client().cluster().brokers.is_empty() {
+            admin.client().metadata(Some(&[])).await?;
+        }
+        Ok(admin)
+    }
+
+    /// Makes one attempt. If no broker answers, it warns and returns an admin whose calls try again.
+    pub(crate) async fn try_connect(&self) -> ScriptOutcome<OsAdmin> {
+        let admin = self.admin_of(&self.bootstrap()?)?;
+        let (options, security) = (admin.client().options(), admin.client().security());
+        match Client::connect_with(self.env.clone(), options.clone(), security.clone()).await {
+            Ok(client) => Ok(Admin::new(client)),
+            Err(error) if !error.is_retriable() => Err(error.into()),
+            Err(error) => {
+                note(&format!("warning: waiting for the cluster: {error}"));
+                Ok(admin)
+            }
+        }
+    }
+
+    /// An admin that has not connected yet. Until it reads metadata, it sends to these addresses only.
+    pub(crate) fn admin_of(&self, addresses: &str) -> ScriptOutcome<OsAdmin> {
+        let addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty());
+        let options = self.properties.client(addresses.map(host_and_port).collect())?;
+        let security = (self.security)(&|key| self.properties.text(key).map(str::to_owned))?;
+        Ok(Admin::new(Client::with_security(self.env.clone(), options, security)))
+    }
+
+    /// The brokers, or with `--bootstrap-controller` the controllers, by their ids.
+    pub(crate) async fn nodes(&self, admin: &OsAdmin) -> ScriptOutcome<DescribeClusterResponse> {
+        let request = DescribeClusterRequest {
+            endpoint_type: if self.flags.has("bootstrap-controller") { 2 } else { 1 },
+            include_fenced_brokers: self.flags.has("include-fenced-brokers"),
+            ..Default::default()
+        };
+        let answered = admin.client().retry(Target::Any, &request, |answer| {
+            Error::check(
+                answer.error_code,
+                || "list the nodes".to_owned(),
+                answer.error_message.as_deref(),
+            )
+        });
+        let mut found = answered.await?;
+        found.brokers.sort_by_key(|node| node.broker_id);
+        Ok(found)
+    }
+
+    /// An admin that sends to one node.
+    pub(crate) async fn node(&self, admin: &OsAdmin, id: i32) -> ScriptOutcome<OsAdmin> {
+        let nodes = self.nodes(admin).await?.brokers;
+        let node = nodes.iter().find(|node| node.broker_id == id);
+        self.admin_of(&address(
+            node.ok_or_else(|| format!("the cluster has no running node {id}"))?,
+        ))
+    }
+
+    pub(crate) fn bootstrap(&self) -> ScriptOutcome<String> {
+        self.flags.excludes("bootstrap-server", &["bootstrap-controller"])?;
+        let flag =
+            self.flags.text("bootstrap-server")?.or(self.flags.text("bootstrap-controller")?);
+        let given = flag.or(self.properties.text("bootstrap.servers")).map(str::to_owned);
+        if !self.flags.has("zookeeper") {
+            return given
+                .map_or_else(|| usage("Missing required argument \"[bootstrap-server]\""), Ok);
+        }
+        let address = given.unwrap_or_else(|| local_broker(|name| std::env::var(name).ok()));
+        note(&format!(
+            "warning: Ottla has no ZooKeeper, so --zookeeper is ignored and the broker at {address} is used. \
+             Name another with --bootstrap-server or OTTLA_BOOTSTRAP."
+        ));
+        Ok(address)
+    }
+
+    /// For the scripts in which `--broker-list` was the name of `--bootstrap-server`.
+    pub(crate) fn take_broker_list(&mut self) -> ScriptOutcome {
+        if self.flags.has("broker-list") {
+            note("warning: Kafka 4 has dropped --broker-list; it is taken as --bootstrap-server.");
+        }
+        self.properties.set_from(&self.flags, &[("broker-list", "bootstrap.servers")])
+    }
+}
+
+pub(crate) fn address(node: &DescribeClusterBroker) -> String {
+    Broker { id: node.broker_id, host: node.host.clone(), port: node.port, rack: None }.address()
+}
+
+/// Kafka's clients ignore the name of a listener before an address, and take a missing host for this machine.
+fn host_and_port(address: &str) -> String {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    match address.rsplit_once(':') {
+        Some(("" | "0.0.0.0", port)) => format!("localhost:{port}"),
+        _ => address.to_owned(),
+    }
+}
+
+/// The broker of this machine. A health check in a container sees the variables that configure it.
+fn local_broker(variable: impl Fn(&str) -> Option<String>) -> String {
+    let names = [
+        "KAFKA_CFG_LISTENERS",
+        "KAFKA_LISTENERS",
+        "KAFKA_CFG_ADVERTISED_LISTENERS",
+        "KAFKA_ADVERTISED_LISTENERS",
+    ];
+    let listeners = names.into_iter().find_map(&variable).unwrap_or_default();
+    let listeners = listeners.split(',').map(str::trim);
+    let usable = listeners.filter(|one| !one.is_empty() && !one.starts_with("CONTROLLER"));
+    let plainest = usable.min_by_key(|one| one.contains("SSL") || one.contains("SASL"));
+    variable("OTTLA_BOOTSTRAP").unwrap_or_else(|| host_and_port(plainest.unwrap_or(":9092")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_local_broker_is_found_by_the_variables_of_its_container() {
+        let with =
+            |set: &str, value: &str| local_broker(|name| (name == set).then(|| value.to_owned()));
+        assert_eq!(with("OTHER", "a:1"), "localhost:9092");
+        assert_eq!(with("OTTLA_BOOTSTRAP", "a:1"), "a:1");
+        assert_eq!(
+            with("KAFKA_LISTENERS", "CONTROLLER://:1,SSL://:2, IN://0.0.0.0:3"),
+            "localhost:3"
+        );
+        assert_eq!(with("KAFKA_ADVERTISED_LISTENERS", "IN://kafka:4,OUT://localhost:5"), "kafka:4");
+    }
+}

@@ -1,0 +1,147 @@
+//! A record as kcat prints it: by a format string or as JSON, with unpacked numbers.
+
+use bytes::Bytes;
+use ottla_client::ConsumedRecord;
+use ottla_client::cluster::Cluster;
+use ottla_protocol::records::TimestampType;
+
+use crate::scripts::error::{ScriptOutcome, usage};
+use crate::scripts::flags::ScriptFlags;
+use crate::scripts::layout::{joined, or, quoted};
+use crate::template::Template;
+
+pub(super) struct CatPrinter {
+    /// `None` for JSON.
+    template: Option<Template>,
+    record_end: Vec<u8>,
+    null: &'static [u8],
+    /// The letters of `-s`; a plain `s` copies the bytes.
+    key_letters: String,
+    value_letters: String,
+}
+
+impl CatPrinter {
+    pub(super) fn of(flags: &ScriptFlags) -> ScriptOutcome<Self> {
+        let (key_end, record_end) = super::delimiters(flags)?;
+        let literal = |bytes: &[u8]| joined(bytes.iter().map(|byte| format!("\\x{byte:02x}")), "");
+        let usual = format!(
+            "{}{}%s{}",
+            if flags.has("K") { "%k" } else { "" },
+            literal(&key_end),
+            literal(&record_end)
+        );
+        let template =
+            Some(Template::parse(flags.text("f")?.unwrap_or(&usual))?).filter(|_| !flags.has("J"));
+        let (mut key, mut value) = ("s", "s");
+        for text in flags.all("s") {
+            match text.split_once('=') {
+                Some(("key", letters)) => key = letters,
+                Some(("value", letters)) => value = letters,
+                _ => (key, value) = (text, text),
+            }
+        }
+        if !key.chars().chain(value.chars()).all(|letter| " <>bBhHiIqQcs$".contains(letter)) {
+            return usage(
+                "-s takes only the letters < > b B h H i I q Q c s $; Avro is not supported",
+            );
+        }
+        let null: &[u8] = if flags.has("Z") { b"NULL" } else { b"" };
+        Ok(CatPrinter {
+            template,
+            record_end,
+            null,
+            key_letters: key.to_owned(),
+            value_letters: value.to_owned(),
+        })
+    }
+
+    pub(super) fn write(
+        &self,
+        record: &ConsumedRecord,
+        number: u64,
+        cluster: &Cluster,
+        out: &mut Vec<u8>,
+    ) -> ScriptOutcome {
+        let ConsumedRecord { topic, partition, offset, timestamp, .. } = record;
+        let unpacked = |bytes: &Option<Bytes>, letters: &str| match bytes {
+            Some(bytes) if letters != "s" => {
+                unpack(bytes, letters).map(|text| Some(text.into())).ok_or_else(|| {
+                    format!("offset {offset} of {topic}-{partition} does not fit -s {letters}")
+                })
+            }
+            _ => Ok(bytes.clone()),
+        };
+        let (key, value) = (
+            unpacked(&record.key, &self.key_letters)?,
+            unpacked(&record.value, &self.value_letters)?,
+        );
+        if let Some(template) = &self.template {
+            let texts = [&key, &value].map(|bytes| {
+                bytes.as_deref().filter(|bytes| !bytes.is_empty()).unwrap_or(self.null)
+            });
+            template.write_with(record, texts, number, out);
+            return Ok(());
+        }
+        let text = |bytes: &Option<Bytes>| {
+            or(bytes.as_ref().map(|bytes| quoted(&String::from_utf8_lossy(bytes))), "null")
+        };
+        let kind = if record.timestamp_type == TimestampType::LogAppendTime {
+            "logappend"
+        } else {
+            "create"
+        };
+        let broker = cluster.leader(topic, *partition).map_or(-1, |(leader, _)| leader);
+        let mut json =
+            format!(r#"{{"topic":{},"partition":{partition},"offset":{offset},"#, quoted(topic));
+        json += &format!(r#""tstype":"{kind}","ts":{timestamp},"broker":{broker},"#);
+        if !record.headers.is_empty() {
+            let headers =
+                record.headers.iter().flat_map(|(name, value)| [quoted(name), text(value)]);
+            json += &format!(r#""headers":[{}],"#, joined(headers, ","));
+        }
+        json += &format!(r#""key":{},"payload":{}}}"#, text(&key), text(&value));
+        out.extend(json.as_bytes().iter().chain(&self.record_end));
+        Ok(())
+    }
+}
+
+/// `None` if the bytes are too few, or too many for a `$`.
+fn unpack(mut bytes: &[u8], letters: &str) -> Option<Vec<u8>> {
+    let (mut out, mut is_little_endian) = (Vec::new(), false);
+    for letter in letters.chars() {
+        match letter {
+            '<' | '>' => is_little_endian = letter == '<',
+            ' ' => out.push(b' '),
+            '$' => bytes.is_empty().then_some(())?,
+            'c' => out.push(*bytes.split_off_first()?),
+            's' => out.extend(std::mem::take(&mut bytes)),
+            _ => {
+                let size: usize = 1 << "bhiq".find(letter.to_ascii_lowercase())?;
+                let mut digits = bytes.split_off(..size)?.to_vec();
+                if is_little_endian {
+                    digits.reverse();
+                }
+                let sign = -i128::from(letter.is_lowercase() && digits[0] >= 0x80);
+                out.extend(
+                    digits
+                        .iter()
+                        .fold(sign, |number, byte| number << 8 | i128::from(*byte))
+                        .to_string()
+                        .bytes(),
+                );
+            }
+        }
+    }
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::unpack;
+
+    #[test]
+    fn numbers_have_signs_and_byte_orders() {
+        assert_eq!(unpack(b"\xff\xfe\xff\xfe\x01\x00", "h H <h$").unwrap(), b"-2 65534 1");
+        assert_eq!([unpack(b"abc", "i"), unpack(b"abc", "h$")], [None, None]);
+    }
+}

@@ -1,0 +1,155 @@
+//! `kcat -P`. Input is bytes: no encoding and no line end is converted.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use ottla_client::ProducerRecord;
+use ottla_client::partitioner;
+use ottla_protocol::Str;
+
+use crate::scripts::call::{OsAdmin, ScriptCall, note};
+use crate::scripts::error::{ScriptError, ScriptOutcome, fail, usage};
+use crate::scripts::files;
+use crate::scripts::sending::split_once;
+use crate::scripts::sending::{self, RecordOutlet};
+
+pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
+    let flags = &call.flags;
+    let (record, mut left) = (records(call, admin).await?, super::count(flags)?);
+    let (key_end, record_end) = super::delimiters(flags)?;
+    if flags.has("l") && flags.words.len() > 1 {
+        return usage("-l takes one file");
+    }
+    let feed = async |outlet: &RecordOutlet<'_>| {
+        if !flags.has("l") && !flags.words.is_empty() {
+            for path in &flags.words {
+                match &files::bytes(path)?[..] {
+                    [] => note(&format!("% Skipping empty file {path}")),
+                    value => outlet.send(record(None, value)).await?,
+                }
+            }
+            return Ok(false);
+        }
+        let mut file = flags.words.first().map(|path| files::open(path)).transpose()?;
+        let (mut unfinished, mut has_ended) = (Vec::new(), false);
+        while !has_ended && left > 0 {
+            let mut piece = Vec::new();
+            match &mut file {
+                Some(file) => _ = file.take(1 << 16).read_to_end(&mut piece)?,
+                None => piece = sending::input(&call.env).await?,
+            }
+            has_ended = piece.is_empty();
+            for text in split(&mut unfinished, &piece, &record_end)?.iter().take(left) {
+                let (key, value) = split_once(text, &key_end)
+                    .map_or((None, &text[..]), |(key, value)| (Some(key), value));
+                outlet.send(record(key, value)).await?;
+                left -= 1;
+                if flags.has("T") {
+                    call.write(value);
+                }
+            }
+        }
+        Ok(false)
+    };
+    let mut result = Ok(());
+    let sent = sending::send_all(call, admin, feed, |fate| {
+        if let Err(error) = fate {
+            note(&format!("% Delivery failed for message: {error}"));
+            result = Err(ScriptError::Exit(1));
+        }
+    });
+    sent.await.and(result)
+}
+
+/// Makes a record of a key and a value.
+async fn records(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+) -> ScriptOutcome<impl Fn(Option<&[u8]>, &[u8]) -> ProducerRecord> {
+    let flags = &call.flags;
+    let topic = Str::from(flags.needed::<String>("t")?);
+    let cluster = admin.client().topics(std::slice::from_ref(&topic), true).await?;
+    let count = cluster.topic(&topic).map_or(0, |topic| topic.partitions.len()).max(1);
+    // A key must reach the same partition as with kcat, which hashes it otherwise than Java's clients do.
+    let place: fn(Option<&[u8]>, usize) -> Option<i32> = match call
+        .properties
+        .text("partitioner")
+        .unwrap_or("consistent_random")
+    {
+        "consistent_random" => {
+            |key, count| key.filter(|key| !key.is_empty()).map(|key| by_crc(key, count))
+        }
+        "consistent" => |key, count| Some(by_crc(key.unwrap_or_default(), count)),
+        "murmur2" => |key, count| Some(partitioner::for_key(key.unwrap_or_default(), count)),
+        "murmur2_random" => |_, _| None,
+        other => {
+            return fail(format!(
+                "partitioner={other} is unknown: use consistent, murmur2, or either with _random"
+            ));
+        }
+    };
+    let headers = flags.all("H").into_iter().map(|pair| match pair.split_once('=') {
+        Some((name, value)) => (Str::copy_from(name), Some(Bytes::from(value.to_owned()))),
+        None => (Str::copy_from(pair), None),
+    });
+    let (headers, fixed_key): (Vec<_>, _) =
+        (headers.collect(), flags.get::<String>("k")?.map(Bytes::from));
+    let (partition, keeps_empty) =
+        (flags.get::<i32>("p")?.filter(|index| *index >= 0), !flags.has("Z"));
+    Ok(move |key: Option<&[u8]>, value: &[u8]| {
+        let nullable = |bytes: &[u8]| {
+            (keeps_empty || !bytes.is_empty()).then(|| Bytes::copy_from_slice(bytes))
+        };
+        let key = key.and_then(nullable).or_else(|| fixed_key.clone());
+        let partition = partition.or_else(|| place(key.as_deref(), count));
+        ProducerRecord {
+            topic: topic.clone(),
+            partition,
+            key,
+            value: nullable(value),
+            headers: headers.clone(),
+            timestamp: None,
+        }
+    })
+}
+
+fn by_crc(key: &[u8], count: usize) -> i32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(key);
+    (crc.sum() as usize % count) as i32
+}
+
+/// Adds a piece of input, and returns the records that it completes, except empty ones. An empty piece ends the input.
+fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptOutcome<Vec<Vec<u8>>> {
+    let mut found = Vec::new();
+    for part in piece.split_inclusive(|byte| Some(byte) == end.last()) {
+        unfinished.extend_from_slice(part);
+        if !end.is_empty() && unfinished.ends_with(end) {
+            unfinished.truncate(unfinished.len() - end.len());
+            found.push(std::mem::take(unfinished));
+        }
+    }
+    if unfinished.len() as u64 > files::FILE_BYTES_MAX {
+        return fail(format!(
+            "a record is longer than {} MiB: check -D",
+            files::FILE_BYTES_MAX >> 20
+        ));
+    }
+    found.extend(piece.is_empty().then(|| std::mem::take(unfinished)));
+    found.retain(|record| !record.is_empty());
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_delimiter_may_span_pieces() {
+        for size in 1..12 {
+            let mut rest = Vec::new();
+            let pieces = b"a;b;;;;c;;;d".chunks(size).chain([&[][..]]);
+            let found: Vec<_> =
+                pieces.flat_map(|piece| super::split(&mut rest, piece, b";;").unwrap()).collect();
+            assert_eq!(found, [&b"a;b"[..], b"c", b";d"]);
+        }
+    }
+}
