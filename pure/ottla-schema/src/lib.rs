@@ -1,1 +1,26 @@
-//! Avro, Protobuf and JSON Schema.
+//! Avro, Protobuf and JSON Schema: parsing, compatibility and payloads.
+//!
+//! Schemas and payloads come from any client. Every walk over them has a limit on its depth and on its steps, and no
+//! length or count in a payload decides an allocation.
+
+pub mod limits;
+
+mod error;
+mod format;
+
+pub mod framing;
+
+mod incompatibility;
+mod json_text;
+
+mod avro;
+
+mod parsed;
+
+mod level;
+
+pub use error::{PayloadError, SchemaError};
+pub use format::{JsonStyle, SchemaFormat};
+pub use incompatibility::Incompatibility;
+pub use level::CompatibilityLevel;
+pub use parsed::ParsedSchema;

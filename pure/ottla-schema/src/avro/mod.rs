@@ -1,0 +1,11 @@
+//! Avro (specification 1.12).
+
+mod compatibility;
+mod decimal;
+mod decode;
+mod encode;
+mod model;
+mod print;
+mod read;
+
+pub(crate) use model::AvroSchema;

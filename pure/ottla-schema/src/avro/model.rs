@@ -1,0 +1,103 @@
+//! An Avro schema as a table of types, in which every name is resolved.
+
+use std::collections::BTreeMap;
+
+use crate::json_text::{JsonMembers, JsonText};
+
+pub(crate) struct AvroSchema {
+    pub(super) types: Vec<AvroType>,
+    pub(super) root: usize,
+    /// Types before this position come from references.
+    pub(super) first_own: usize,
+}
+
+pub(super) struct AvroType {
+    pub(super) shape: AvroShape,
+    /// Records, enums and fixed types have a name.
+    pub(super) name: Option<AvroName>,
+    /// Members that the specification does not define, and those of logical types.
+    pub(super) properties: JsonMembers,
+    pub(super) decimal: Option<DecimalDigits>,
+}
+
+/// Numbers are positions in the table of types.
+pub(super) enum AvroShape {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Fixed(usize),
+    Enum { symbols: Vec<String>, positions: BTreeMap<String, usize>, default: Option<String> },
+    Array(usize),
+    Map(usize),
+    Union(Vec<usize>),
+    Record { fields: Vec<AvroField>, positions: BTreeMap<String, usize>, is_error: bool },
+}
+
+pub(super) struct AvroName {
+    pub(super) full: String,
+    /// Full names.
+    pub(super) aliases: Vec<String>,
+    pub(super) doc: Option<String>,
+}
+
+pub(super) struct AvroField {
+    pub(super) name: String,
+    pub(super) of: usize,
+    pub(super) doc: Option<String>,
+    pub(super) default: Option<JsonText>,
+    /// None means ascending.
+    pub(super) order: Option<String>,
+    pub(super) aliases: Vec<String>,
+    pub(super) properties: JsonMembers,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct DecimalDigits {
+    pub(super) precision: usize,
+    pub(super) scale: usize,
+}
+
+impl AvroSchema {
+    /// Whether a union has at most one branch besides null, so that a value needs no label.
+    pub(super) fn is_optional(&self, branches: &[usize]) -> bool {
+        branches.len() < 2
+            || branches.len() == 2
+                && branches.iter().any(|of| matches!(self.types[*of].shape, AvroShape::Null))
+    }
+}
+
+impl AvroType {
+    /// The full name or else the keyword. It labels a union's branch in JSON.
+    pub(super) fn label(&self) -> &str {
+        self.name.as_ref().map_or(self.keyword(), |name| &name.full)
+    }
+
+    pub(super) fn keyword(&self) -> &'static str {
+        match self.shape {
+            AvroShape::Null => "null",
+            AvroShape::Boolean => "boolean",
+            AvroShape::Int => "int",
+            AvroShape::Long => "long",
+            AvroShape::Float => "float",
+            AvroShape::Double => "double",
+            AvroShape::Bytes => "bytes",
+            AvroShape::String => "string",
+            AvroShape::Fixed(_) => "fixed",
+            AvroShape::Enum { .. } => "enum",
+            AvroShape::Array(_) => "array",
+            AvroShape::Map(_) => "map",
+            AvroShape::Union(_) => "union",
+            AvroShape::Record { .. } => "record",
+        }
+    }
+}
+
+/// The namespace, which may be empty, and the simple name.
+pub(super) fn split_name(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}

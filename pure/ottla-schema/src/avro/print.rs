@@ -1,0 +1,190 @@
+//! Prints an Avro schema with its members in the order of Java's library, which Confluent's registry stores.
+
+use std::collections::BTreeSet;
+
+use super::model::{AvroField, AvroSchema, AvroShape, split_name};
+use crate::json_text::{JsonMembers, JsonText};
+
+impl AvroSchema {
+    pub(crate) fn canonical(&self) -> String {
+        self.print(AvroForm::Canonical)
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        self.print(AvroForm::Normalized)
+    }
+
+    /// The schema for `apache-avro` to judge. It lacks defaults and aliases, whose cost in the library has no bound.
+    pub(super) fn structure(&self) -> String {
+        self.print(AvroForm::Structure)
+    }
+
+    fn print(&self, form: AvroForm) -> String {
+        AvroPrinter { schema: self, form, defined: BTreeSet::new() }.of(self.root, "").to_string()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum AvroForm {
+    Canonical,
+    Normalized,
+    Structure,
+}
+
+struct AvroPrinter<'a> {
+    schema: &'a AvroSchema,
+    form: AvroForm,
+    defined: BTreeSet<usize>,
+}
+
+impl AvroPrinter<'_> {
+    fn of(&mut self, at: usize, enclosing: &str) -> JsonText {
+        let this = &self.schema.types[at];
+        let keyword = if matches!(this.shape, AvroShape::Record { is_error: true, .. }) {
+            "error"
+        } else {
+            this.keyword()
+        };
+        let mut members = vec![member(
+            "type",
+            if self.form == AvroForm::Structure { this.keyword() } else { keyword },
+        )];
+        let mut inner = enclosing;
+        if let Some(name) = &this.name {
+            let (namespace, simple) = split_name(&name.full);
+            let (foreign, first_use) = (at < self.schema.first_own, self.defined.insert(at));
+            if self.form == AvroForm::Structure {
+                // Without namespaces, a name means the same everywhere.
+                let flat = member("name", &*format!("{}_", legal(&name.full.replace('.', "__"))));
+                match (first_use, foreign) {
+                    (false, _) => return flat.1,
+                    (true, true) => {
+                        return JsonText::Object(vec![
+                            member("type", "fixed"),
+                            flat,
+                            member("size", number(1)),
+                        ]);
+                    }
+                    (true, false) => members.push(flat),
+                }
+            } else if foreign || !first_use {
+                return if namespace == enclosing { simple } else { &name.full }.into();
+            } else {
+                members.push(member("name", simple));
+                members.extend((namespace != enclosing).then(|| member("namespace", namespace)));
+                members.extend(name.doc.as_deref().map(|doc| member("doc", doc)));
+            }
+            inner = namespace;
+        }
+        match &this.shape {
+            AvroShape::Union(branches) => {
+                return JsonText::Array(branches.iter().map(|of| self.of(*of, inner)).collect());
+            }
+            AvroShape::Array(of) => members.push(member("items", self.of(*of, inner))),
+            AvroShape::Map(of) => members.push(member("values", self.of(*of, inner))),
+            AvroShape::Fixed(size) => members.push(member("size", number(*size))),
+            AvroShape::Enum { symbols, default, .. } => {
+                members.push(member(
+                    "symbols",
+                    JsonText::Array(symbols.iter().map(|symbol| self.word(symbol)).collect()),
+                ));
+                members.extend(default.as_ref().map(|symbol| member("default", self.word(symbol))));
+            }
+            AvroShape::Record { fields, .. } => {
+                members.push(member(
+                    "fields",
+                    JsonText::Array(fields.iter().map(|field| self.field(field, inner)).collect()),
+                ));
+            }
+            _ => {}
+        }
+        members.extend(self.properties(&this.properties));
+        let relative = |alias: &String| match split_name(alias) {
+            (namespace, simple) if namespace == inner => simple.to_owned(),
+            (namespace, simple) => format!("{namespace}.{simple}"),
+        };
+        members.extend(
+            self.aliases(this.name.iter().flat_map(|name| &name.aliases).map(relative).collect()),
+        );
+        if members.len() == 1 { keyword.into() } else { JsonText::Object(members) }
+    }
+
+    fn field(&mut self, field: &AvroField, namespace: &str) -> JsonText {
+        let mut members = vec![
+            member("name", self.word(&field.name)),
+            member("type", self.of(field.of, namespace)),
+        ];
+        if self.form != AvroForm::Structure {
+            members.extend(field.doc.as_deref().map(|doc| member("doc", doc)));
+            members.extend(field.default.as_ref().map(|default| {
+                member(
+                    "default",
+                    if self.form == AvroForm::Normalized {
+                        default.sorted()
+                    } else {
+                        default.clone()
+                    },
+                )
+            }));
+            members.extend(field.order.as_deref().map(|order| member("order", order)));
+        }
+        members.extend(self.aliases(field.aliases.clone()));
+        members.extend(self.properties(&field.properties));
+        JsonText::Object(members)
+    }
+
+    fn word(&self, name: &str) -> JsonText {
+        JsonText::String(if self.form == AvroForm::Structure {
+            legal(name)
+        } else {
+            name.to_owned()
+        })
+    }
+
+    fn aliases(&self, mut aliases: Vec<String>) -> Option<(String, JsonText)> {
+        if self.form == AvroForm::Normalized {
+            aliases.sort();
+        }
+        let shown = self.form != AvroForm::Structure && !aliases.is_empty();
+        shown.then(|| {
+            member("aliases", JsonText::Array(aliases.into_iter().map(JsonText::String).collect()))
+        })
+    }
+
+    fn properties(&self, properties: &JsonMembers) -> JsonMembers {
+        match self.form {
+            AvroForm::Structure => Vec::new(),
+            AvroForm::Canonical => properties.clone(),
+            AvroForm::Normalized => {
+                let mut sorted: JsonMembers =
+                    properties.iter().map(|(key, value)| (key.clone(), value.sorted())).collect();
+                sorted.sort_by(|a, b| a.0.cmp(&b.0));
+                sorted
+            }
+        }
+    }
+}
+
+fn member(name: &str, value: impl Into<JsonText>) -> (String, JsonText) {
+    (name.to_owned(), value.into())
+}
+
+fn number(value: usize) -> JsonText {
+    JsonText::Number(value.to_string())
+}
+
+/// Spells a name in the specification's alphabet.
+fn legal(name: &str) -> String {
+    let mut spelled = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_alphabetic()
+            || letter == '_'
+            || letter.is_ascii_digit() && !spelled.is_empty()
+        {
+            spelled.push(letter);
+        } else {
+            spelled.push_str(&format!("_u{:x}_", u32::from(letter)));
+        }
+    }
+    spelled
+}

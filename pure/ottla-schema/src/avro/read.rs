@@ -1,0 +1,280 @@
+//! Reads the text of an Avro schema into the table of types. `apache-avro` judges the structure.
+//!
+//! Like Confluent's registry, it takes defaults of the wrong type and names outside the specification's alphabet:
+//! registries in use hold many of both.
+
+use std::collections::BTreeMap;
+
+use super::decimal::MAX_DECIMAL_DIGITS;
+use super::model::{
+    AvroField, AvroName, AvroSchema, AvroShape, AvroType, DecimalDigits, split_name,
+};
+use crate::error::SchemaError;
+use crate::json_text::{JsonMembers, JsonText, comment_length, string_length};
+
+impl AvroSchema {
+    pub(crate) fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
+        let mut reader = TypeReader {
+            schema: Self { types: Vec::new(), root: 0, first_own: 0 },
+            named: BTreeMap::new(),
+        };
+        for (name, text) in references {
+            reader
+                .document(text)
+                .map_err(|error| error.within(format_args!("reference {name}")))?;
+        }
+        reader.document(text)?;
+        Ok(reader.schema)
+    }
+}
+
+/// Every type in a namespace repeats it, so a long one would multiply the size of the schema.
+const MAX_FULL_NAME_BYTES: usize = 1024;
+
+struct TypeReader {
+    schema: AvroSchema,
+    named: BTreeMap<String, usize>,
+}
+
+impl TypeReader {
+    fn document(&mut self, text: &str) -> Result<(), SchemaError> {
+        let json = JsonText::parse(&without_comments(text)).map_err(|error| {
+            SchemaError::new(format_args!("an Avro schema is JSON of at most 127 levels: {error}"))
+        })?;
+        self.schema.first_own = self.schema.types.len();
+        self.schema.root = self.read(&json, "")?;
+        apache_avro::Schema::parse_str(&self.schema.structure()).map(drop).map_err(SchemaError::new)
+    }
+
+    fn read(&mut self, json: &JsonText, namespace: &str) -> Result<usize, SchemaError> {
+        let keyword = match json {
+            JsonText::String(keyword) => keyword,
+            JsonText::Object(_) => text_of(json, "type")?,
+            JsonText::Array(branches) => {
+                let branches = branches
+                    .iter()
+                    .map(|branch| self.read(branch, namespace))
+                    .collect::<Result<_, _>>()?;
+                return Ok(self.add(AvroShape::Union(branches), json, &[]));
+            }
+            other => {
+                return Err(SchemaError::new(format_args!(
+                    "a type is a name, an object or an array, not {}",
+                    other.kind()
+                )));
+            }
+        };
+        let shape = match keyword {
+            "null" => AvroShape::Null,
+            "boolean" => AvroShape::Boolean,
+            "int" => AvroShape::Int,
+            "long" => AvroShape::Long,
+            "float" => AvroShape::Float,
+            "double" => AvroShape::Double,
+            "bytes" => AvroShape::Bytes,
+            "string" => AvroShape::String,
+            "array" => AvroShape::Array(self.read(required(json, "items")?, namespace)?),
+            "map" => AvroShape::Map(self.read(required(json, "values")?, namespace)?),
+            "record" | "error" | "enum" | "fixed" if matches!(json, JsonText::Object(_)) => {
+                return self.define(json, keyword, namespace);
+            }
+            name => return self.look_up(name, namespace),
+        };
+        Ok(self.add(shape, json, &[]))
+    }
+
+    fn look_up(&self, name: &str, namespace: &str) -> Result<usize, SchemaError> {
+        self.named.get(&full_name(name, namespace)?).or_else(|| self.named.get(name)).copied().ok_or_else(|| {
+            SchemaError::new(format_args!("the type {name:?} is unknown: define it before its use, or add a reference to it"))
+        })
+    }
+
+    fn define(
+        &mut self,
+        json: &JsonText,
+        keyword: &str,
+        enclosing: &str,
+    ) -> Result<usize, SchemaError> {
+        let full = full_name(
+            text_of(json, "name")?,
+            json.get("namespace").and_then(JsonText::as_str).unwrap_or(enclosing),
+        )?;
+        let namespace = split_name(&full).0;
+        let aliases = texts(json, "aliases")?
+            .iter()
+            .map(|alias| full_name(alias, namespace))
+            .collect::<Result<_, _>>()?;
+        let at = match keyword {
+            "enum" => {
+                required(json, "symbols")?;
+                let symbols = texts(json, "symbols")?;
+                let positions = symbols.iter().cloned().zip(0..).collect();
+                self.add(
+                    AvroShape::Enum { symbols, positions, default: optional_text(json, "default") },
+                    json,
+                    &["default"],
+                )
+            }
+            "fixed" => {
+                let size = whole_number(json, "size")
+                    .ok_or_else(|| SchemaError::new("a fixed type needs a \"size\" in bytes"))?;
+                self.add(AvroShape::Fixed(size), json, &[])
+            }
+            // The fields come later, because they can refer to the record.
+            _ => self.add(AvroShape::Null, json, &[]),
+        };
+        // Two references may each hold a copy of a type.
+        if self
+            .named
+            .insert(full.clone(), at)
+            .is_some_and(|earlier| earlier >= self.schema.first_own)
+        {
+            return Err(SchemaError::new(format_args!(
+                "the type {full} is defined twice: use its name the second time"
+            )));
+        }
+        if matches!(keyword, "record" | "error") {
+            let JsonText::Array(listed) = required(json, "fields")? else {
+                return Err(SchemaError::new(format_args!(
+                    "the \"fields\" of {full} must be an array"
+                )));
+            };
+            let fields: Vec<_> = listed
+                .iter()
+                .map(|field| self.field(field, namespace))
+                .collect::<Result<_, _>>()?;
+            let positions = fields.iter().map(|field| field.name.clone()).zip(0..).collect();
+            self.schema.types[at].shape =
+                AvroShape::Record { fields, positions, is_error: keyword == "error" };
+        }
+        self.schema.types[at].name =
+            Some(AvroName { full, aliases, doc: optional_text(json, "doc") });
+        Ok(at)
+    }
+
+    fn field(&mut self, json: &JsonText, namespace: &str) -> Result<AvroField, SchemaError> {
+        let name = text_of(json, "name")?;
+        let within = |error: SchemaError| error.within(format_args!("field {name}"));
+        let order = optional_text(json, "order")
+            .map(|order| order.to_ascii_lowercase())
+            .filter(|order| order != "ascending");
+        if order.as_ref().is_some_and(|order| order != "descending" && order != "ignore") {
+            return Err(within(SchemaError::new(
+                "\"order\" must be ascending, descending or ignore",
+            )));
+        }
+        Ok(AvroField {
+            name: name.to_owned(),
+            of: required(json, "type").and_then(|of| self.read(of, namespace)).map_err(within)?,
+            doc: optional_text(json, "doc"),
+            default: json.get("default").cloned(),
+            order,
+            aliases: texts(json, "aliases").map_err(within)?,
+            properties: members_except(
+                json,
+                &["name", "type", "doc", "default", "order", "aliases"],
+                &[],
+            ),
+        })
+    }
+
+    fn add(&mut self, shape: AvroShape, json: &JsonText, also_defined: &[&str]) -> usize {
+        let defined = [
+            "type",
+            "name",
+            "namespace",
+            "doc",
+            "aliases",
+            "fields",
+            "items",
+            "values",
+            "size",
+            "symbols",
+        ];
+        let decimal = matches!(shape, AvroShape::Bytes | AvroShape::Fixed(_))
+            .then(|| decimal_digits(json))
+            .flatten();
+        self.schema.types.push(AvroType {
+            shape,
+            name: None,
+            properties: members_except(json, &defined, also_defined),
+            decimal,
+        });
+        self.schema.types.len() - 1
+    }
+}
+
+/// The specification says to ignore a logical type that is invalid.
+fn decimal_digits(json: &JsonText) -> Option<DecimalDigits> {
+    json.get("logicalType").filter(|name| name.as_str() == Some("decimal"))?;
+    let (precision, scale) =
+        (whole_number(json, "precision")?, whole_number(json, "scale").unwrap_or(0));
+    ((1..=MAX_DECIMAL_DIGITS).contains(&precision) && scale <= precision)
+        .then_some(DecimalDigits { precision, scale })
+}
+
+fn full_name(name: &str, namespace: &str) -> Result<String, SchemaError> {
+    let (namespace, simple) = name.rsplit_once('.').unwrap_or((namespace, name));
+    if namespace.len() + simple.len() >= MAX_FULL_NAME_BYTES {
+        return Err(SchemaError::new(format_args!(
+            "with its namespace, {name:?} is longer than {MAX_FULL_NAME_BYTES} bytes"
+        )));
+    }
+    Ok(if namespace.is_empty() { simple.to_owned() } else { format!("{namespace}.{simple}") })
+}
+
+fn required<'a>(json: &'a JsonText, member: &str) -> Result<&'a JsonText, SchemaError> {
+    json.get(member)
+        .ok_or_else(|| SchemaError::new(format_args!("{member:?} is missing in {json}")))
+}
+
+fn text_of<'a>(json: &'a JsonText, member: &str) -> Result<&'a str, SchemaError> {
+    let value = required(json, member)?;
+    value.as_str().ok_or_else(|| {
+        SchemaError::new(format_args!("{member:?} must be a string, not {}", value.kind()))
+    })
+}
+
+fn optional_text(json: &JsonText, member: &str) -> Option<String> {
+    json.get(member)?.as_str().map(str::to_owned)
+}
+
+fn whole_number(json: &JsonText, member: &str) -> Option<usize> {
+    let JsonText::Number(digits) = json.get(member)? else { return None };
+    digits.parse::<i32>().ok()?.try_into().ok()
+}
+
+fn texts(json: &JsonText, member: &str) -> Result<Vec<String>, SchemaError> {
+    let texts = match json.get(member) {
+        None => Some(Vec::new()),
+        Some(JsonText::Array(items)) => {
+            items.iter().map(|item| item.as_str().map(str::to_owned)).collect()
+        }
+        Some(_) => None,
+    };
+    texts.ok_or_else(|| SchemaError::new(format_args!("{member:?} must be an array of strings")))
+}
+
+fn members_except(json: &JsonText, these: &[&str], those: &[&str]) -> JsonMembers {
+    let JsonText::Object(members) = json else { return Vec::new() };
+    members
+        .iter()
+        .filter(|(key, _)| !these.contains(&key.as_str()) && !those.contains(&key.as_str()))
+        .cloned()
+        .collect()
+}
+
+/// Java's parser allows comments, so `.avsc` files have them. Blanks keep the line and column of an error right.
+fn without_comments(text: &str) -> String {
+    let (mut bytes, mut at) = (text.as_bytes().to_vec(), 0);
+    while at < bytes.len() {
+        if let Some(length) = comment_length(&bytes[at..]) {
+            bytes[at..at + length]
+                .iter_mut()
+                .filter(|byte| **byte != b'\n')
+                .for_each(|byte| *byte = b' ');
+        }
+        at += if bytes[at] == b'"' { string_length(&bytes[at..]) } else { 1 };
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

@@ -1,0 +1,83 @@
+//! Refusals of a schema and of a payload.
+
+use std::fmt;
+
+/// A schema is invalid or past a limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaError(String);
+
+impl SchemaError {
+    pub(crate) fn new(problem: impl fmt::Display) -> Self {
+        Self(shortened(&problem.to_string(), MAX_MESSAGE_BYTES))
+    }
+
+    /// Says in which part of the schema the problem lies.
+    pub(crate) fn within(self, place: impl fmt::Display) -> Self {
+        Self(format!("{}: {}", shortened(&place.to_string(), MAX_NAME_BYTES), self.0))
+    }
+}
+
+impl fmt::Display for SchemaError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for SchemaError {}
+
+/// A payload, or the JSON for one, does not fit its schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PayloadError {
+    field: String,
+    problem: String,
+}
+
+impl PayloadError {
+    pub(crate) fn new(problem: impl fmt::Display) -> Self {
+        Self { field: String::new(), problem: shortened(&problem.to_string(), MAX_MESSAGE_BYTES) }
+    }
+
+    /// Puts the name of the enclosing field in front of the path.
+    pub(crate) fn in_field(mut self, name: &str) -> Self {
+        let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
+        self.field = format!("{}{dot}{}", shortened(name, MAX_NAME_BYTES), self.field);
+        self
+    }
+
+    /// Puts the position in the enclosing list in front of the path.
+    pub(crate) fn in_item(self, index: impl fmt::Display) -> Self {
+        self.in_field(&format!("[{index}]"))
+    }
+
+    /// Path of the field, such as `lines[2].price`. It is empty for the payload as a whole.
+    pub fn field(&self) -> &str {
+        &self.field
+    }
+}
+
+impl fmt::Display for PayloadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.field.is_empty() {
+            write!(f, "field {}: ", shortened(&self.field, MAX_MESSAGE_BYTES))?;
+        }
+        f.write_str(&self.problem)
+    }
+}
+
+impl std::error::Error for PayloadError {}
+
+/// Messages quote their input, and must still fit a log line and a string of Kafka's protocol.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 600;
+pub(crate) const MAX_NAME_BYTES: usize = 120;
+
+/// Cuts the middle out of a long text: both ends of a path or a message matter.
+pub(crate) fn shortened(text: &str, max_bytes: usize) -> String {
+    if text.len() <= max_bytes {
+        return text.to_owned();
+    }
+    let (head, tail) = (
+        text.floor_char_boundary(max_bytes / 2),
+        text.ceil_char_boundary(text.len() - max_bytes / 2),
+    );
+    format!("{}...{}", &text[..head], &text[tail..])
+}

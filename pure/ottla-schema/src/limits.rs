@@ -1,0 +1,30 @@
+//! Limits on schemas and payloads. Past one of them, the answer is a quick refusal that names it.
+
+/// Bytes of one schema's text.
+pub const MAX_SCHEMA_BYTES: usize = 4 << 20;
+
+/// Bytes of a schema together with everything that it refers to.
+pub const MAX_SCHEMA_BYTES_WITH_REFERENCES: usize = 16 << 20;
+
+/// Schemas that one schema refers to, directly or through others.
+pub const MAX_REFERENCES: usize = 1000;
+
+/// Levels of nesting in a payload. Protobuf's own libraries have the same limit.
+pub const MAX_PAYLOAD_DEPTH: usize = 100;
+
+/// Bytes of the result when a payload is turned into JSON or made from it.
+pub const MAX_CONVERTED_BYTES: usize = 64 << 20;
+
+/// Levels of types that a comparison of two schemas descends.
+pub const MAX_COMPARISON_DEPTH: usize = 200;
+
+/// Pairs of types that a comparison of two schemas looks at.
+pub const MAX_COMPARISON_STEPS: usize = 2_000_000;
+
+/// Incompatibilities that a comparison of two schemas reports.
+pub const MAX_INCOMPATIBILITIES: usize = 100;
+
+/// Steps that a walk over a payload of `bytes` may take. Values can take no bytes at all, so bytes alone bound nothing.
+pub(crate) fn payload_steps(bytes: usize) -> usize {
+    bytes.saturating_mul(128).saturating_add(10_000)
+}

@@ -1,0 +1,150 @@
+//! A valid schema in any of the three formats.
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::avro::AvroSchema;
+use crate::error::{PayloadError, SchemaError};
+use crate::format::{JsonStyle, SchemaFormat};
+use crate::incompatibility::{FORMAT_CHANGED, Incompatibility};
+use crate::limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES};
+
+/// A valid schema, with its references resolved.
+///
+/// Payloads come without the prefix of [`crate::framing`]. `path` is Protobuf's message path; other formats ignore it.
+pub struct ParsedSchema {
+    canonical: String,
+    model: SchemaModel,
+}
+
+enum SchemaModel {
+    Avro(AvroSchema),
+}
+
+impl ParsedSchema {
+    /// `references` holds the name and the text of every schema that this one needs, dependencies first.
+    pub fn parse(
+        format: SchemaFormat,
+        text: &str,
+        references: &[(&str, &str)],
+    ) -> Result<Self, SchemaError> {
+        check_sizes(text, references)?;
+        let text = text.trim_start_matches('\u{feff}');
+        contained(SchemaError::new, || match format {
+            SchemaFormat::Avro => {
+                let schema = AvroSchema::parse(text, references)?;
+                Ok(Self { canonical: schema.canonical(), model: SchemaModel::Avro(schema) })
+            }
+            _ => Err(SchemaError::new("this format is not supported")),
+        })
+    }
+
+    pub fn format(&self) -> SchemaFormat {
+        match self.model {
+            SchemaModel::Avro(_) => SchemaFormat::Avro,
+        }
+    }
+
+    /// The text that the registry stores and compares. White space and comments do not change it.
+    pub fn canonical(&self) -> &str {
+        &self.canonical
+    }
+
+    /// The text for `normalize=true`. The order of properties, options and imports does not change it either.
+    pub fn normalized(&self) -> String {
+        match &self.model {
+            SchemaModel::Avro(schema) => schema.normalized(),
+        }
+    }
+
+    /// Protobuf's `format=serialized`: a `FileDescriptorProto` in base64. [`Self::parse`] takes that form too.
+    pub fn serialized(&self) -> Option<String> {
+        None
+    }
+
+    /// The reasons why this schema cannot read all data of `writer`. Empty means that it can.
+    pub fn cannot_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        match (&self.model, &writer.model) {
+            (SchemaModel::Avro(reader), SchemaModel::Avro(writer)) => reader.cannot_read(writer),
+            #[allow(unreachable_patterns)]
+            _ => {
+                let problem = format_args!(
+                    "the reader is {} and the writer is {}",
+                    self.format(),
+                    writer.format()
+                );
+                vec![Incompatibility::new("", &FORMAT_CHANGED, problem)]
+            }
+        }
+    }
+
+    /// Checks that the whole payload decodes.
+    pub fn validate(&self, _path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
+        contained(PayloadError::new, || match &self.model {
+            SchemaModel::Avro(schema) => schema.validate(payload),
+        })
+    }
+
+    /// The payload as one line of JSON, in the format's standard encoding.
+    pub fn to_json(&self, path: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
+        self.to_json_in(JsonStyle::Standard, path, payload)
+    }
+
+    pub fn to_json_in(
+        &self,
+        style: JsonStyle,
+        _path: &[i32],
+        payload: &[u8],
+    ) -> Result<String, PayloadError> {
+        contained(PayloadError::new, || match &self.model {
+            SchemaModel::Avro(schema) => schema.to_json(style, payload),
+        })
+    }
+
+    /// Makes a payload from the format's standard JSON encoding.
+    pub fn from_json(&self, path: &[i32], json: &str) -> Result<Vec<u8>, PayloadError> {
+        self.from_json_in(JsonStyle::Standard, path, json)
+    }
+
+    pub fn from_json_in(
+        &self,
+        style: JsonStyle,
+        _path: &[i32],
+        json: &str,
+    ) -> Result<Vec<u8>, PayloadError> {
+        contained(PayloadError::new, || match &self.model {
+            SchemaModel::Avro(schema) => schema.encode(style, json),
+        })
+    }
+}
+
+impl fmt::Debug for ParsedSchema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.format(), self.canonical)
+    }
+}
+
+fn check_sizes(text: &str, references: &[(&str, &str)]) -> Result<(), SchemaError> {
+    let total =
+        text.len() + references.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>();
+    let sizes = [
+        (text.len(), MAX_SCHEMA_BYTES, "bytes"),
+        (references.len(), MAX_REFERENCES, "references"),
+        (total, MAX_SCHEMA_BYTES_WITH_REFERENCES, "bytes with its references"),
+    ];
+    match sizes.into_iter().find(|(size, limit, _)| size > limit) {
+        Some((size, limit, unit)) => Err(SchemaError::new(format_args!(
+            "the schema has {size} {unit}; the limit is {limit}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Turns a library's panic over odd input into a refusal. The work changes no shared state, so the schema stays sound.
+fn contained<T, E>(
+    error: fn(&'static str) -> E,
+    work: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    catch_unwind(AssertUnwindSafe(work))
+        .unwrap_or_else(|_| Err(error("Ottla failed on this input; please report it as a bug")))
+}

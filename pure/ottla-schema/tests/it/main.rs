@@ -1,0 +1,3 @@
+//! The three formats through the crate's public interface.
+
+mod avro;
