@@ -11,8 +11,18 @@ import subprocess
 import sys
 import tempfile
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness/python"))
+from harness import Node
+
 HERE = pathlib.Path(__file__).resolve().parent
 LIMIT = 120
+SETTINGS = {
+    "listeners": "OPEN://127.0.0.1:0,LOGIN://127.0.0.1:0", "inter.broker.listener.name": "OPEN",
+    "listener.security.protocol.map": "OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN",
+    "listener.name.login.plain.sasl.jaas.config": 'org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="a";',
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+    "group.initial.rebalance.delay.ms": 0,
+}
 
 KAFKAJS = """
 const { Kafka, logLevel } = require('kafkajs')
@@ -72,25 +82,6 @@ def checks(addresses):
     yield "kafkajs has lost that right", "kafkajs", kafkajs, "^shop.orders TOPIC_AUTHORIZATION_FAILED TOPIC_AUTHORIZATION_FAILED$"
 
 
-def start(folder, log):
-    """Starts a node. Returns it with the addresses of its listeners."""
-    settings = ["listeners=OPEN://127.0.0.1:0,LOGIN://127.0.0.1:0", "inter.broker.listener.name=OPEN",
-                "listener.security.protocol.map=OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
-                'listener.name.login.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="a";',
-                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-                "group.initial.rebalance.delay.ms=0"]
-    command = [os.environ["OTTLA"], "server", "--data", str(folder / "data"), "--with-parent", str(os.getpid())]
-    for setting in settings:
-        command += ["--set", setting]
-    node = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
-    addresses = {}
-    for line in node.stdout:
-        addresses.update(re.findall(r"^ +(OPEN|LOGIN) +(\S+)", line))
-        if len(addresses) == 2:
-            return node, addresses
-    sys.exit("the node did not start: " + (folder / "log").read_text())
-
-
 def report(name, fits, output):
     print(f"ok {name}" if fits else f"not ok {name}: {output[-600:]!r}", flush=True)
     if not fits:
@@ -98,17 +89,12 @@ def report(name, fits, output):
 
 
 def main():
-    with tempfile.TemporaryDirectory() as name, open(f"{name}/log", "w") as log:
-        folder = pathlib.Path(name)
-        node, addresses = start(folder, log)
-        try:
-            for check, cwd, command, expected in checks(addresses):
-                done = subprocess.run(command, cwd=HERE / cwd, capture_output=True, text=True, timeout=LIMIT, check=False)
-                report(check, done.returncode == 0 and re.search(expected, done.stdout, re.MULTILINE), done.stdout + done.stderr)
-        finally:
-            node.terminate()
-            node.wait(LIMIT)
-        lines = (folder / "log").read_text()
+    with tempfile.TemporaryDirectory() as folder, Node(folder, SETTINGS).start() as node:
+        for check, cwd, command, expected in checks(node.addresses):
+            done = subprocess.run(command, cwd=HERE / cwd, capture_output=True, text=True, timeout=LIMIT, check=False)
+            report(check, done.returncode == 0 and re.search(expected, done.stdout, re.MULTILINE), done.stdout + done.stderr)
+        node.stop()
+        lines = "".join(node.log)
         report("the node logs denials", re.search("denied DESCRIBE on TOPIC.*User:ann.*secrets", lines), lines)
 
 

@@ -18,13 +18,14 @@ import signal
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 
-import backpressure  # noqa: E402
-import clusters  # noqa: E402
-import goals  # noqa: E402
-import render  # noqa: E402
-from run import CELLS, ROOT, Run  # noqa: E402
+import backpressure
+import clusters
+import goals
+import render
+from plan import CELLS, LIBRDKAFKA, measure_all
+from run import ROOT, Run
 
 
 def parse():
@@ -81,9 +82,9 @@ def main():
         return
     # Turns SIGTERM into an exception, so that the started brokers are stopped.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by SIGTERM"))
-    run = Run(flags)
+    run = Run(flags, bool(LIBRDKAFKA & set(flags.cells)))
     try:
-        run.all()
+        measure_all(run)
     finally:
         render.write(run.data, flags.out)
     print(render.tables(run.data))

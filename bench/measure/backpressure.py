@@ -14,7 +14,7 @@ import time
 
 import brokers
 import machine
-import raw
+from harness import raw
 
 IDLE, ACTIVE, DEAF = 5_000, 500, 20
 
@@ -68,7 +68,7 @@ def producers(flags, broker, topic, connections, batch, seconds):
 
 def run(flags):
     folder = pathlib.Path(flags.data or "target/measure").resolve() / f"backpressure-{os.getpid()}"
-    broker = brokers.Ottla("W", folder / "W", flags.port, flags.ottla, "wal")
+    broker = brokers.Broker(folder / "W", flags.port, flags.ottla, {"ottla.flush": "wal"})
     found = {"idle_connections": IDLE, "active_connections": ACTIVE, "deaf_consumers": DEAF, "seconds": flags.seconds,
              "machine": machine.describe(), "memory_mib": []}
     try:

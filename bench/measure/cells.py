@@ -1,5 +1,4 @@
 """The measurements, one function per cell. Each returns figures by name and does not judge them."""
-import json
 import re
 import subprocess
 import time
@@ -7,31 +6,7 @@ import time
 import exactly_once
 import java_latency
 import machine
-import raw
-
-
-class Bench:
-    """Tools and durations of a run."""
-
-    def __init__(self, generator, librdkafka, scale=1.0):
-        self.generator, self.librdkafka, self.scale = generator, librdkafka, scale
-        self.topics = 0
-
-    def topic(self, kind):
-        self.topics += 1
-        return f"{kind}-{self.topics}"
-
-    def seconds(self, full):
-        return max(1.0, full * self.scale)
-
-    def lean(self, broker, *words, seconds, warm_up=1.5):
-        """Runs the lean generator once against a running broker."""
-        done = subprocess.run([self.generator, *words, "--bootstrap", broker.address, "--pid", str(broker.pid), "--seconds",
-                               str(seconds), "--warm-up", str(warm_up), "-o", "json"],
-                              capture_output=True, text=True, timeout=600)
-        if done.returncode:
-            raise RuntimeError(done.stderr.strip() or f"the generator ended with {done.returncode}")
-        return json.loads(done.stdout)
+from harness import raw
 
 
 def drop(broker, topic):

@@ -4,123 +4,15 @@ Both clusters run at the same time, but only one is under load. Topics have thre
 producer waits for acks=all. CPU is the sum of all three processes.
 """
 import subprocess
-import time
 
 import brokers
 import exactly_once
 import failover
 import machine
-import raw
+from brokers import NODES
 
-NODES = 3
-CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 CELLS = ["replicated_1k", "replicated_64k", "replicated_latency_100", "replicated_latency_1000", "after_load", "transact", "copy",
          "kill_quorum_leader", "kill_other_leader"]
-REPLICAS = [("min.insync.replicas", "2")]
-
-
-def settings(node, folder, first_port):
-    """Settings of one node. Both programs get the same ones."""
-    client = lambda id: first_port + 2 * (id - 1)
-    return {
-        "node.id": node, "process.roles": "broker,controller",
-        "listeners": f"PLAINTEXT://127.0.0.1:{client(node)},CONTROLLER://127.0.0.1:{client(node) + 1}",
-        "advertised.listeners": f"PLAINTEXT://127.0.0.1:{client(node)}", "controller.listener.names": "CONTROLLER",
-        "controller.quorum.voters": ",".join(f"{id}@127.0.0.1:{client(id) + 1}" for id in range(1, NODES + 1)),
-        "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", "log.dirs": folder / "data",
-    }
-
-
-class OttlaNode(brokers.Ottla):
-    def __init__(self, node, folder, first_port, binary, flush):
-        super().__init__(f"{node}", folder, first_port + 2 * (node - 1), binary, flush)
-        self.words = {**settings(node, self.folder, first_port), "ottla.cluster.id": CLUSTER_ID, "ottla.flush": flush}
-
-    def command(self):
-        return [self.binary, "server"] + [word for key, value in self.words.items() for word in ("--set", f"{key}={value}")]
-
-
-class KafkaNode(brokers.Kafka):
-    def __init__(self, node, folder, first_port, libs):
-        super().__init__(f"{node}", folder, first_port + 2 * (node - 1), libs)
-        self.words = settings(node, self.folder, first_port)
-
-    def settings(self):
-        return self.words
-
-
-class Cluster:
-    """Three nodes that can be measured like one broker."""
-
-    def __init__(self, nodes):
-        self.nodes = nodes
-
-    def start(self):
-        for node in self.nodes:
-            node.prepare()
-            node.launch()
-        for node in self.nodes:
-            node.connect().close()
-        self.wait_until_ready()
-        return self
-
-    def wait_until_ready(self, limit=120):
-        """Waits until a topic with three replicas can be created."""
-        begin = time.monotonic()
-        while True:
-            with self.nodes[0].connect() as sock:
-                code = raw.create_topic(sock, "ready", 1, REPLICAS, replicas=NODES)
-            if code in (0, 36):
-                return
-            if time.monotonic() - begin > limit:
-                raise RuntimeError(f"cannot create a topic with {NODES} replicas: error {code}")
-            time.sleep(0.2)
-
-    @property
-    def pids(self):
-        return [node.pid for node in self.nodes]
-
-    @property
-    def addresses(self):
-        return ",".join(node.address for node in self.nodes)
-
-    def topic(self, name, partitions):
-        """Creates a topic and waits until all leaders accept records. Returns the leader of the first partition."""
-        with self.nodes[0].connect() as sock:
-            code = raw.create_topic(sock, name, partitions, REPLICAS, replicas=NODES)
-            if code:
-                raise RuntimeError(f"cannot create topic {name}: error {code}")
-        begin = time.monotonic()
-        while True:
-            led = {}
-            for node in self.nodes:
-                with node.connect() as sock:
-                    led |= {index: node for index in range(partitions) if raw.produce(sock, name, (index,)) == 0}
-            if len(led) == partitions:
-                return led[0]
-            if time.monotonic() - begin > 60:
-                raise RuntimeError(f"topic {name}: only the leaders of {sorted(led)} accept records")
-            time.sleep(0.1)
-
-    def count(self, name, partitions):
-        """The number of records in a topic, with each partition counted at its leader."""
-        found = {}
-        for node in self.nodes:
-            with node.connect() as sock:
-                for index in range(partitions):
-                    offset = raw.end_offset(sock, name, index)
-                    found |= {} if offset is None else {index: offset}
-        return sum(found.values()) if len(found) == partitions else None
-
-    def drop(self, name):
-        with self.nodes[0].connect() as sock:
-            raw.delete_topic(sock, name)
-
-    def remove(self):
-        for node in self.nodes:
-            node.kill()
-        for node in self.nodes:
-            node.remove()
 
 
 def replicated_1k(bench, cluster):
@@ -234,10 +126,8 @@ def make(run, variant, index, folders=None):
     """Creates the nodes of one program, with ten ports of their own, in these folders or in new ones."""
     first = run.flags.port + 10 * index
     folders = folders or [run.folder / f"cluster-{variant}/{id}" for id in range(1, NODES + 1)]
-    node = {"K": lambda id, folder: KafkaNode(id, folder, first, run.libs),
-            "W": lambda id, folder: OttlaNode(id, folder, first, run.flags.ottla, "wal"),
-            "N": lambda id, folder: OttlaNode(id, folder, first, run.flags.ottla, "none")}[variant]
-    return Cluster([node(id, folder) for id, folder in enumerate(folders, 1)])
+    ports = [first + 2 * at for at in range(NODES)]
+    return brokers.Cluster([run.node(variant, folder, port, brokers.voter(port, ports)) for folder, port in zip(folders, ports)])
 
 
 def run(run):

@@ -9,16 +9,12 @@ import struct
 import subprocess
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
+import brokers
 import java_latency
 import machine
-import raw
-
-if TYPE_CHECKING:
-    import brokers
-    import cells
-    import clusters
+from harness import kafka_jars, raw
+from run import Bench
 
 PROGRAM = pathlib.Path(__file__).resolve().with_name("JavaLoads.java")
 # As in JavaLoads.java.
@@ -31,11 +27,11 @@ TOPIC, BROKER = 2, 4
 
 
 def java(*words: str) -> list[str]:
-    libs = java_latency.client_libs(java_latency.CLIENT, java_latency.ROOT / "target")
+    libs = kafka_jars("clients", java_latency.CLIENT)
     return ["java", "-Xmx512m", "-cp", f"{libs}/*", str(PROGRAM), *words]
 
 
-def transactions(bench: cells.Bench, cluster: clusters.Cluster, load: str) -> dict[str, float]:
+def transactions(bench: Bench, cluster: brokers.Cluster, load: str) -> dict[str, float]:
     """Runs a load of JavaLoads.java. Its first part does not count: the JVMs compile their code."""
     topic = bench.topic(load)
     cluster.topic(topic, PARTITIONS)
@@ -56,7 +52,7 @@ def transactions(bench: cells.Bench, cluster: clusters.Cluster, load: str) -> di
     return {**rates, "p99_ms": found["p99_ms"]}
 
 
-def compaction(bench: cells.Bench, broker: brokers.Broker) -> dict[str, float]:
+def compaction(bench: Bench, broker: brokers.Broker) -> dict[str, float]:
     """Compacts one segment with two values of each key, while another topic gets single records."""
     topic, other, keys = bench.topic("keys"), bench.topic("beside"), int(KEYS * bench.scale)
     segment = broker.folder / "data" / f"{topic}-0" / f"{0:020}.log"
@@ -110,7 +106,7 @@ def configure(sock: socket.socket, kind: int, name: str, key: str, value: str) -
     succeeded(f"setting {key}", raw.call(sock, 44, 0, body), at=8)
 
 
-def rebalance(bench: cells.Bench, broker: brokers.Broker) -> dict[str, float]:
+def rebalance(bench: Bench, broker: brokers.Broker) -> dict[str, float]:
     """Rebalances a classic group several times, and measures the last time."""
     group = raw.string(bench.topic("crowd"))
     with contextlib.ExitStack() as stack:

@@ -8,13 +8,10 @@ from __future__ import annotations
 import socket
 import threading
 import time
-from typing import TYPE_CHECKING
 
-import raw
-
-if TYPE_CHECKING:
-    import cells
-    import clusters
+import brokers
+from harness import raw
+from run import Bench
 
 PARTITIONS = 6
 PAUSE_S = 0.005
@@ -71,7 +68,7 @@ def connect(port: int) -> socket.socket:
     return sock
 
 
-def kill(bench: cells.Bench, cluster: clusters.Cluster, leads_quorum: bool) -> dict[str, float]:
+def kill(bench: Bench, cluster: brokers.Cluster, leads_quorum: bool) -> dict[str, float]:
     """Kills the leader of a partition that also leads the quorum, or one that does not. Returns the producer's longest gap."""
     topic = bench.topic("killed")
     cluster.topic(topic, PARTITIONS)
@@ -99,7 +96,7 @@ def kill(bench: cells.Bench, cluster: clusters.Cluster, leads_quorum: bool) -> d
     return {"gap_s": max(later - earlier for earlier, later in zip(times, times[1:])), "records": len(times)}
 
 
-def wait_until_in_sync(cluster: clusters.Cluster, topic: str) -> None:
+def wait_until_in_sync(cluster: brokers.Cluster, topic: str) -> None:
     begin = time.monotonic()
     while True:
         with cluster.nodes[0].connect() as sock:

@@ -11,12 +11,14 @@ from __future__ import annotations
 import argparse
 import json
 import pathlib
-import shutil
 import subprocess
+import sys
 import typing
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
+from harness import kafka_jars
+
 PROGRAM = pathlib.Path(__file__).resolve().with_name("JavaLatency.java")
-ROOT = PROGRAM.parents[2]
 # The newest client, and the newest of those that leave out partitions.
 CLIENT, OLD_CLIENT = "4.4.0", "3.9.1"
 LIMIT_S = 300
@@ -24,30 +26,9 @@ LIMIT_S = 300
 HEAP = ("-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch")
 
 
-def client_libs(version: str, target: pathlib.Path) -> pathlib.Path:
-    """Returns the folder with the jars of a Java client. Maven fills it at the first call."""
-    home = target / f"kafka-clients-{version}"
-    libs = home / "libs"
-    if libs.is_dir():
-        return libs
-    home.mkdir(parents=True, exist_ok=True)
-    dependencies = "".join(
-        f"<dependency><groupId>{group}</groupId><artifactId>{name}</artifactId><version>{number}</version></dependency>"
-        for group, name, number in (("org.apache.kafka", "kafka-clients", version), ("org.slf4j", "slf4j-nop", "1.7.36")))
-    (home / "pom.xml").write_text(
-        '<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion><groupId>bench</groupId>'
-        f"<artifactId>bench</artifactId><version>1</version><packaging>pom</packaging><dependencies>{dependencies}</dependencies></project>\n")
-    part = home / "part"
-    shutil.rmtree(part, ignore_errors=True)
-    subprocess.run(["mvn", "-q", "-B", "-f", str(home / "pom.xml"), "dependency:copy-dependencies", f"-DoutputDirectory={part}",
-                    "-DincludeScope=runtime"], check=True)
-    part.rename(libs)
-    return libs
-
-
-def measure(address: str, *words: str, client: str = CLIENT, target: pathlib.Path = ROOT / "target") -> dict[str, float]:
+def measure(address: str, *words: str, client: str = CLIENT) -> dict[str, float]:
     """Runs the program once against the broker at `address`. `words` are its arguments, each NAME=VALUE."""
-    libs = client_libs(client, target)
+    libs = kafka_jars("clients", client)
     done = subprocess.run(["java", *HEAP, "-cp", f"{libs}/*", str(PROGRAM), f"bootstrap={address}", *words],
                           capture_output=True, text=True, timeout=LIMIT_S)
     if done.returncode:

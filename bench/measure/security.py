@@ -15,15 +15,13 @@ import subprocess
 import time
 from collections.abc import Callable
 from multiprocessing.synchronize import Event
-from typing import TYPE_CHECKING
 
 import brokers
 import exactly_once
 import machine
-import raw
+from run import Run
 
-if TYPE_CHECKING:
-    from run import Run
+from harness import raw
 
 # Ports of the listeners, counted from the broker's own.
 TLS, LOGIN = 2, 3
@@ -62,14 +60,13 @@ def run(whole: Run) -> None:
         subprocess.run([whole.flags.ottla, "cert", "dev", "--host", "127.0.0.1", certificates], check=True, capture_output=True)
     for cell, variant in ((cell, variant) for cell in wanted for variant in whole.flags.variants):
         broker = whole.broker(variant, f"{cell}-{variant}", 0)
-        broker.more = settings(broker, certificates)
+        broker.settings |= settings(broker, certificates)
         work = {"tls": functools.partial(tls, whole, broker, certificates), "quotas": functools.partial(quotas, whole, broker)}
         try:
             broker.start()
             raw.until_acknowledged(broker.port, "t", create=1)
             whole.take(cell, variant, 0, work.get(cell, functools.partial(flood, broker, cell)))
         finally:
-            broker.kill()
             broker.remove()
 
 

@@ -9,16 +9,13 @@ import contextlib
 import subprocess
 import threading
 import time
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
+import brokers
 import clusters
 import disks
-import raw
-
-if TYPE_CHECKING:
-    import brokers
-    import cells
-    from run import Run
+from harness import raw
+from run import Bench, Run
 
 CELLS = ["disk_64k", "disk_100x1k", "capped_1", "capped_4"]
 REPLICATED = "capped_replicated"
@@ -68,7 +65,7 @@ class Volumes:
         return found
 
 
-def lean(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partitions: int, megabytes: int, *words: str) -> dict[str, float]:
+def lean(bench: Bench, broker: brokers.Broker, volumes: Volumes, partitions: int, megabytes: int, *words: str) -> dict[str, float]:
     """Produces this much, three times, and measures the last time. The write-ahead log has all its files by then."""
     topic = bench.topic("disk")
     first = bench.lean(broker, "produce", "--topic", topic, *words, seconds=0.5, warm_up=0)["measured"]
@@ -86,23 +83,23 @@ def lean(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partition
     return volumes.measure(load)
 
 
-def disk_64k(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
+def disk_64k(bench: Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
     return lean(bench, broker, volumes, 1, 1_000, "--batch-bytes", "65536", "--record-bytes", "1000")
 
 
-def disk_100x1k(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
+def disk_100x1k(bench: Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
     return lean(bench, broker, volumes, 100, 400, "--batch-bytes", "1100", "--record-bytes", "1000", "--partitions-per-request", "100")
 
 
-def capped_1(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
+def capped_1(bench: Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
     return capped(bench, broker, volumes, 1)
 
 
-def capped_4(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
+def capped_4(bench: Bench, broker: brokers.Broker, volumes: Volumes) -> dict[str, float]:
     return capped(bench, broker, volumes, 4)
 
 
-def capped(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partitions: int) -> dict[str, float]:
+def capped(bench: Bench, broker: brokers.Broker, volumes: Volumes, partitions: int) -> dict[str, float]:
     topic = bench.topic("capped")
     with broker.connect() as sock:
         raw.until_acknowledged(broker.port, topic, tuple(range(partitions)), create=partitions, alive=broker.alive)
@@ -113,7 +110,7 @@ def capped(bench: cells.Bench, broker: brokers.Broker, volumes: Volumes, partiti
         return under_cap(bench, volumes, broker.address, topic, 2_000_000, count)
 
 
-def capped_replicated(bench: cells.Bench, cluster: clusters.Cluster, volumes: Volumes) -> dict[str, float]:
+def capped_replicated(bench: Bench, cluster: brokers.Cluster, volumes: Volumes) -> dict[str, float]:
     topic, partitions = bench.topic("capped"), 6
     cluster.topic(topic, partitions)
 
@@ -123,7 +120,7 @@ def capped_replicated(bench: cells.Bench, cluster: clusters.Cluster, volumes: Vo
     return under_cap(bench, volumes, cluster.addresses, topic, 1_000_000, count)
 
 
-def under_cap(bench: cells.Bench, volumes: Volumes, bootstrap: str, topic: str, records: int, count: Callable[[], int]) -> dict[str, float]:
+def under_cap(bench: Bench, volumes: Volumes, bootstrap: str, topic: str, records: int, count: Callable[[], int]) -> dict[str, float]:
     """Sends a sixth of the records, then measures the rest."""
     def send(number: int) -> int:
         before = count()

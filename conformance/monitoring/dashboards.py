@@ -97,8 +97,9 @@ def start_prometheus(cluster: Nodes) -> str:
     settings = (PACKAGING / "prometheus/prometheus.yml").read_text().replace("15s", "2s")
     (cluster.folder / "prometheus.yml").write_text(re.sub(r"ottla-(\d):9404", lambda found: cluster.http[int(found[1]) - 1], settings))
     shutil.copy(PACKAGING / "prometheus/alerts.yml", cluster.folder)
-    cluster.spawn("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=series", "--log.level=warn",
-                  f"--web.listen-address={cluster.spare}")
+    command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=series", "--log.level=warn"]
+    process = cluster.enter_context(subprocess.Popen([*command, f"--web.listen-address={cluster.spare}"], cwd=cluster.folder))
+    cluster.callback(process.kill)
     return cluster.spare
 
 

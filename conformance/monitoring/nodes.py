@@ -1,16 +1,17 @@
 """A cluster of the binary $OTTLA on free ports of the loopback interface, and its metrics."""
 import contextlib
-import os
 import pathlib
-import socket
 import subprocess
+import sys
 import tempfile
-import time
 import urllib.request
-from collections.abc import Callable
 from typing import Any
 
-LIMIT = 120
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
+from harness import LIMIT_SECONDS as LIMIT
+from harness import Node, free_addresses, until, voter_settings
+from harness import ottla_binary as binary
+
 LOGIN = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="n";'
 
 
@@ -25,22 +26,19 @@ class Nodes(contextlib.ExitStack):
         self.flags = ["-b", ",".join(self.brokers), "--timeout", str(LIMIT)]
         self.client: dict[str, Any] = {"bootstrap.servers": ",".join(self.brokers), "log_level": 0}
         protocol = "SASL_SSL" if secured else "PLAINTEXT"
-        shared = (self.secure() if secured else []) + [
-            "process.roles=broker,controller",
-            "controller.listener.names=CONTROLLER",
-            "inter.broker.listener.name=CLIENTS",
-            f"listener.security.protocol.map=CLIENTS:{protocol},CONTROLLER:{protocol}",
-            "controller.quorum.voters=" + ",".join(f"{at}@{address}" for at, address in enumerate(controllers)),
-            "offsets.topic.num.partitions=6",
-            f"offsets.topic.replication.factor={min(count, 3)}",
-            "transaction.state.log.num.partitions=1",
-            "group.initial.rebalance.delay.ms=0",
-        ]
+        shared = dict(one.split("=", 1) for one in (self.secure() if secured else [])) | {
+            "inter.broker.listener.name": "CLIENTS",
+            "listener.security.protocol.map": f"CLIENTS:{protocol},CONTROLLER:{protocol}",
+            "offsets.topic.num.partitions": 6,
+            "offsets.topic.replication.factor": min(count, 3),
+            "transaction.state.log.num.partitions": 1,
+            "group.initial.rebalance.delay.ms": 0,
+        }
         self.nodes = []
         for at in range(count):
-            listeners = f"listeners=CLIENTS://{self.brokers[at]},CONTROLLER://{controllers[at]}"
-            settings = [*shared, f"node.id={at}", listeners, f"ottla.http.listen={self.http[at]}"]
-            self.nodes.append(self.spawn(binary(), "-d", f"data-{at}", *(f"--set={one}" for one in settings)))
+            own = {"listeners": f"CLIENTS://{self.brokers[at]},CONTROLLER://{controllers[at]}", "ottla.http.listen": self.http[at]}
+            settings = voter_settings(at, self.brokers, controllers, first_id=0) | shared | own
+            self.nodes.append(self.enter_context(Node(self.folder / f"node-{at}", settings).launch()))
         until("all nodes are ready", lambda: all(get(address, "/readyz") for address in self.http))
 
     def secure(self) -> list[str]:
@@ -61,23 +59,8 @@ class Nodes(contextlib.ExitStack):
             "super.users=User:node",
         ]
 
-    def spawn(self, *command: str) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL, env={**os.environ, "OTTLA_LOG": "error"})
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
-
     def ottla(self, words: str) -> str:
         return subprocess.run([binary(), *words.split(), *self.flags], check=True, stdout=subprocess.PIPE, text=True, timeout=2 * LIMIT).stdout
-
-
-def binary() -> str:
-    return os.path.abspath(os.environ["OTTLA"])
-
-
-def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as held:
-        return [f"127.0.0.1:{held.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(count)]
 
 
 def get(address: str, path: str) -> bytes:
@@ -90,13 +73,3 @@ def series(address: str, path: str) -> dict[str, float]:
     found = {name: float(value) for name, value in lines}
     assert len(found) == len(lines), f"{path} repeats a series"
     return found
-
-
-def until(goal: str, is_reached: Callable[[], object]) -> None:
-    deadline = time.monotonic() + LIMIT
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if is_reached():
-                return
-        time.sleep(0.05)
-    raise TimeoutError(f"not within {LIMIT} s: {goal}")

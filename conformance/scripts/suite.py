@@ -28,13 +28,15 @@ import difflib
 import pathlib
 import re
 import shlex
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
+from harness import Node, free_addresses, voter_settings
 
 HERE = pathlib.Path(__file__).resolve().parent
 CLASSES = {
@@ -110,12 +112,6 @@ def running(command: list[str], **options: Any) -> Iterator["subprocess.Popen[st
             process.kill()
 
 
-def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
-
-
 @dataclasses.dataclass
 class Run:
     flags: argparse.Namespace
@@ -133,12 +129,7 @@ class Run:
         self.broker, self.controller = addresses[0], addresses[nodes]
         self.data = stack.enter_context(tempfile.TemporaryDirectory(dir=self.folder, prefix="data-"))
         for node in range(nodes):
-            settings = {
-                "node.id": node + 1,
-                "process.roles": "broker,controller",
-                "listeners": f"PLAINTEXT://{addresses[node]},CONTROLLER://{addresses[nodes + node]}",
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.voters": ",".join(f"{n + 1}@{addresses[nodes + n]}" for n in range(nodes)),
+            settings = voter_settings(node, addresses[:nodes], addresses[nodes:]) | {
                 "log.dirs": ",".join(f"{self.data}/{node + 1}" + "x" * n for n in range(directories)),
                 "group.initial.rebalance.delay.ms": 0,
                 "offsets.topic.num.partitions": 5,
@@ -146,11 +137,8 @@ class Run:
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                 "super.users": "User:ANONYMOUS",
             }
-            command = [str(self.flags.server), *(f"--set={key}={value}" for key, value in settings.items())]
-            quiet = subprocess.DEVNULL
-            stack.enter_context(
-                running(command, env={"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"}, stdout=quiet, stderr=quiet)
-            )
+            variables = {"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"}
+            stack.enter_context(Node(f"{self.data}/log-{node}", settings, binary=self.flags.server, variables=variables).launch())
         for address in addresses[:nodes]:
             self.until("", [str(self.flags.ottla), "cub", "kafka-ready", "-b", address, str(nodes), "60"])
 

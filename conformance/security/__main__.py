@@ -12,12 +12,7 @@ from .node import Node
 
 PARTS = {"clients": clients.run, "certificates": certificates.run, "logins": logins.run, "tokens": tokens.run, "canaries": canaries.run}
 
-with tempfile.TemporaryDirectory() as folder:
-    node = Node(pathlib.Path(folder))
-    try:
-        node.await_start()
-        for part in sys.argv[1:] or PARTS:
-            PARTS[part](node)
-    finally:
-        node.stop()
+with tempfile.TemporaryDirectory() as folder, Node(pathlib.Path(folder)).start() as node:
+    for part in sys.argv[1:] or PARTS:
+        PARTS[part](node)
 sys.exit(bool(report.failures))

@@ -1,8 +1,9 @@
 """Looks for secrets in all that a node and the commands put out. Runs last, so that the log has the other parts."""
 
+from harness.wire import Connection, encode
+
 from . import report
-from .node import OTTLA, Node, execute, jaas, login
-from .wire import Connection, encode
+from .node import OTTLA, PASSWORD, Node, execute, jaas, login
 
 USERS = "listener.name.unsigned.plain.sasl.jaas.config"
 BROKEN = ["a.Module required password=my canary;", 'a.Module required password="a"canary";', "canary"]
@@ -19,7 +20,7 @@ def run(node: Node) -> None:
 
     key_line = (node.folder / "server.pem").read_text().split("PRIVATE KEY-----\n")[1].splitlines()[1]
     secrets = [*node.secrets, key_line, *(token[-40:] for token in node.issuer.issued)]
-    admin = Connection(node.ports["LOGIN"]).plain("admin")
+    admin = Connection(node.ports["LOGIN"]).plain("admin", PASSWORD)
     changed = admin.alter((4, "1", {USERS: jaas("PLAIN", {"user_new": "new canary"})}))
     report.equal(
         "users change while the node runs",
@@ -40,11 +41,11 @@ def run(node: Node) -> None:
     for number, text in enumerate(BROKEN):
         clean(f"the error of AlterConfigs {number}", repr(admin.alter((4, "1", {USERS: text}))), "(42, ")
         clean(f"the error of config check {number}", config("check", "--set", f"{USERS}={text}"), "is missing")
-        clean(f"the error of a command {number}", node.command("topic list", login("ann") | {"sasl.jaas.config": text})[1], "is missing")
-    clean("the error of a wrong password", node.command("topic list", login("ann", password="canary"))[1], "cannot log in")
+        clean(f"the error of a command {number}", node.ottla("topic list", login("ann") | {"sasl.jaas.config": text})[1], "is missing")
+    clean("the error of a wrong password", node.ottla("topic list", login("ann", password="canary"))[1], "cannot log in")
     settings = {
         "sasl.jaas.config": jaas("OAUTHBEARER", {"clientId": "ann", "clientSecret": "canary"}),
         "sasl.oauthbearer.token.endpoint.url": f"{node.issuer.http}/token?key=canary",
     }
-    clean("the error of a token issuer", node.command("topic list", login("", "OAUTHBEARER") | settings)[1], "HTTP status 401")
+    clean("the error of a token issuer", node.ottla("topic list", login("", "OAUTHBEARER") | settings)[1], "HTTP status 401")
     clean("the log at its finest level", "".join(node.log), "logged in")

@@ -13,11 +13,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
+from harness.wire import API_VERSIONS, Connection
 
 from . import report
-from .node import LIMIT_SECONDS, OTTLA, Node, execute
+from .node import LIMIT_SECONDS, OTTLA, PASSWORD, Node, execute
 from .pki import IS_CA, LOOPBACK, Identity, issue
-from .wire import API_VERSIONS, Connection
 
 # The alert that the client gets, and the reason in the log or the error.
 Refusal = tuple[str, str]
@@ -174,7 +174,7 @@ def command_error(node: Node, identity: Identity) -> str:
 
 
 def changed_stores(node: Node) -> None:
-    admin, eve = (Connection(node.ports["LOGIN"]).plain(user) for user in ("admin", "eve"))
+    admin, eve = (Connection(node.ports["LOGIN"]).plain(user, PASSWORD) for user in ("admin", "eve"))
     folder, leaf = node.folder, issue(node.second_ca)
     own = x509.load_pem_x509_certificate((folder / "server.pem").read_bytes()).subject.rfc4514_string()
     keystore, truststore = (f"listener.name.mutual.ssl.{kind}store.location" for kind in ("key", "trust"))

@@ -61,11 +61,11 @@ ERRORS = {
 def run(node: Node) -> None:
     (node.folder / "second-ca.pem").write_bytes(node.second_ca.certificates())
     report.equal(
-        "anonymous clients get their topics", node.command("acl allow ANONYMOUS --prefixed --topic tls- --group tls- --operation all")[0], 0
+        "anonymous clients get their topics", node.ottla("acl allow ANONYMOUS --prefixed --topic tls- --group tls- --operation all")[0], 0
     )
     cases = {client: [new_case(node, client, way) for way in WAYS] for client in CLIENTS}
     topics = [case["topic"] for own in cases.values() for case in own if not case["isBad"]]
-    report.equal("the topics are created", {node.command(f"topic create {topic}")[0] for topic in topics}, {0})
+    report.equal("the topics are created", {node.ottla(f"topic create {topic}")[0] for topic in topics}, {0})
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         for client, text in zip(CLIENTS, pool.map(lambda client: outcomes(node, client, cases[client]), CLIENTS), strict=True):
             for way, case in zip(WAYS, cases[client], strict=True):
@@ -90,7 +90,7 @@ def new_case(node: Node, client: str, way: str) -> Case:
     ca_file = f"{node.folder}/second-ca.pem" if way == "bad-ca" else node.ca_file
     case: Case = {
         "topic": f"{way}-{client}",
-        "broker": node.address(listener),
+        "broker": node.addresses[listener],
         "protocol": LISTENERS[listener],
         "ca": ca_file if "SSL" in LISTENERS[listener] else "",
         "certificate": f"{node.folder}/client.pem" if way == "mtls" else "",

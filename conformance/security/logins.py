@@ -6,12 +6,12 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from harness.wire import Connection
 from jwt.algorithms import ECAlgorithm
 
 from . import report
 from .issuer import AUDIENCE, NAME, Issuer
 from .node import OTTLA, PASSWORD, Node, execute
-from .wire import Connection
 
 REFUSAL = "Authentication failed during authentication due to invalid credentials with SASL mechanism "
 WRONG, OTHER = "unknown user or wrong password", "act for another user"
@@ -48,7 +48,7 @@ def run(node: Node) -> None:
         since = len(node.log)
         client = act(Connection(node.ports[on]), *arguments)
         line = node.line(rf"login failed.*:{client.socket.getsockname()[1]}\b", since) if client.code else ""
-        found = client.code, client.message, client.code and client.input.read(), reason in line or line
+        found = client.code, client.message, client.code and client.socket.recv(1), reason in line or line
         report.equal(f"bad login: {mechanism} with {what}", found, (58, REFUSAL + mechanism, b"", True))
 
     token = node.issuer.token
@@ -64,10 +64,10 @@ def run(node: Node) -> None:
     refused("OAUTHBEARER", "another authorization id", OTHER, Connection.bearer, token(), "a=admin")
     refused("OAUTHBEARER", "a signature that nobody checks", "is signed", Connection.bearer, token(), on="UNSIGNED")
     refused("OAUTHBEARER", "another user in a renewal", OTHER, lambda client: client.bearer(token()).bearer(token(sub="admin")))
-    refused("PLAIN", "a session of another mechanism", "another mechanism", lambda client: client.bearer(token()).plain("ann"))
+    refused("PLAIN", "a session of another mechanism", "another mechanism", lambda client: client.bearer(token()).plain("ann", PASSWORD))
     for mechanism in "GSSAPI", "SCRAM-SHA-1":
         client = Connection(node.ports["LOGIN"])
-        report.equal(f"bad login: {mechanism}", (client.choose(mechanism), client.input.read()), (33, b""))
+        report.equal(f"bad login: {mechanism}", (client.choose(mechanism), client.socket.recv(1)), (33, b""))
     good_logins(node)
     bad_settings(node)
 
@@ -115,7 +115,7 @@ def good_logins(node: Node) -> None:
         client = Connection(node.ports["LOGIN"]).bearer(text, "a=ann")
         report.equal(f"a token with {what} gets a session with an end", (client.code, client.session_ms > 0), (0, True))
     config = node.write("bare", {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"})
-    users = execute([OTTLA, "user", "list", "-b", node.address("LOGIN"), "--command-config", config], "", node.variables)[1]
+    users = execute([OTTLA, "user", "list", "-b", node.addresses["LOGIN"], "--command-config", config], "", node.variables)[1]
     report.contains("a command takes its user from KafkaClient", users, "ann", "SCRAM-SHA-256, SCRAM-SHA-512")
 
 

@@ -3,14 +3,14 @@
 import json
 import os
 import pathlib
-import re
 import subprocess
-import threading
+
+import harness
 
 from . import issuer, pki
 
 HERE = pathlib.Path(__file__).resolve().parent.parent
-OTTLA = os.environ["OTTLA"]
+OTTLA = harness.ottla_binary()
 JAVA = ["java", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile={HERE}/java/log.properties", "-cp", f"{HERE}/java/target/libs/*"]
 LIMIT_SECONDS = 240
 SESSION_MS = 3000
@@ -48,7 +48,7 @@ def execute(command: list[str], text: str = "", variables: dict[str, str] | None
     return done.returncode, done.stdout + done.stderr
 
 
-class Node:
+class Node(harness.Node):
     def __init__(self, folder: pathlib.Path) -> None:
         self.folder = folder
         subprocess.run([OTTLA, "cert", "dev", str(folder)], check=True, capture_output=True)
@@ -59,20 +59,11 @@ class Node:
         (folder / "keys.json").write_text(self.issuer.key_set(), encoding="utf-16")
         users = jaas("PLAIN", {f"user_{name}": PASSWORD for name in ["admin", "ann", "bob", "eve", *CLIENTS]})
         (folder / "jaas.conf").write_text(f"KafkaServer {{ {users} }};\nKafkaClient {{ {login('admin')['sasl.jaas.config']} }};")
-        self.variables = {"KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={folder}/jaas.conf", "OTTLA_LOG": "trace"}
-        self.config = self.write("node", self.settings())
-        command = [OTTLA, "server", "--config", self.config, "--with-parent", str(os.getpid())]
-        self.process = subprocess.Popen(
-            command, env=os.environ | self.variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-        )
-        self.ports: dict[str, int] = {}
-        self.log: list[str] = []
+        variables = {"KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={folder}/jaas.conf", "OTTLA_LOG": "trace"}
+        super().__init__(folder, config=self.write("node", self.properties()), variables=variables)
         self.secrets = ["canary"]
-        self.has_ended = False
-        self.logged = threading.Condition()
-        threading.Thread(target=self.read_log, daemon=True).start()
 
-    def settings(self) -> dict[str, str]:
+    def properties(self) -> dict[str, str]:
         keys = "sasl.oauthbearer.jwks.endpoint.url"
         return {
             "log.dirs": f"{self.folder}/data",
@@ -105,45 +96,16 @@ class Node:
             "listener.name.unsigned.sasl.oauthbearer.expected.audience": "",
         }
 
-    def await_start(self) -> None:
-        for name in LISTENERS:
-            line = self.line(rf"^ +{name} +127\.0\.0\.1:")
-            if not line:
-                raise SystemExit("the node did not start:\n" + "".join(self.log[-20:]))
-            self.ports[name] = int(line.split()[1].split(":")[1])
-
-    def read_log(self) -> None:
-        for line in self.process.stdout or []:
-            with self.logged:
-                self.log.append(line)
-                self.logged.notify_all()
-        with self.logged:
-            self.has_ended = True
-            self.logged.notify_all()
-
-    def line(self, pattern: str, since: int = 0) -> str:
-        """Waits for a line of the log. Empty if it does not come."""
-
-        def find() -> str:
-            return next(filter(re.compile(pattern).search, self.log[since:]), "")
-
-        with self.logged:
-            self.logged.wait_for(lambda: find() or self.has_ended, 60)
-            return find()
-
-    def address(self, listener: str) -> str:
-        return f"127.0.0.1:{self.ports[listener]}"
+    @property
+    def ports(self) -> dict[str, int]:
+        return {name: int(address.split(":")[1]) for name, address in self.addresses.items()}
 
     def write(self, name: str, settings: dict[str, str]) -> str:
         path = self.folder / f"{name}.properties"
         path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()).replace("\\", "\\\\"))
         return str(path)
 
-    def command(self, words: str, settings: dict[str, str] | None = None) -> tuple[int, str]:
+    def ottla(self, words: str, settings: dict[str, str] | None = None) -> tuple[int, str]:
         """Runs `ottla`, as the administrator unless there are settings."""
         config = self.write("command", settings or login("admin"))
-        return execute([OTTLA, *words.split(), "-b", self.address("LOGIN"), "--command-config", config])
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait(LIMIT_SECONDS)
+        return execute([OTTLA, *words.split(), "-b", self.addresses["LOGIN"], "--command-config", config])

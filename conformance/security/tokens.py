@@ -9,9 +9,10 @@ import json
 import re
 from typing import Any
 
+from harness.wire import Connection, encode
+
 from . import report
-from .node import JAVA, TOKEN_SECRET, Node, execute, login
-from .wire import Connection, encode
+from .node import JAVA, PASSWORD, TOKEN_SECRET, Node, execute, login
 
 DAY_MS = 86_400_000
 RENEW, EXPIRE = 39, 40
@@ -43,7 +44,7 @@ def answers(ports: dict[str, int]) -> None:
         return Connection(ports["LOGIN"]).scram(token[-2], base64.b64encode(token[-1]).decode(), extension)
 
     check = report.equal
-    admin, ann, bob, eve = (Connection(ports["LOGIN"]).plain(user) for user in ["admin", "ann", "bob", "eve"])
+    admin, ann, bob, eve = (Connection(ports["LOGIN"]).plain(user, PASSWORD) for user in ["admin", "ann", "bob", "eve"])
     token = create(ann)
     at, mac = token[5], hmac.digest(TOKEN_SECRET.encode(), token[8].encode(), "sha512")
     check("a token is created", token, [0, "User", "ann", "User", "ann", at, at + DAY_MS, at + 7 * DAY_MS, token[8], mac])
@@ -76,7 +77,7 @@ def answers(ports: dict[str, int]) -> None:
 
 def kafkas_tool(node: Node) -> None:
     def tool(words: str) -> str:
-        at = ["--bootstrap-server", node.address("LOGIN"), "--command-config", node.write("tool", login("ann"))]
+        at = ["--bootstrap-server", node.addresses["LOGIN"], "--command-config", node.write("tool", login("ann"))]
         return execute([*JAVA, "org.apache.kafka.tools.DelegationTokenCommand", *at, *words.split()])[1]
 
     text = tool("--create --max-life-time-period -1 --renewer-principal User:bob")
@@ -94,14 +95,14 @@ def kafkas_tool(node: Node) -> None:
 
 def own_command(node: Node) -> None:
     creation, bob = "token create --owner admin --renewer bob --lifetime 5h", login("bob")
-    report.equal("ottla token create without the right", node.command(creation, bob)[0], 4)
-    node.command("acl allow bob --token-owner admin --operation create-tokens")
-    module = node.command(creation, bob)[1].splitlines()[1].removeprefix("sasl.jaas.config=")
+    report.equal("ottla token create without the right", node.ottla(creation, bob)[0], 4)
+    node.ottla("acl allow bob --token-owner admin --operation create-tokens")
+    module = node.ottla(creation, bob)[1].splitlines()[1].removeprefix("sasl.jaas.config=")
     holder = login("", "SCRAM-SHA-512") | {"sasl.jaas.config": module}
-    report.equal("a token has the rights of its owner", [node.command("user list", one)[0] for one in (holder, bob)], [0, 4])
-    [token] = json.loads(node.command("token list -o json", bob)[1])
+    report.equal("a token has the rights of its owner", [node.ottla("user list", one)[0] for one in (holder, bob)], [0, 4])
+    [token] = json.loads(node.ottla("token list -o json", bob)[1])
     name = token["id"]
-    report.equal("ottla token list", node.command("token list", bob)[1].splitlines()[1].split(), [name, "admin", "bob", "5h", "5h", "bob"])
-    report.equal("ottla token renew", node.command(f"token renew {name} --period 4h", bob), (0, f"{name} expires in 4h\n"))
-    report.equal("ottla token expire", node.command(f"token expire {name}", bob), (0, f"{name} removed\n"))
-    report.equal("a removed token is gone", [node.command("user list", holder)[0], node.command(f"token renew {name}", bob)[0]], [4, 5])
+    report.equal("ottla token list", node.ottla("token list", bob)[1].splitlines()[1].split(), [name, "admin", "bob", "5h", "5h", "bob"])
+    report.equal("ottla token renew", node.ottla(f"token renew {name} --period 4h", bob), (0, f"{name} expires in 4h\n"))
+    report.equal("ottla token expire", node.ottla(f"token expire {name}", bob), (0, f"{name} removed\n"))
+    report.equal("a removed token is gone", [node.ottla("user list", holder)[0], node.ottla(f"token renew {name}", bob)[0]], [4, 5])

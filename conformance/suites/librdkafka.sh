@@ -28,11 +28,10 @@ prepare() {
   touch "$dir/ready-$version"
 }
 
-# Some tests call Kafka's scripts. The tools for them come from Maven Central.
+# Some tests call Kafka's scripts.
 tools() {
   mkdir -p "$dir/kafka/bin"
-  mvn -q -B -f "$here/../java/pom.xml" dependency:copy-dependencies -DoutputDirectory="$dir/kafka/libs" \
-    -DincludeScope=runtime
+  ln -sfn "$("$here/../../harness/fetch-kafka" tools)" "$dir/kafka/libs"
   tool topics org.apache.kafka.tools.TopicCommand
   tool acls org.apache.kafka.tools.AclCommand
 }

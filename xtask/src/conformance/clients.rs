@@ -20,9 +20,7 @@ pub(crate) struct ConformanceClient {
 
 const PYTHON: &str = "test -x .venv/bin/python -a .venv/done -nt requirements.txt || \
     { python3 -m venv .venv && .venv/bin/pip install -q -r requirements.txt && touch .venv/done; }";
-const JAVA: &str = "test target/libs -nt pom.xml || \
-    { mvn -q -B dependency:copy-dependencies -DoutputDirectory=target/libs -DincludeScope=runtime && \
-      touch target/libs; }";
+const JAVA: &str = "../../harness/fetch-kafka tools";
 /// For scripts that use the clients of other rows.
 const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs \
     -a -x franz-go/franz-go || { echo 'run the clients kafkajs, kafka-python, franz-go and java first' >&2; false; }";

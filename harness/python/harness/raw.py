@@ -4,6 +4,10 @@ import struct
 import time
 
 
+class Closed(ConnectionError):
+    pass
+
+
 def crc32c(data):
     crc = 0xFFFFFFFF
     for byte in data:
@@ -27,7 +31,7 @@ def read_exactly(sock, size):
     while len(parts) < size:
         part = sock.recv(size - len(parts))
         if not part:
-            raise ConnectionError("the broker closed the connection")
+            raise Closed("the broker closed the connection")
         parts += part
     return bytes(parts)
 

@@ -12,7 +12,8 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from .node import LIMIT_SECONDS, PASSWORD
+from . import raw
+from .node import LIMIT_SECONDS
 
 Layout = Sequence[Any]
 API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 0, -1)
@@ -62,18 +63,20 @@ class Connection:
 
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), LIMIT_SECONDS)
-        self.input = self.socket.makefile("rb")
         self.code, self.message, self.session_ms = 0, "", 0
 
     def exchange(self, key: int, version: int, rest: bytes) -> bytes:
-        self.socket.sendall(struct.pack(">ihhih", 10 + len(rest), key, version, 0, -1) + rest)
-        return self.input.read(int.from_bytes(self.input.read(4)))[4:]
+        """Empty if the node closes the connection."""
+        try:
+            return bytes(raw.call(self.socket, key, version, rest, "wire"))
+        except raw.Closed:
+            return b""
 
     def call(self, key: int, version: int, body: bytes, answer: Layout) -> list[Any]:
         return decode(answer, io.BytesIO(self.exchange(key, version, b"\0" + body)[1:]))
 
     def choose(self, mechanism: str) -> int:
-        return int.from_bytes(self.exchange(17, 1, len(mechanism).to_bytes(2) + mechanism.encode())[:2])
+        return int.from_bytes(self.exchange(17, 1, raw.string(mechanism))[:2])
 
     def authenticate(self, message: str) -> str:
         body = encode("y", [message.encode(errors="surrogateescape")])
@@ -85,8 +88,8 @@ class Connection:
         self.authenticate(message)
         return self
 
-    def plain(self, user: str) -> "Connection":
-        return self.send("PLAIN", f"\0{user}\0{PASSWORD}")
+    def plain(self, user: str, password: str) -> "Connection":
+        return self.send("PLAIN", f"\0{user}\0{password}")
 
     def bearer(self, token: str, acts_for: str = "") -> "Connection":
         return self.send("OAUTHBEARER", f"n,{acts_for},\1auth=Bearer {token}\1\1")
