@@ -21,7 +21,7 @@ from subprocess import TimeoutExpired
 
 import containers
 import installed
-from containers import Failed, Host, run
+from containers import Failed, Host, Skipped, run
 
 
 def main() -> int:
@@ -50,7 +50,7 @@ def main() -> int:
             return report({case.__name__: partial(case, scratch) for case in installed.CASES}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"
         if reason:
-            print(f"{flags.what}: skipped, this machine cannot run the containers: {reason}")
+            print(f"SKIPPED {flags.what}: this machine cannot run the containers: {reason}")
             return 0 if flags.if_possible else 1
         if not flags.image:
             build("image")
@@ -79,21 +79,24 @@ def in_isolation(flags: argparse.Namespace, archive: Path) -> int:
 
 
 def report(checks: dict[str, Callable[[], str | None]], host: Host | None) -> int:
-    passed = 0
+    passed = skipped = 0
     for name, check in checks.items():
         began = time.monotonic()
         try:
             remark = check()
             print(f"ok      {name} ({time.monotonic() - began:.1f} s) {remark or ''}", flush=True)
             passed += 1
+        except Skipped as reason:
+            print(f"SKIPPED {name}: {reason}", flush=True)
+            skipped += 1
         except (Failed, OSError, ValueError, TimeoutExpired) as error:
             print(f"FAILED  {name}: {error}", flush=True)
             for container in host.containers if host else []:
                 print(f"--- {container.name}\n{container.log()[-2000:]}", file=sys.stderr)
         if host:
             host.clear()
-    print(f"{passed} of {len(checks)} passed")
-    return 0 if checks and passed == len(checks) else 1
+    print(f"{passed} of {len(checks)} passed, {skipped} skipped")
+    return 0 if checks and passed + skipped == len(checks) else 1
 
 
 try:

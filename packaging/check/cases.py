@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 from compose import READY, Project
-from containers import Container, Host, Spec, expect, run, until
+from containers import Container, Host, Skipped, Spec, expect, run, until
 from installed import KAFKAJS, PACKAGING
 
 SHAPES = PACKAGING / "compose"
@@ -186,7 +186,7 @@ def the_stop_script_stops_only_what_the_start_script_started(host: Host) -> None
 
 def the_pods_of_the_helm_chart_form_a_cluster(host: Host) -> str | None:
     if not shutil.which("helm"):
-        return "skipped: helm is not installed"
+        raise Skipped("helm is not installed")
     values = 'nodes=4,settings={"log.retention.ms": 86400000, "log.cleanup.policy": ["compact", "delete"]}'
     rendered = run("helm", "template", "k", PACKAGING / "helm/ottla", "--namespace=n", "--set-json", values)
     kinds = {document["kind"]: document for document in yaml.safe_load_all(rendered)}

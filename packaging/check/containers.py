@@ -26,6 +26,10 @@ WAIT_SECONDS = 90
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
+class Skipped(Exception):
+    """This machine lacks a tool that the case needs."""
+
+
 class Failed(Exception):
     """A check has failed."""
 

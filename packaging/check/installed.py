@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from containers import WAIT_SECONDS, expect, run
+from containers import WAIT_SECONDS, Skipped, expect, run
 
 PACKAGING = Path(__file__).resolve().parent.parent
 KAFKAJS = PACKAGING.parent / "conformance/kafkajs"
@@ -116,7 +116,7 @@ def use_in(folder: Path, *command: str) -> None:
 
 def the_helm_chart_is_well_formed(_scratch: Path) -> str:
     if not shutil.which("helm"):
-        return "skipped: helm is not installed"
+        raise Skipped("helm is not installed")
     return run("helm", "lint", "--strict", PACKAGING / "helm/ottla").splitlines()[-1]
 
 

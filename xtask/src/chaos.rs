@@ -103,7 +103,7 @@ fn all(task: &str, options: &ChaosOptions) -> Result<(), String> {
             continue;
         }
         let outcome = disturb(options, &mut cluster, &folder);
-        cluster.nodes.iter_mut().for_each(crate::cluster::node::ClusterNode::kill);
+        cluster.nodes.iter_mut().for_each(|node| node.kill());
         // Unmounting keeps the data: it is in the image files.
         cluster.disks.clear();
         let good = matches!(&outcome, Ok(report) if report.is_expected(options.control));
@@ -246,10 +246,10 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
     match round.act {
         Act::Kill => cluster.node(target).kill(),
         Act::KillTwo => [target, next].into_iter().for_each(|id| cluster.node(id).kill()),
-        Act::KillAll => cluster.nodes.iter_mut().for_each(crate::cluster::node::ClusterNode::kill),
+        Act::KillAll => cluster.nodes.iter_mut().for_each(|node| node.kill()),
         Act::Power => cluster.lose_power(target)?,
         Act::PowerAll => {
-            cluster.nodes.iter_mut().for_each(crate::cluster::node::ClusterNode::kill);
+            cluster.nodes.iter_mut().for_each(|node| node.kill());
             (1..=count).try_for_each(|id| cluster.lose_power(id))?;
         }
         Act::Restart => {
@@ -305,7 +305,7 @@ fn destroy(cluster: &mut TestCluster, report: &mut TortureReport) -> Result<(), 
     // The system writes data at any time by itself. Sync now, so that only newer data can be lost.
     cluster.disks.iter().try_for_each(NodeDisk::sync)?;
     std::thread::sleep(CONTROL_LIFE);
-    cluster.nodes.iter_mut().for_each(crate::cluster::node::ClusterNode::kill);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
     if !cluster.disks.is_empty() {
         report.did("power cut on all nodes");
         (1..=cluster.len()).try_for_each(|id| cluster.lose_power(id))?;

@@ -2,7 +2,6 @@
 
 pub(crate) mod admin;
 pub(crate) mod disks;
-pub(crate) mod kafka;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod replicas;
@@ -198,7 +197,7 @@ impl TestCluster {
 
     /// Fails if a node ended unexpectedly.
     pub(crate) fn check(&mut self) -> Result<(), String> {
-        self.nodes.iter_mut().try_for_each(ClusterNode::check)
+        self.nodes.iter_mut().try_for_each(|node| node.check())
     }
 
     /// State of these topics' partitions, from the first broker that answers.
@@ -323,7 +322,7 @@ impl TestCluster {
     /// Stops all nodes at the same time. Returns an error for each Ottla node that had to be killed. Kafka's nodes are
     /// excused: the last ones wait for a quorum that has already stopped.
     pub(crate) fn stop(&mut self) -> Vec<String> {
-        self.nodes.iter_mut().for_each(ClusterNode::ask_to_stop);
+        self.nodes.iter_mut().for_each(|node| node.ask_to_stop());
         let mut wrong = Vec::new();
         for node in &mut self.nodes {
             let ended = node.await_end();

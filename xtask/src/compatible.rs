@@ -1,27 +1,101 @@
 //! `cargo xtask compatible`: checks that programs written for a release still compile with the current crates.
 
-use std::process::Command;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
-use crate::source;
+use serde_json::Value;
 
-/// The released commit whose public API is kept.
-const RELEASE: &str = "cfbf547";
-/// The client crate, and two crates whose types appear in its API.
-const CRATES: [&str; 3] = ["ottla-client", "ottla-env", "ottla-protocol"];
+use crate::differential::take;
+use crate::{released, source};
+
+const USAGE: &str = "usage: cargo xtask compatible [--short] [--release COMMIT]
+
+Compiles the example programs of each release with today's crates, then compares the whole public API.
+  --short   only the programs";
+/// The released commits whose public API is kept.
+const RELEASES: [&str; 3] = ["cfbf547", "02c45b33", "ba44de7c"];
+/// The crates for users, and two crates whose types appear in their API.
+const CRATES: [&str; 4] = ["ottla-client", "ottla-testing", "ottla-env", "ottla-protocol"];
+/// Other libraries that the programs use.
+const LIBRARIES: [&str; 4] = ["bytes", "parking_lot", "serde_json", "tokio"];
+/// Folders with programs that use only the public API, and how each is compiled.
+const PROGRAMS: [(&str, &str); 3] = [
+    ("shell/ottla-client/examples", "--crate-type=bin"),
+    ("conformance/loads/src/bin", "--crate-type=bin"),
+    ("shell/ottla-testing/tests", "--test"),
+];
 /// A version that works with the current toolchain.
 const CHECKER: &str = "cargo-semver-checks@0.51.0";
 
-/// Compares the public API of each crate with that of the release. Additions are allowed.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let release = match args {
-        [] => RELEASE,
-        [flag, release] if flag == "--release" => release.as_str(),
-        _ => return Err("usage: cargo xtask compatible [--release COMMIT]".to_string()),
+    let mut args = args.to_vec();
+    let given = take(&mut args, "--release");
+    if args.iter().any(|word| word != "--short") {
+        return Err(USAGE.to_string());
+    }
+    let libraries = libraries()?;
+    for release in given.as_deref().map_or(RELEASES.to_vec(), |one| vec![one]) {
+        let files = harness::target().join("released").join(release).join("source");
+        released::unpack(release, &files)?;
+        compile_programs(release, &files, &libraries)?;
+        if args.is_empty() {
+            compare(release, &files)?;
+        }
+    }
+    Ok(())
+}
+
+/// Flags of `rustc` for today's libraries. They come from the build of the tests, so that nothing is built twice.
+fn libraries() -> Result<Vec<String>, String> {
+    let mut build = Command::new("cargo");
+    build.args(["build", "--quiet", "--locked", "--workspace", "--all-targets"]);
+    build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    let built = build.current_dir(source::root()).output().map_err(|e| format!("cargo: {e}"))?;
+    if !built.status.success() {
+        return Err("the workspace does not build".to_string());
+    }
+    let text = String::from_utf8_lossy(&built.stdout);
+    let messages: Vec<Value> = text.lines().flat_map(serde_json::from_str).collect();
+    let flag = |name: &&str| {
+        let name = name.replace('-', "_");
+        let of_crate = messages.iter().filter(|message| message["target"]["name"] == name);
+        let mut files = of_crate.filter_map(|message| message["filenames"][0].as_str());
+        let file = files.find(|file| file.ends_with(".rlib"));
+        Ok(format!("--extern={name}={}", file.ok_or(format!("cargo did not build {name}"))?))
     };
+    CRATES.iter().chain(&LIBRARIES).map(flag).collect()
+}
+
+fn compile_programs(release: &str, files: &Path, libraries: &[String]) -> Result<(), String> {
+    let mut count = 0;
+    for (folder, kind) in PROGRAMS {
+        // Not every release has every folder.
+        for program in std::fs::read_dir(files.join(folder)).into_iter().flatten().flatten() {
+            let mut rustc = Command::new("rustc");
+            rustc.args(["--edition=2024", "--emit=metadata", "--cap-lints=allow", kind]);
+            rustc.arg(format!("-Ldependency={}/debug/deps", harness::target().display()));
+            rustc.args(libraries).arg("--out-dir").arg(files).arg(program.path());
+            if !rustc.status().map_err(|error| format!("rustc: {error}"))?.success() {
+                return Err(format!(
+                    "{} of {release} does not compile",
+                    program.file_name().display()
+                ));
+            }
+            count += 1;
+        }
+    }
+    println!("{release}: {count} programs compile");
+    if count == 0 { Err(format!("{release} has no programs")) } else { Ok(()) }
+}
+
+/// Compares the public API of each crate with that of the release. Additions are allowed.
+fn compare(release: &str, files: &Path) -> Result<(), String> {
     install()?;
     let mut check = Command::new("cargo");
     check.args(["semver-checks", "--baseline-rev", release, "--release-type", "minor"]);
-    check.args(CRATES.iter().flat_map(|name| ["--package", name]));
+    let exists =
+        |name: &&&str| ["pure", "shell"].iter().any(|wing| files.join(wing).join(name).is_dir());
+    check.args(CRATES.iter().filter(exists).flat_map(|name| ["--package", name]));
     match check.current_dir(source::root()).status() {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err(format!(

@@ -4,12 +4,13 @@
 mod clients;
 mod several;
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use clients::{CHURN, CLIENTS, ConformanceClient};
+use harness::SingleNode;
 
-use crate::broker::StartedBroker;
 use crate::source;
 
 const USAGE: &str = "usage: cargo xtask conformance [CLIENT...] [OPTIONS]
@@ -63,10 +64,11 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     };
     let rows = match &options.against {
         None if options.nodes > 1 || options.restarting => several::run(&options, clients)?,
-        Some(address) => clients(&ConformanceTarget::of(&StartedBroker::running(address))),
+        Some(address) => clients(&ConformanceTarget::of(address, Path::new(""))),
         None => {
-            let broker = StartedBroker::start(options.binary.as_deref(), &[])?;
-            clients(&ConformanceTarget::of(&broker))
+            let node =
+                SingleNode::temporary(&harness::ottla_binary(options.binary.as_ref())?, &[])?;
+            clients(&ConformanceTarget::of(&node.address, &node.data))
         }
     };
     println!("\n{:<16} {:>6} {:>6}  failures", "client", "passed", "failed");
@@ -98,10 +100,10 @@ pub(crate) fn install(name: &str) -> Result<(), String> {
 }
 
 impl ConformanceTarget {
-    fn of(broker: &StartedBroker) -> ConformanceTarget {
+    fn of(address: &str, data: &Path) -> ConformanceTarget {
         ConformanceTarget {
-            bootstrap: broker.address.clone(),
-            data: broker.data.clone(),
+            bootstrap: address.to_string(),
+            data: data.to_path_buf(),
             nodes: 1,
             restarting: false,
         }
@@ -193,7 +195,7 @@ fn run_client(
         row.failed.push(message);
         return row;
     }
-    let built = || source::root().join("target/release/ottla");
+    let built = || harness::target().join("release/ottla");
     let binary = std::path::absolute(binary.as_ref().map_or_else(built, std::path::PathBuf::from));
     let output = Command::new("timeout")
         .args([if *long { "3600" } else { "600" }, "bash", "-c", client.run])

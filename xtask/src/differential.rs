@@ -7,12 +7,12 @@ use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::kafka;
+use harness::kafka;
+
 use crate::cluster::network::TestNetwork;
 use crate::cluster::node::Software;
 use crate::cluster::{NodeSeat, TestCluster};
 use crate::source;
-use crate::torture::node;
 
 /// Limit for a cluster to recover, also one of Kafka.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
@@ -33,12 +33,12 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 }
 
 fn play(args: &[String]) -> Result<(), String> {
-    let status = std::process::Command::new("cargo")
-        .args(["run", "--quiet", "--locked", "--package", "differential", "--"])
+    let program = harness::debug_program("differential", "differential")?;
+    let status = std::process::Command::new(program)
         .args(args)
         .current_dir(source::root())
         .status()
-        .map_err(|error| format!("cargo: {error}"))?;
+        .map_err(|error| format!("differential: {error}"))?;
     if status.success() {
         Ok(())
     } else {
@@ -56,11 +56,7 @@ pub(crate) fn take(args: &mut Vec<String>, name: &str) -> Option<String> {
 
 fn several(brokers: u16, mut args: Vec<String>) -> Result<(), String> {
     let version = take(&mut args, "--kafka");
-    let binary = match take(&mut args, "--binary") {
-        Some(path) => PathBuf::from(path),
-        None => node::build()?,
-    };
-    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
+    let binary = harness::ottla_binary(take(&mut args, "--binary"))?;
     let ottla = start("ottla", &Software::Ottla { binary }, brokers)?;
     let kafka = match version {
         Some(version) => {

@@ -13,8 +13,6 @@ use std::time::{Duration, Instant};
 use inject::{CallFault, CallKind, InjectedError};
 use life::{FaultRound, FaultWorld, LifeOutcome, NodeLife};
 
-use crate::torture::node;
-
 const USAGE: &str = "usage: cargo xtask faults [OPTIONS]
 
   --life L          first: start with an empty directory, then kill; second: start with the directory of a killed
@@ -72,17 +70,15 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         if !options.if_possible {
             return Err(text);
         }
-        println!("faults: skipped, {text}");
+        println!("SKIPPED faults: {text}");
         return Ok(());
     }
-    let binary = options.binary.clone().map_or_else(node::build, Ok)?;
-    let binary = std::path::absolute(binary).map_err(|error| error.to_string())?;
-    node::cargo(&["build", "--quiet", "--locked", "-p", "ottla-client", "--example", "faults"])?;
+    let binary = harness::ottla_binary(options.binary.as_ref())?;
+    let client = harness::debug_program("loads", "faults-load")?;
     let folder = std::env::temp_dir().join(format!("ottla-faults-{}", std::process::id()));
     std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
     // Watched calls report canonical paths.
     let folder = folder.canonicalize().map_err(|error| error.to_string())?;
-    let client = node::target().join("debug/examples/faults");
     let settings = options.settings.clone();
     let world = FaultWorld { binary, client, settings, folder: folder.clone() };
     let outcome = campaign(&options, &world);

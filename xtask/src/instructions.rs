@@ -35,7 +35,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let mut wanted: Vec<String> = args.iter().filter(is_path).cloned().collect();
     if Command::new("valgrind").arg("--version").output().is_err() {
         if if_possible {
-            println!("instructions: skipped, valgrind is not installed");
+            println!("SKIPPED instructions: valgrind is not installed");
             return Ok(());
         }
         return Err(format!("valgrind is not installed: apt-get install valgrind\n{USAGE}"));
@@ -71,28 +71,10 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 }
 
 fn build() -> Result<PathBuf, String> {
-    let status = Command::new("cargo")
-        // With the features of the binary, so that both use one build of the libraries.
-        .args([
-            "build",
-            "--release",
-            "--locked",
-            "-p",
-            "hot-paths",
-            "-p",
-            "ottla",
-            "--bin",
-            "hot-paths",
-        ])
-        .current_dir(source::root())
-        .status()
-        .map_err(|error| format!("cargo: {error}"))?;
-    if !status.success() {
-        return Err("the hot paths do not build".to_string());
-    }
-    let target = std::env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| source::root().join("target"), PathBuf::from);
-    Ok(target.join("release/hot-paths"))
+    // With the features of the binary, so that both use one build of the libraries.
+    let packages = ["-p", "hot-paths", "-p", "ottla", "--bin", "hot-paths"];
+    harness::cargo(&[&["build", "--release", "--locked"], &packages[..]].concat())?;
+    Ok(harness::target().join("release/hot-paths"))
 }
 
 /// Instructions of a whole run.

@@ -1,7 +1,6 @@
 //! Tasks of this repository, each a command of `cargo xtask`.
 
 mod bench;
-mod broker;
 mod chaos;
 mod cluster;
 mod codegen;
@@ -29,10 +28,10 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   codegen [--check]       write (or check) the generated protocol code
   oracle [--values N] [--seed N] [--write-vectors]
                           compare our messages with those of Apache Kafka's own serializers
-  compatible [--release COMMIT]
-                          compare the public API of the client crate with that of a release
+  compatible [--short] [--release COMMIT]
+                          check that programs written for the releases still compile
   released COMMIT         build the binary of a release, and print its path
-  verify [--quick]        run the checks of CI: fmt, clippy, deny, tidy, tests; changes no file
+  verify [--quick]        run fmt, clippy, deny, tidy, tests; changes no file
   fix                     format, apply clippy's suggestions, regenerate code
   conformance [CLIENT...] [--against HOST:PORT] [--binary PATH]
                           run real clients against the real binary (or another broker)

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::kafka;
+
 use crate::cluster::network::TestNetwork;
 use crate::cluster::node::Software;
-use crate::cluster::{CLUSTER_ID, NodeSeat, TestCluster, kafka};
+use crate::cluster::{CLUSTER_ID, NodeSeat, TestCluster};
 use crate::differential::take;
 use crate::source;
-use crate::torture::node;
 
 const USAGE: &str = "usage: cargo xtask migration [--nodes 1|3] [--steps N] [--kafka VERSION] [--first kafka|ottla] \
 [--binary PATH] [--save DIR]
@@ -73,8 +74,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if !args.is_empty() || !["kafka", "ottla"].contains(&first.as_str()) {
         return Err(USAGE.to_string());
     }
-    let binary = binary.map_or_else(node::build, |path| Ok(path.into()))?;
-    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
+    let binary = harness::ottla_binary(binary)?;
     let folder = std::env::temp_dir().join(format!("ottla-migration-{}", std::process::id()));
     let seat = NodeSeat::new(Software::Ottla { binary: binary.clone() }, true, true);
     let seats = vec![NodeSeat { has_two_directories: true, ..seat }; usize::from(nodes)];
@@ -96,7 +96,7 @@ impl Migration {
     fn play(mut self, folder: &Path, steps: &[(u16, NodeEnding)]) -> Result<(), String> {
         for node in self.cluster.nodes.iter_mut().filter(|_| self.is_adopted) {
             // With Kafka's default features, as users have them.
-            kafka::format_with(&self.libs, folder, &node.properties(), &["-t", CLUSTER_ID])?;
+            kafka::format_with(&self.libs, &node.properties(), &["-t", CLUSTER_ID])?;
             node.software = Software::Kafka { libs: self.libs.clone() };
         }
         self.cluster.start()?;
@@ -104,7 +104,7 @@ impl Migration {
         println!("before: {}", client.round()?);
         for (id, ending) in steps.iter().copied() {
             let (from, to) = if self.cluster.node(id).is_ottla() {
-                self.hand_to_kafka(id, ending, folder)?;
+                self.hand_to_kafka(id, ending)?;
                 ("Ottla", "Kafka")
             } else {
                 self.hand_to_ottla(id, ending)?;
@@ -137,10 +137,10 @@ impl Migration {
         Ok(())
     }
 
-    fn hand_to_kafka(&mut self, id: u16, ending: NodeEnding, folder: &Path) -> Result<(), String> {
+    fn hand_to_kafka(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
         self.end(id, ending)?;
         if ending == NodeEnding::Killed || !self.is_adopted {
-            let server = kafka::server(&self.libs, folder, &self.cluster.node(id).properties())?;
+            let server = kafka::server(&self.libs, &self.cluster.node(id).properties());
             let ended =
                 output(Command::new("timeout").args(["-s", "KILL", "120", "java"]).args(server))?;
             expect("Kafka's start without an export", &ended, false, "run-ottla-storage-export")?;

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use harness::target;
+
 use crate::source;
-use crate::torture::node::target;
 
 /// `cargo xtask released`: builds a release ahead of the tasks that need it.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
@@ -31,6 +32,7 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
         .args(["build", "--quiet", "--locked", "-p", "ottla"])
         // The build takes far longer than the runs.
         .args(["--config", "profile.dev.package.\"*\".opt-level=0"])
+        .args(["--config", "profile.dev.debug=false", "--config", "build.incremental=false"])
         .env("CARGO_TARGET_DIR", home.join("target"))
         .current_dir(&source)
         .status()
@@ -42,7 +44,7 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
 }
 
 /// Extracts the files of a commit, without its history.
-fn unpack(commit: &str, into: &Path) -> Result<(), String> {
+pub(crate) fn unpack(commit: &str, into: &Path) -> Result<(), String> {
     std::fs::create_dir_all(into).map_err(|error| format!("{}: {error}", into.display()))?;
     let mut archive = Command::new("git")
         .args(["archive", "--format=tar", commit])

@@ -7,8 +7,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use crate::source;
-
 pub(crate) const USAGE: &str = "usage: cargo xtask sim [OPTIONS]
 
   --seconds S       total time for all scenarios (60)
@@ -111,17 +109,8 @@ fn parse(args: &[String]) -> Result<SimOptions, String> {
 }
 
 fn build() -> Result<PathBuf, String> {
-    let status = Command::new("cargo")
-        .args(["build", "--release", "--locked", "--package", "ottla-sim"])
-        .current_dir(source::root())
-        .status()
-        .map_err(|error| format!("cargo: {error}"))?;
-    if !status.success() {
-        return Err("ottla-sim does not build".to_owned());
-    }
-    let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    let target = target.unwrap_or_else(|| source::root().join("target"));
-    Ok(target.join("release/ottla-sim"))
+    harness::cargo(&["build", "--release", "--locked", "--package", "ottla-sim"])?;
+    Ok(harness::target().join("release/ottla-sim"))
 }
 
 /// Runs one scenario until its time is up.

@@ -1,13 +1,8 @@
 //! The repository's files, as git lists them.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Root directory of the repository.
-pub(crate) fn root() -> PathBuf {
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.parent().unwrap_or(manifest).to_path_buf()
-}
+pub(crate) use harness::root;
 
 /// One text file of the repository.
 pub(crate) struct Source {

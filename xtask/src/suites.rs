@@ -12,7 +12,6 @@ use allow::AllowedFailure;
 use script::SuiteScript;
 use verdict::SuiteVerdict;
 
-use crate::broker::StartedBroker;
 use crate::source;
 
 /// Settings of the broker, unless `NAME.settings` overrides them. The suites expect node 0 and four partitions in
@@ -74,14 +73,15 @@ fn run_suite(name: &str, options: &SuiteOptions) -> Result<SuiteVerdict, String>
         Some(_) => allowed.into_iter().filter(AllowedFailure::holds_for_kafka).collect(),
         None => allowed,
     };
-    let broker = match &options.against {
-        Some(address) => StartedBroker::running(address),
-        None => StartedBroker::start(
-            options.binary.as_deref(),
-            &settings(&read("settings").unwrap_or_default()),
-        )?,
+    let results = match &options.against {
+        Some(address) => script.run(address, &chosen)?,
+        None => {
+            let binary = harness::ottla_binary(options.binary.as_ref())?;
+            let own = read("settings").unwrap_or_default();
+            let node = harness::SingleNode::temporary(&binary, &settings(&own))?;
+            script.run(&node.address, &chosen)?
+        }
     };
-    let results = script.run(&broker.address, &chosen)?;
     Ok(verdict::judge(name, &results, &allowed, chosen.is_empty()))
 }
 

@@ -4,6 +4,7 @@ mod docs;
 mod floors;
 mod names;
 mod order;
+mod plants;
 mod sizes;
 mod words;
 
@@ -18,6 +19,7 @@ pub(crate) fn run() -> Result<(), String> {
     faults.extend(found);
     faults.extend(names::check(&rust));
     faults.extend(words::check(&rust));
+    faults.extend(plants::check(&rust)?);
     faults.extend(docs::check()?);
     if let Err(message) = codegen::run(true) {
         faults.push(message);

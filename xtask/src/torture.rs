@@ -4,19 +4,24 @@
 
 pub(crate) mod damage;
 pub(crate) mod drivers;
-pub(crate) mod node;
 mod plan;
 pub(crate) mod report;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use drivers::{DriverLoad, Drivers};
-use node::TortureNode;
+use harness::SingleNode;
 use plan::{TortureRound, TortureRounds};
 use report::TortureReport;
 
 use crate::source;
+
+/// The broker often runs for a shorter time than a new group's usual delay and the usual session timeouts, so that dead
+/// members would never be detected.
+const SETTINGS: [&str; 2] =
+    ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];
 
 pub(crate) const USAGE: &str = "usage: cargo xtask torture [OPTIONS]
 
@@ -56,10 +61,7 @@ pub(crate) struct TortureOptions {
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let options = parse(args)?;
     drivers::install(&options.clients)?;
-    let binary = match &options.binary {
-        Some(path) => path.clone(),
-        None => node::build()?,
-    };
+    let binary = harness::ottla_binary(options.binary.as_ref())?;
     let name = format!("ottla-torture-{}-{}", options.seed, std::process::id());
     let folder = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
@@ -88,12 +90,13 @@ fn torture(
     folder: &Path,
 ) -> Result<TortureReport, String> {
     let start = Instant::now();
-    let mut node = TortureNode::new(binary, folder, &options.settings)?;
+    let settings = [&SETTINGS.map(str::to_string)[..], &options.settings].concat();
+    let mut node = SingleNode::new(binary, folder, harness::free_port()?, &settings);
     let mut plan = TortureRounds::new(options.seed);
     let mut report = TortureReport::new(options.seed);
     report.served(node.start()?);
     for (topic, partitions) in TOPICS.into_iter().chain([drivers::LEDGER]) {
-        node.create_topic(topic, partitions)?;
+        create_topic(&node, topic, partitions)?;
     }
     let load = DriverLoad {
         clients: options.clients.clone(),
@@ -103,7 +106,7 @@ fn torture(
         bootstrap: node.address.clone(),
     };
     let mut drivers = Drivers::start(&load, folder)?;
-    drivers.await_acks(0, PROGRESS_LIMIT, || node.check())?;
+    drivers.await_acks(0, PROGRESS_LIMIT, || node.process.check())?;
     for number in 1..=options.rounds {
         if options.limit.is_some_and(|limit| start.elapsed() >= limit) {
             break;
@@ -115,7 +118,7 @@ fn torture(
         report.round(number, options.rounds, &description(&round, started), drivers.counts());
     }
     let acks = drivers.counts().acks;
-    if let Err(silent) = drivers.await_acks(acks, PROGRESS_LIMIT, || node.check()) {
+    if let Err(silent) = drivers.await_acks(acks, PROGRESS_LIMIT, || node.process.check()) {
         report.wrong(silent);
     }
     for silent in drivers.await_reads(PROGRESS_LIMIT) {
@@ -125,11 +128,11 @@ fn torture(
     for late in drivers.stop()? {
         report.wrong(late);
     }
-    node.check()?;
+    node.process.check()?;
     println!("reading everything back");
     drivers::read_back(&load, folder)?;
-    report.figures.push(("on disk, MB", (node.bytes_on_disk() / 1_000_000).to_string()));
-    node.stop();
+    report.figures.push(("on disk, MB", (bytes_on_disk(&node.data) / 1_000_000).to_string()));
+    node.process.stop()?;
     println!("judging");
     report.judge(folder, start.elapsed())?;
     Ok(report)
@@ -137,15 +140,15 @@ fn torture(
 
 /// Lets the broker run, kills it, perhaps kills it again during its start, and starts it.
 fn one_round(
-    node: &mut TortureNode,
+    node: &mut SingleNode,
     round: &TortureRound,
     control: bool,
     report: &mut TortureReport,
 ) -> Result<Duration, String> {
     // The control must run long enough for more records than it destroys.
     std::thread::sleep(if control { CONTROL_LIFE } else { round.alive });
-    node.check()?;
-    node.kill();
+    node.process.check()?;
+    node.process.kill();
     report.did("killed under load");
     if control {
         let cut = damage::cut_last_groups(&node.data)?;
@@ -155,20 +158,41 @@ fn one_round(
     if let Some(after) = round.during_start {
         node.spawn()?;
         std::thread::sleep(after);
-        node.kill();
+        node.process.kill();
         report.did("killed while starting");
     }
     let mut started = node.start()?;
     report.served(started);
     if let Some(after) = round.once_more {
         std::thread::sleep(after);
-        node.check()?;
-        node.kill();
+        node.process.check()?;
+        node.process.kill();
         report.did("killed soon after a start");
         started = node.start()?;
         report.served(started);
     }
     Ok(started)
+}
+
+/// Creates a topic whose segments roll often and that never deletes anything.
+fn create_topic(node: &SingleNode, name: &str, partitions: u32) -> Result<(), String> {
+    let output = Command::new(&node.binary)
+        .args(["topic", "create", name, "--bootstrap", &node.address])
+        .args(["--partitions", &partitions.to_string()])
+        .args(["--config", "segment.bytes=1048576", "--config", "retention.ms=-1"])
+        .args(["--config", "retention.bytes=-1"])
+        .output()
+        .map_err(|error| error.to_string())?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(format!("topic {name}: {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+fn bytes_on_disk(data: &Path) -> u64 {
+    let output = Command::new("du").arg("-sb").arg(data).output();
+    let text = output.map(|o| String::from_utf8_lossy(&o.stdout).into_owned());
+    text.ok().and_then(|t| t.split('\t').next()?.parse().ok()).unwrap_or(0)
 }
 
 /// Describes a round.

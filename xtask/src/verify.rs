@@ -15,7 +15,7 @@ pub(crate) fn verify(quick: bool) -> Result<(), String> {
     {
         cargo(&["deny", "check", "bans", "licenses", "sources"])?;
     } else {
-        println!("deny: skipped, cargo-deny is not installed");
+        println!("SKIPPED deny: cargo-deny is not installed");
     }
     if quick { Ok(()) } else { cargo(&["test", "--workspace", "--locked"]) }
 }
@@ -47,13 +47,7 @@ fn check_unplanted() -> Result<(), String> {
 fn cargo(args: &[&str]) -> Result<(), String> {
     println!("$ cargo {}", args.join(" "));
     let start = Instant::now();
-    let status = Command::new("cargo").args(args).current_dir(source::root()).status();
-    match status {
-        Ok(status) if status.success() => {
-            println!("  {:.1} s", start.elapsed().as_secs_f64());
-            Ok(())
-        }
-        Ok(status) => Err(format!("cargo {} failed: {status}", args.join(" "))),
-        Err(error) => Err(format!("cargo {}: {error}", args.join(" "))),
-    }
+    harness::cargo(args)?;
+    println!("  {:.1} s", start.elapsed().as_secs_f64());
+    Ok(())
 }

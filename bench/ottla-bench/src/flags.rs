@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use harness::SingleNode;
 use ottla_protocol::records::Compression;
 
 use crate::batches::Shape;
-use crate::broker::MeasuredBroker;
 use crate::fault::{BenchError, BenchResult};
 
 /// The broker to measure.
@@ -33,15 +33,33 @@ pub(crate) struct TargetFlags {
     port: u16,
 }
 
+pub(crate) struct MeasuredBroker {
+    pub(crate) address: String,
+    /// `None` if only the address of the broker is known.
+    pub(crate) pid: Option<u32>,
+    /// Dropping it stops a broker that was started here.
+    _node: Option<SingleNode>,
+}
+
 impl TargetFlags {
     pub(crate) fn open(&self) -> BenchResult<MeasuredBroker> {
-        match &self.binary {
-            None => Ok(MeasuredBroker::running(&self.bootstrap, self.pid)),
-            Some(binary) => {
-                let data = self.data.as_deref();
-                MeasuredBroker::ottla_on_empty_folder(binary, data, self.port, &self.settings)
-            }
-        }
+        let Some(binary) = &self.binary else {
+            return Ok(MeasuredBroker {
+                address: self.bootstrap.clone(),
+                pid: self.pid,
+                _node: None,
+            });
+        };
+        let port = if self.port == 0 { harness::free_port() } else { Ok(self.port) };
+        let base = self.data.clone().unwrap_or_else(std::env::temp_dir);
+        let node =
+            port.and_then(|port| SingleNode::temporary_in(binary, &base, port, &self.settings));
+        let node = node.map_err(BenchError::new)?;
+        Ok(MeasuredBroker {
+            address: node.address.clone(),
+            pid: node.process.pid(),
+            _node: Some(node),
+        })
     }
 }
 

@@ -2,7 +2,6 @@
 //! directly.
 
 mod batches;
-mod broker;
 mod fault;
 mod fetch;
 mod flags;

@@ -10,7 +10,6 @@ mod play;
 mod allowed;
 mod compare;
 mod recorded;
-mod node;
 mod crowd;
 mod options;
 mod report;
@@ -21,11 +20,19 @@ use std::time::Instant;
 
 use allowed::AllowedDifferences;
 use crowd::Played;
+use harness::{SingleNode, ottla_binary};
 use options::DifferentialOptions;
 use recorded::Recorded;
 use report::{DifferentialReport, ScriptResult};
 use script::RequestScript;
 use venue::Venue;
+
+/// Settings that Kafka had for the recording.
+const SETTINGS: [&str; 3] = [
+    "group.initial.rebalance.delay.ms=0",
+    "offsets.topic.num.partitions=5",
+    "log.cleaner.backoff.ms=1000",
+];
 
 fn main() -> ExitCode {
     match options::parse(std::env::args().skip(1)).and_then(|options| run(&options)) {
@@ -41,7 +48,6 @@ fn main() -> ExitCode {
 /// Returns whether all differences are allowed.
 fn run(options: &DifferentialOptions) -> Result<bool, String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = folder.join("../..");
     let allowed = AllowedDifferences::load(&folder.join("allowed.toml"), options.is_cluster())?;
     let place = |name: &str| match options.is_cluster() {
         true => folder.join(name).join("cluster"),
@@ -60,7 +66,7 @@ fn run(options: &DifferentialOptions) -> Result<bool, String> {
     let start = Instant::now();
     let records = place("recorded");
     let mut recorded = recorded::load(&records)?;
-    let (kafka, ottla) = play_both(options, &root, &chosen)?;
+    let (kafka, ottla) = play_both(options, &chosen)?;
     let mut rows = Vec::new();
     for script in &chosen {
         let asked = kafka.as_ref().and_then(|played| played.get(&script.name).cloned());
@@ -82,12 +88,11 @@ fn run(options: &DifferentialOptions) -> Result<bool, String> {
 /// Plays the scripts against Ottla, and against Kafka if an address is given.
 fn play_both(
     options: &DifferentialOptions,
-    root: &Path,
     chosen: &[&RequestScript],
 ) -> Result<(Option<Played>, Played), String> {
     let node = match &options.ottla {
         Some(_) => None,
-        None => Some(node::ScriptNode::start(root, options.binary.as_deref())?),
+        None => Some(SingleNode::temporary(&ottla_binary(options.binary.as_ref())?, &SETTINGS)?),
     };
     let own = options.ottla.clone().or(node.as_ref().map(|node| node.address.clone()));
     let own = Venue::new(&own.unwrap_or_default(), options.control.as_deref());

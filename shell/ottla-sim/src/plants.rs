@@ -300,9 +300,9 @@ pub fn hunt(hunt: &Hunt) -> bool {
     all_found && wrong.is_empty()
 }
 
-/// Bugs with a dash instead of a seed are too rare for the short form.
+/// Bugs with `long` instead of a seed are too rare for the short form.
 fn is_for_the_long_form(plant: Plant) -> bool {
-    KNOWN.lines().filter_map(|line| line.split_once('\t')).any(|row| row == (plant.name(), "-"))
+    KNOWN.lines().filter_map(|line| line.split_once('\t')).any(|row| row == (plant.name(), "long"))
 }
 
 fn range(hunt: &Hunt, plant: Plant) -> (u64, u64) {

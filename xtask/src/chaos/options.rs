@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use super::plan::Act;
 use crate::cluster::NodeSeat;
-use crate::cluster::kafka;
+use harness::kafka;
+
 use crate::cluster::node::Software;
 use crate::released;
-use crate::torture::{drivers, node};
+use crate::torture::drivers;
 
 pub(crate) const CHAOS: &str = "usage: cargo xtask chaos [OPTIONS]
 
@@ -195,13 +196,8 @@ impl ChaosOptions {
     pub(crate) fn install(&mut self) -> Result<(), String> {
         drivers::install(&self.clients)?;
         let needs_ottla = self.layouts.iter().any(|layout| layout.contains("ottla"));
-        if needs_ottla && self.binary.is_none() {
-            self.binary = Some(node::build()?);
-        }
-        if let Some(binary) = &self.binary {
-            let found = binary.canonicalize();
-            let found = found.map_err(|error| format!("{}: {error}", binary.display()))?;
-            self.binary = Some(found);
+        if needs_ottla || self.binary.is_some() {
+            self.binary = Some(harness::ottla_binary(self.binary.as_ref())?);
         }
         if let Some(released) = &self.upgrade_from {
             self.upgrade_from = Some(released::binary(&released.display().to_string())?);

@@ -1,15 +1,12 @@
 //! Runs the clients against a cluster, optionally while its nodes are restarted one after the other.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{ClientResult, ConformanceOptions, ConformanceTarget};
-use crate::cluster::kafka;
 use crate::cluster::network::TestNetwork;
 use crate::cluster::node::Software;
 use crate::cluster::{NodeSeat, TestCluster};
-use crate::torture::node;
 
 /// Default time between restarts.
 pub(super) const EVERY: Duration = Duration::from_secs(10);
@@ -64,14 +61,9 @@ pub(super) fn run(
 
 fn software(options: &ConformanceOptions) -> Result<Software, String> {
     if let Some(version) = &options.kafka {
-        return Ok(Software::Kafka { libs: kafka::jars(version)? });
+        return Ok(Software::Kafka { libs: harness::kafka::jars(version)? });
     }
-    let binary = match &options.binary {
-        Some(path) => PathBuf::from(path),
-        None => node::build()?,
-    };
-    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
-    Ok(Software::Ottla { binary })
+    Ok(Software::Ottla { binary: harness::ottla_binary(options.binary.as_ref())? })
 }
 
 /// Restarts one node after the other until `over` is set. Returns the number of restarts.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::NodeProcess;
 use ottla_judge::{History, judge};
 
 use super::inject::{CallFault, CallWatch, SeenCalls};
@@ -70,8 +71,7 @@ pub(super) struct FaultRound {
 }
 
 struct FaultedNode {
-    child: Child,
-    log: PathBuf,
+    process: NodeProcess,
     watch: Option<CallWatch>,
 }
 
@@ -93,13 +93,14 @@ impl FaultWorld {
         let mut broken = Vec::new();
         let mut node = self.start(&place, "failed", Some(fault))?;
         let outcome = self.live(&place, life, &mut node, &mut broken)?;
-        let _ = node.child.kill();
-        let _ = node.child.wait();
+        node.process.kill();
         let seen = node.watch.take().map(CallWatch::end).unwrap_or_default();
-        if !matches!(outcome, LifeOutcome::Served) && !names(&node.log, seen.failed.as_deref()) {
+        if !matches!(outcome, LifeOutcome::Served)
+            && !names(&node.process.log, seen.failed.as_deref())
+        {
             broken.push(format!(
                 "the log does not name the file whose call failed: {}",
-                first_error(&node.log)
+                first_error(&node.process.log)
             ));
         }
         self.look_back(&place, &mut broken)?;
@@ -115,12 +116,11 @@ impl FaultWorld {
         std::fs::create_dir_all(place.join("data")).map_err(|error| error.to_string())?;
         let (mut node, mut broken) = (self.start(&place, "first", None)?, Vec::new());
         let outcome = self.live(&place, NodeLife::First, &mut node, &mut broken)?;
-        let _ = node.child.kill();
-        let _ = node.child.wait();
+        node.process.kill();
         if outcome != LifeOutcome::Served || !broken.is_empty() {
             return Err(format!(
                 "a life without an injected error fails: {broken:?} {}",
-                first_error(&node.log)
+                first_error(&node.process.log)
             ));
         }
         Ok(place)
@@ -133,28 +133,26 @@ impl FaultWorld {
         name: &str,
         fault: Option<Option<CallFault>>,
     ) -> Result<FaultedNode, String> {
-        let (data, log) = (place.join("data"), place.join(format!("{name}.log")));
-        let out = File::create(&log).map_err(|error| error.to_string())?;
-        let mut command = Command::new(&self.binary);
-        command.args(["server", "--listen", "127.0.0.1:0", "--data"]).arg(&data);
         // Delete nothing while the records are read back.
         let retention_ms = if name == LOOK_BACK { 3_600_000 } else { 200 };
-        command.args(["--set", &format!("log.retention.check.interval.ms={retention_ms}")]);
-        command.args(["--set", "offsets.topic.num.partitions=1"]);
-        for setting in &self.settings {
-            command.args(["--set", setting]);
-        }
-        let errors = out.try_clone().map_err(|error| error.to_string())?;
-        command.stdin(Stdio::null()).stdout(out).stderr(errors);
+        let mut settings = vec![
+            format!("log.retention.check.interval.ms={retention_ms}"),
+            "offsets.topic.num.partitions=1".to_owned(),
+        ];
+        settings.extend_from_slice(&self.settings);
+        let data = place.join("data");
+        let mut command = harness::server(&self.binary, "127.0.0.1:0", &data, &settings);
         end_with_this_thread(&mut command);
-        let (child, watch) = match fault {
-            Some(fault) => {
-                let (child, watch) = CallWatch::start(command, &data, fault)?;
-                (child, Some(watch))
-            }
-            None => (command.spawn().map_err(|error| error.to_string())?, None),
-        };
-        Ok(FaultedNode { child, log, watch })
+        let (mut process, mut watch) = (NodeProcess::new(place.join(format!("{name}.log"))), None);
+        match fault {
+            Some(fault) => process.launch_with(command, |command| {
+                let (child, started) = CallWatch::start(command, &data, fault)?;
+                watch = Some(started);
+                Ok(child)
+            })?,
+            None => process.launch(command)?,
+        }
+        Ok(FaultedNode { process, watch })
     }
 
     /// Starts the node, applies the load and, in the second life, stops the node.
@@ -165,7 +163,7 @@ impl FaultWorld {
         node: &mut FaultedNode,
         broken: &mut Vec<String>,
     ) -> Result<LifeOutcome, String> {
-        let address = match node.ready()? {
+        let address = match node.ready() {
             StartResult::At(address) => address,
             StartResult::Ended(status) => {
                 if status.success() {
@@ -184,7 +182,7 @@ impl FaultWorld {
             if let Some(status) = load.try_wait().map_err(|error| error.to_string())? {
                 break status.success();
             }
-            if node.ended()?.is_some() {
+            if node.process.ended_within(Duration::ZERO).is_some() {
                 let _ = load.kill();
                 let _ = load.wait();
                 break false;
@@ -192,7 +190,7 @@ impl FaultWorld {
             std::thread::sleep(Duration::from_millis(5));
         };
         if !served {
-            match node.until_end(END_MAX)? {
+            match node.process.ended_within(END_MAX) {
                 None => broken.push(format!(
                     "the node is running, but accepts no records: {}",
                     first_error(&place.join(format!("load{number}.log")))
@@ -207,8 +205,8 @@ impl FaultWorld {
         if life == NodeLife::First {
             return Ok(LifeOutcome::Served);
         }
-        let _ = Command::new("kill").arg(node.child.id().to_string()).status();
-        match node.until_end(STOP_MAX)? {
+        node.process.ask_to_stop();
+        match node.process.ended_within(STOP_MAX) {
             Some(status) if status.success() => return Ok(LifeOutcome::Served),
             Some(_) => {}
             None => broken.push(format!("the node did not stop within {STOP_MAX:?} of SIGTERM")),
@@ -229,18 +227,17 @@ impl FaultWorld {
     /// Starts the node without errors, reads all records, and compares them with the answers that clients got.
     fn look_back(&self, place: &Path, broken: &mut Vec<String>) -> Result<(), String> {
         let mut node = self.start(place, LOOK_BACK, None)?;
-        let read = match node.ready()? {
+        let read = match node.ready() {
             StartResult::At(address) => {
                 let read = self.client(place, "read", "3", &address)?.wait();
                 read.map_err(|error| error.to_string())?.success()
             }
             _ => {
-                broken.push(format!("THE NEXT START FAILS: {}", first_error(&node.log)));
+                broken.push(format!("THE NEXT START FAILS: {}", first_error(&node.process.log)));
                 return Ok(());
             }
         };
-        let _ = node.child.kill();
-        let _ = node.child.wait();
+        node.process.kill();
         if !read {
             let words = first_error(&place.join("read3.log"));
             broken.push(format!("records cannot be read after the next start: {words}"));
@@ -272,46 +269,24 @@ enum StartResult {
 }
 
 impl FaultedNode {
-    fn ended(&mut self) -> Result<Option<ExitStatus>, String> {
-        self.child.try_wait().map_err(|error| error.to_string())
-    }
-
-    fn until_end(&mut self, limit: Duration) -> Result<Option<ExitStatus>, String> {
-        let start = Instant::now();
-        loop {
-            let ended = self.ended()?;
-            if ended.is_some() || start.elapsed() > limit {
-                return Ok(ended);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-    }
-
-    fn ready(&mut self) -> Result<StartResult, String> {
+    fn ready(&mut self) -> StartResult {
         let start = Instant::now();
         while start.elapsed() < START_MAX {
-            let ended = self.ended()?;
-            let text = std::fs::read_to_string(&self.log).unwrap_or_default();
+            let ended = self.process.ended_within(Duration::ZERO);
+            let text = std::fs::read_to_string(&self.process.log).unwrap_or_default();
             let banner = text.split_once(" is ready in ").map(|(_, banner)| banner);
             let line = banner.and_then(|b| b.lines().find(|line| line.contains("  PLAINTEXT")));
             // The banner's next line is there, so this one is complete.
             if let Some(line) = line.filter(|_| text.contains("\n  cluster")) {
                 let address = line.split_whitespace().last().unwrap_or_default();
-                return Ok(StartResult::At(address.to_owned()));
+                return StartResult::At(address.to_owned());
             }
             if let Some(status) = ended {
-                return Ok(StartResult::Ended(status));
+                return StartResult::Ended(status);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Ok(StartResult::Silent)
-    }
-}
-
-impl Drop for FaultedNode {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        StartResult::Silent
     }
 }
 

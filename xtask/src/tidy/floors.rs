@@ -3,7 +3,7 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: [(&str, &str, u8); 26] = [
+const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-judge", 0),
@@ -29,6 +29,8 @@ const FLOORS: [(&str, &str, u8); 26] = [
     ("bench", "ottla-bench", 6),
     ("bench", "hot-paths", 6),
     ("conformance", "differential", 6),
+    ("conformance", "loads", 6),
+    ("harness", "harness", 0),
     ("xtask", "xtask", 9),
 ];
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::{conformance, node};
+use super::conformance;
 
 /// All clients.
 pub(crate) const NAMES: [&str; 4] = ["python", "java", "rust", "kafkajs"];
@@ -77,7 +77,7 @@ pub(crate) fn install(clients: &[String]) -> Result<(), String> {
         }
     }
     if clients.iter().any(|client| client == "rust") {
-        node::cargo(&["build", "--locked", "-p", "ottla-client", "--example", "torture"])?;
+        harness::debug_program("loads", "torture-load")?;
     }
     Ok(())
 }
@@ -246,7 +246,7 @@ fn command(name: &str) -> Command {
             command.arg("torture.js").current_dir(conformance("kafkajs"));
             command
         }
-        _ => Command::new(node::target().join("debug/examples/torture")),
+        _ => Command::new(harness::target().join("debug/torture-load")),
     }
 }
 

@@ -26,7 +26,7 @@ const WAITING_MAX: usize = 3000;
 const OUTCOME_LIMIT: Duration = Duration::from_secs(120);
 
 /// State that all tasks of this process share.
-struct Load {
+struct TortureLoad {
     env: OsEnv,
     bootstrap: String,
     group: Str,
@@ -50,7 +50,7 @@ fn main() -> std::io::Result<()> {
             let (name, count) = (Str::copy_from(name), count.parse().unwrap_or(1));
             partitions.extend((0..count).map(|index| TopicPartition::new(name.clone(), index)));
         }
-        let load = Arc::new(Load {
+        let load = Arc::new(TortureLoad {
             env: env.clone(),
             bootstrap: variable("BOOTSTRAP"),
             group: Str::copy_from(variable("GROUPS_READ").split(',').next().unwrap_or("rust")),
@@ -84,7 +84,7 @@ fn main() -> std::io::Result<()> {
     })
 }
 
-impl Load {
+impl TortureLoad {
     fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
@@ -111,7 +111,12 @@ impl Load {
     }
 }
 
-async fn produce(load: Arc<Load>, who: &'static str, idempotent: bool, compression: Compression) {
+async fn produce(
+    load: Arc<TortureLoad>,
+    who: &'static str,
+    idempotent: bool,
+    compression: Compression,
+) {
     if idempotent {
         load.note(who, "idempotent", None, "");
     }
@@ -162,7 +167,7 @@ async fn produce(load: Arc<Load>, who: &'static str, idempotent: bool, compressi
 }
 
 fn report_result(
-    load: &Load,
+    load: &TortureLoad,
     who: &str,
     partition: &TopicPartition,
     value: &str,
@@ -180,7 +185,7 @@ fn report_result(
 }
 
 fn failed(
-    load: &Load,
+    load: &TortureLoad,
     who: &str,
     partition: &TopicPartition,
     value: &str,
@@ -205,7 +210,7 @@ fn append_filling(random: &mut Random, into: &mut Vec<u8>) {
     }
 }
 
-async fn consume(load: Arc<Load>, who: &'static str) {
+async fn consume(load: Arc<TortureLoad>, who: &'static str) {
     let mut random = Random::new(load.seed ^ (who.as_bytes()[who.len() - 1]) as u64);
     let mut life = 0;
     while !load.is_stopping() {
@@ -229,7 +234,12 @@ async fn consume(load: Arc<Load>, who: &'static str) {
 }
 
 /// One life of a member: reads records and commits their offsets.
-async fn membership(load: &Load, who: &str, consumer: &mut Consumer<OsEnv>, random: &mut Random) {
+async fn membership(
+    load: &TortureLoad,
+    who: &str,
+    consumer: &mut Consumer<OsEnv>,
+    random: &mut Random,
+) {
     let leave = load.env.now() + Duration::from_millis(5000 + random.below(35_000));
     let mut due = load.env.now();
     let mut read: BTreeMap<TopicPartition, Committed> = BTreeMap::new();
@@ -262,7 +272,7 @@ async fn membership(load: &Load, who: &str, consumer: &mut Consumer<OsEnv>, rand
 }
 
 async fn commit(
-    load: &Load,
+    load: &TortureLoad,
     who: &str,
     consumer: &mut Consumer<OsEnv>,
     read: BTreeMap<TopicPartition, Committed>,

@@ -4,8 +4,6 @@
 //! `ROLE=load LIFE=n` exits with 0 if every partition accepts records in the end, otherwise with 3. `ROLE=read` exits
 //! with 0 once all records are read.
 
-#![allow(clippy::disallowed_macros)] // The result goes to standard output.
-
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -35,7 +33,7 @@ const KEPT: i64 = 3;
 const TOPICS: [(&str, i32); 2] = [("kept", 2), ("short", 1)];
 const GROUP: &str = "g";
 
-struct Load {
+struct FixedLoad {
     env: OsEnv,
     client: Client<OsEnv>,
     life: String,
@@ -55,7 +53,7 @@ fn main() -> ExitCode {
         };
         let life = variable("LIFE");
         let client = Client::new(env.clone(), options);
-        let mut load = Load { env, client, life, sent: 0 };
+        let mut load = FixedLoad { env, client, life, sent: 0 };
         let done = if reads { load.read_back().await } else { load.run().await };
         done.map_or_else(
             |error| {
@@ -74,7 +72,7 @@ fn now() -> u128 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos()
 }
 
-impl Load {
+impl FixedLoad {
     fn note(&self, event: &str, at: Option<&TopicPartition>, rest: &str) {
         let (now, life) = (now(), &self.life);
         let at = at.map_or(String::new(), |at| {

@@ -1,0 +1,56 @@
+//! Checks that every planted bug is in the code, and that a lane of `.ci/run` searches for it.
+
+use crate::source::{self, Source};
+
+const LIST: &str = "pure/ottla-plant/src/lib.rs";
+const LANES: &str = "shell/ottla-sim/seeds/plants.tsv";
+
+pub(super) fn check(rust: &[Source]) -> Result<Vec<String>, String> {
+    let read = |path| {
+        std::fs::read_to_string(source::root().join(path)).map_err(|e| format!("{path}: {e}"))
+    };
+    let is_product = |file: &&Source| !file.is_test() && !file.path.starts_with("shell/ottla-sim/");
+    let code: String = rust.iter().filter(is_product).map(|file| file.text.as_str()).collect();
+    Ok(faults(&read(LIST)?, &read(LANES)?, &code))
+}
+
+fn faults(list: &str, lanes: &str, code: &str) -> Vec<String> {
+    let declared = list.split_once("plants! {\n").map_or("", |(_, rest)| rest);
+    let names = declared.lines().filter_map(|line| Some(line.trim().split_once(": \"")?.0));
+    let names: Vec<&str> = names.filter(|name| !name.starts_with("//")).collect();
+    let rows: Vec<(&str, &str)> =
+        lanes.lines().map(|row| row.split_once('\t').unwrap_or((row, ""))).collect();
+    let mut faults = Vec::new();
+    for name in &names {
+        if rows.iter().filter(|row| row.0 == *name).count() != 1 {
+            faults.push(format!("{LANES}: {name} needs one row, with its seed or `long`"));
+        }
+        if !code.contains(&format!("Plant::{name}")) {
+            faults.push(format!("{LIST}: no code has the switch {name}"));
+        }
+    }
+    for (name, lane) in rows {
+        if !names.contains(&name) {
+            faults.push(format!("{LANES}: {name} is not a planted bug"));
+        } else if lane != "long" && lane.parse::<u64>().is_err() {
+            faults.push(format!("{LANES}: {name} has no lane; write its seed or `long`"));
+        }
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::faults;
+
+    #[test]
+    fn a_plant_needs_a_lane_and_a_switch() {
+        let list = "plants! {\n    /// Doc.\n    A: \"a\",\n    B: \"b\",\n}";
+        let count = |lanes, code| faults(list, lanes, code).len();
+        assert_eq!(count("A\t7\nB\tlong\n", "Plant::A Plant::B"), 0);
+        assert_eq!(count("A\t7\nB\t-\n", "Plant::A Plant::B"), 1);
+        assert_eq!(count("A\t7\n", "Plant::A Plant::B"), 1);
+        assert_eq!(count("A\t7\nB\t1\nC\t1\n", "Plant::A Plant::B"), 1);
+        assert_eq!(count("A\t7\nB\t1\n", "Plant::A"), 1);
+    }
+}
