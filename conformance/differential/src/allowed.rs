@@ -61,11 +61,17 @@ struct Keyed {
 struct Allow {
     /// Name of the script; `*` matches any text.
     script: String,
-    #[serde(default = "anywhere")]
+    /// Empty for the whole answer.
+    #[serde(default)]
     path: String,
-    /// If given, the rule applies only to this answer of Kafka.
     kafka: Option<Value>,
     ottla: Option<Value>,
+    /// Several differences with one reason: each a path below `path`, Kafka's value and Ottla's.
+    #[serde(default)]
+    fields: Vec<(String, Value, Value)>,
+    /// The reason why the rule cannot name one of the two values.
+    #[serde(default)]
+    varies: String,
     reason: String,
     /// The rule applies only to clusters.
     #[serde(default)]
@@ -74,8 +80,39 @@ struct Allow {
     used: AtomicUsize,
 }
 
-fn anywhere() -> String {
-    "**".to_owned()
+impl Allow {
+    /// One rule for each of the fields, so that each can become unused.
+    fn spread(self) -> Vec<Allow> {
+        let of_field = |(path, kafka, ottla): &(String, Value, Value)| Allow {
+            script: self.script.clone(),
+            path: format!("{}/{path}", self.path).trim_start_matches('/').to_owned(),
+            kafka: Some(kafka.clone()),
+            ottla: Some(ottla.clone()),
+            fields: Vec::new(),
+            varies: String::new(),
+            reason: self.reason.clone(),
+            cluster: self.cluster,
+            used: AtomicUsize::new(0),
+        };
+        if self.fields.is_empty() { vec![self] } else { self.fields.iter().map(of_field).collect() }
+    }
+
+    /// Refuses a rule that would excuse more than it says.
+    fn check(&self) -> Result<(), String> {
+        let is_exact = self.kafka.is_some() && self.ottla.is_some();
+        let fault = if self.kafka.is_none() && self.ottla.is_none() {
+            "names no value"
+        } else if !is_exact && self.varies.trim().is_empty() {
+            "needs both values, or `varies` with the reason why one of them varies"
+        } else if self.path.starts_with("ApiVersions") && self.path.contains('*') {
+            "must name each API and feature"
+        } else if !is_exact && self.path.contains("**") {
+            "leaves a value open, so its path may not have `**`"
+        } else {
+            return Ok(());
+        };
+        Err(format!("the rule for {} {} {fault}", self.script, self.path))
+    }
 }
 
 /// A field in which the two answers differ.
@@ -91,8 +128,13 @@ impl AllowedDifferences {
     /// Loads the rules for a single broker and, if `cluster` is set, also those for clusters.
     pub(crate) fn load(path: &Path, cluster: bool) -> Result<AllowedDifferences, String> {
         let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-        let mut allowed: AllowedDifferences =
-            toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        AllowedDifferences::parse(&text, cluster).map_err(|e| format!("{}: {e}", path.display()))
+    }
+
+    fn parse(text: &str, cluster: bool) -> Result<AllowedDifferences, String> {
+        let mut allowed: AllowedDifferences = toml::from_str(text).map_err(|e| e.to_string())?;
+        allowed.allow = allowed.allow.into_iter().flat_map(Allow::spread).collect();
+        allowed.allow.iter().try_for_each(Allow::check)?;
         allowed.mask.retain(|rule| cluster || !rule.cluster);
         allowed.unordered.retain(|rule| cluster || !rule.cluster);
         allowed.keyed.retain(|rule| cluster || !rule.cluster);
@@ -101,7 +143,7 @@ impl AllowedDifferences {
         let reasons = reasons.chain(allowed.keyed.iter().map(|keyed| &keyed.reason));
         let reasons = reasons.chain(allowed.allow.iter().map(|allow| &allow.reason));
         match reasons.into_iter().any(|reason| reason.trim().is_empty()) {
-            true => Err(format!("{}: a rule has no reason", path.display())),
+            true => Err("a rule has no reason".to_owned()),
             false => Ok(allowed),
         }
     }
@@ -202,7 +244,18 @@ fn by_key(values: &[Value], by: &str) -> Value {
 
 /// Whether a value matches that of a rule. Files write null as `<null>`.
 fn is(rule: &Value, value: &Value) -> bool {
-    rule == value || (rule == NULL && value.is_null())
+    match (rule, value) {
+        (Value::Array(rules), Value::Array(values)) => {
+            rules.len() == values.len()
+                && rules.iter().zip(values).all(|(rule, value)| is(rule, value))
+        }
+        (Value::Object(rules), Value::Object(values)) => {
+            let fits =
+                |(name, rule)| values.get::<String>(name).is_some_and(|value| is(rule, value));
+            rules.len() == values.len() && rules.iter().all(fits)
+        }
+        _ => rule == value || (rule == NULL && value.is_null()),
+    }
 }
 
 /// Whether a value is present: not null, empty, negative or the zero id.
@@ -243,5 +296,44 @@ pub(crate) fn text_matches(pattern: &str, text: &str) -> bool {
                 .filter(|at| left.is_char_boundary(*at))
                 .any(|at| text_matches(rest, &left[at..]))
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AllowedDifferences, Difference};
+
+    fn rule(body: &str) -> Result<AllowedDifferences, String> {
+        AllowedDifferences::parse(&format!("[[allow]]\nscript = 's'\nreason = 'r'\n{body}"), false)
+    }
+
+    #[test]
+    fn the_rules_of_the_repository_load() {
+        AllowedDifferences::parse(include_str!("../allowed.toml"), true).unwrap();
+    }
+
+    #[test]
+    fn wide_rules_are_refused() {
+        for (body, fault) in [
+            ("path = 'A/b'\nvaries = 'v'", "names no value"),
+            ("path = 'A/b'\nkafka = 1", "needs both values"),
+            ("path = 'A/**'\nkafka = 1\nvaries = 'v'", "leaves a value open"),
+            ("path = 'ApiVersions/apiKeys/*'\nottla = '<null>'\nvaries = 'v'", "each API"),
+        ] {
+            assert!(rule(body).unwrap_err().contains(fault), "{body}");
+        }
+    }
+
+    #[test]
+    fn each_field_allows_only_its_values_and_must_be_used() {
+        let rules = rule("path = 'A'\nfields = [['b', 1, 2], ['c', 3, 4]]").unwrap();
+        let found = |ottla: i32| Difference {
+            step: 0,
+            path: "A/b".into(),
+            kafka: 1.into(),
+            ottla: ottla.into(),
+        };
+        assert_eq!((rules.reason("s", &found(2)), rules.reason("s", &found(4))), (Some("r"), None));
+        assert_eq!(rules.stale(false), ["s A/c (r)"]);
     }
 }

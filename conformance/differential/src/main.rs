@@ -33,6 +33,11 @@ const SETTINGS: [&str; 3] = [
     "offsets.topic.num.partitions=5",
     "log.cleaner.backoff.ms=1000",
 ];
+/// Further settings for the family `acls`, which has a node of its own.
+const AUTHORIZER: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+];
 
 fn main() -> ExitCode {
     match options::parse(std::env::args().skip(1)).and_then(|options| run(&options)) {
@@ -90,21 +95,36 @@ fn play_both(
     options: &DifferentialOptions,
     chosen: &[&RequestScript],
 ) -> Result<(Option<Played>, Played), String> {
-    let node = match &options.ottla {
-        Some(_) => None,
-        None => Some(SingleNode::temporary(&ottla_binary(options.binary.as_ref())?, &SETTINGS)?),
-    };
-    let own = options.ottla.clone().or(node.as_ref().map(|node| node.address.clone()));
-    let own = Venue::new(&own.unwrap_or_default(), options.control.as_deref());
     let control = options.kafka_control.as_deref();
     let theirs = options.kafka.as_deref().map(|address| Venue::new(address, control));
-    Ok(std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let kafka = theirs
             .as_ref()
             .map(|venue| scope.spawn(move || crowd::play_all(chosen, venue, "kafka")));
-        let ottla = crowd::play_all(chosen, &own, "ottla");
-        (kafka.map(|kafka| kafka.join().unwrap_or_default()), ottla)
-    }))
+        let ottla = play_ottla(options, chosen);
+        Ok((kafka.map(|kafka| kafka.join().unwrap_or_default()), ottla?))
+    })
+}
+
+fn play_ottla(options: &DifferentialOptions, chosen: &[&RequestScript]) -> Result<Played, String> {
+    if let Some(address) = &options.ottla {
+        return Ok(crowd::play_all(
+            chosen,
+            &Venue::new(address, options.control.as_deref()),
+            "ottla",
+        ));
+    }
+    let binary = ottla_binary(options.binary.as_ref())?;
+    let (acls, others): (Vec<_>, Vec<_>) =
+        chosen.iter().partition(|script| script.family() == "acls");
+    let mut played = Played::new();
+    for (scripts, more) in [(others, &[][..]), (acls, &AUTHORIZER[..])] {
+        if !scripts.is_empty() {
+            let node = SingleNode::temporary(&binary, &[&SETTINGS[..], more].concat())?;
+            played.extend(crowd::play_all(&scripts, &Venue::new(&node.address, None), "ottla"));
+        }
+    }
+    Ok(played)
 }
 
 /// Records Kafka's answers. Removes those of scripts that do not exist.
