@@ -64,7 +64,7 @@ fn begin(task: &str, args: &[String], mut options: ChaosOptions) -> Result<(), S
     match network::enter(&again) {
         Some(done) => done.map_err(|error| format!("{task}: {error}")),
         None => {
-            println!("no network namespaces on this machine: acts on the network are left out");
+            println!("SKIPPED {task}, acts on the network: this machine has no network namespaces");
             all(task, &options)
         }
     }

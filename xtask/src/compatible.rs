@@ -48,7 +48,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 /// Flags of `rustc` for today's libraries. They come from the build of the tests, so that nothing is built twice.
 fn libraries() -> Result<Vec<String>, String> {
     let mut build = Command::new("cargo");
-    build.args(["build", "--quiet", "--locked", "--workspace", "--all-targets"]);
+    build.args(["build", "--quiet", "--locked", "--workspace", "--lib", "--examples"]);
     build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
     let built = build.current_dir(source::root()).output().map_err(|e| format!("cargo: {e}"))?;
     if !built.status.success() {

@@ -126,7 +126,8 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
     // Alternate between the lives, so that a campaign that is cut short has covered both.
     while let Some(at) = (0..plans.len()).max_by_key(|at| plans[*at].len()) {
         let Some((life, fault)) = plans[at].next() else { break };
-        if options.limit.is_some_and(|limit| start.elapsed() >= limit) {
+        // A slow machine must not pass without a round.
+        if rounds > 0 && options.limit.is_some_and(|limit| start.elapsed() >= limit) {
             break;
         }
         let round = world.play(life, Some(fault.clone()))?;

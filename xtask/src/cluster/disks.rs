@@ -71,7 +71,7 @@ pub(crate) fn make(mounts: &[PathBuf]) -> Vec<NodeDisk> {
     let made: Result<Vec<NodeDisk>, String> =
         mounts.iter().map(|mount| NodeDisk::make(mount)).collect();
     made.unwrap_or_else(|error| {
-        println!("cannot create disks for the nodes ({error}): acts on power are left out");
+        println!("SKIPPED chaos, acts on power: cannot create disks for the nodes ({error})");
         Vec::new()
     })
 }

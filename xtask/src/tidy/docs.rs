@@ -2,8 +2,8 @@
 
 use crate::source;
 
-const TOPS: [&str; 8] =
-    ["pure/", "shell/", "docs/", "xtask/", "conformance/", "fuzz/", ".ci/", "bench/"];
+const TOPS: [&str; 9] =
+    ["pure/", "shell/", "docs/", "xtask/", "conformance/", "fuzz/", ".ci/", "bench/", "harness/"];
 
 pub(super) fn check() -> Result<Vec<String>, String> {
     let mut faults = Vec::new();

@@ -1,4 +1,4 @@
-//! Explores every order of events in a small quorum with `stateright` and the real state machine: messages
+//! Explores orders of events in a small quorum with `stateright` and the real state machine: messages
 //! that arrive in any order or never, timeouts, late syncs, and crashes that lose what was not synced.
 //!
 //! A budget limits the timeouts, proposals and crashes of one run. The network holds one message of each

@@ -1,4 +1,4 @@
-//! Explores every order of events of two and three replicas with `stateright`, on the machines that run in production:
+//! Explores orders of events of two and three replicas with `stateright`, on the machines that run in production:
 //! fetches and responses in any order or lost, late syncs, old metadata, crashes that lose unsynced records, and
 //! elections at any time.
 //!
