@@ -1,4 +1,5 @@
-//! Administration: topics, configurations, groups, records, the cluster.
+//! Administration: topics, configurations, groups, records, the cluster. Work that takes several requests, such as lag
+//! or health, stands here too, so that every tool gets the same result.
 
 use ottla_env::Env;
 
@@ -7,11 +8,16 @@ use crate::client::Client;
 mod acls;
 mod cluster;
 mod configs;
+mod cordon;
 mod groups;
+mod lag;
 mod producers;
 mod quotas;
 mod records;
 mod replicas;
+mod reset;
+mod status;
+mod throttles;
 mod tokens;
 mod topics;
 mod transactions;
@@ -21,11 +27,18 @@ pub use acls::{AclBinding, AclFilter, AclNames};
 pub use cluster::{BrokerListing, ClusterDescription, Quorum, QuorumReplica};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 pub use groups::{GroupDescription, GroupListing, GroupMember};
+pub use lag::PartitionLag;
 pub use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 pub use ottla_sasl::delegation::TokenHmac;
 pub use producers::{ActiveProducer, HangingTransaction};
 pub use quotas::{ClientQuota, QuotaHolder};
 pub use replicas::{Election, Fates, Reassignment};
+pub use reset::{OffsetGoal, OffsetMove};
+pub use status::{
+    BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
+    PartitionStates,
+};
+pub use throttles::ThrottledMoves;
 pub use tokens::TokenListing;
 pub use topics::NewTopic;
 pub use transactions::{TransactionDescription, TransactionFilter, TransactionListing};

@@ -107,7 +107,8 @@ impl<E: Env> Client<E> {
     /// Creates a client and connects it to the cluster.
     ///
     /// # Errors
-    /// If no broker can be reached through the bootstrap addresses. There is only one attempt.
+    /// If no broker can be reached through the bootstrap addresses, or the broker wants a login. There is only one
+    /// attempt.
     pub async fn connect(env: E, options: ClientOptions) -> Result<Client<E>> {
         Client::new(env, options).connected().await
     }
@@ -133,7 +134,10 @@ impl<E: Env> Client<E> {
     }
 
     async fn connected(self) -> Result<Client<E>> {
-        self.request_metadata(Some(&[]), false).await?;
+        let ClientInner { env, options, security, .. } = &*self.inner;
+        if let Err(error) = self.request_metadata(Some(&[]), false).await {
+            return Err(Connection::explain(env, options, security, error).await);
+        }
         Ok(self)
     }
 

@@ -111,7 +111,15 @@ impl Cluster {
 impl Topic {
     /// Finds a partition by its number.
     pub fn partition(&self, index: i32) -> Option<&Partition> {
-        self.partitions.iter().find(|partition| partition.index == index)
+        self.place_of(index).map(|at| &self.partitions[at])
+    }
+
+    /// A partition stands at its number, unless the broker has left some out.
+    fn place_of(&self, index: i32) -> Option<usize> {
+        let is_it = |partition: &Partition| partition.index == index;
+        let usual = usize::try_from(index).ok();
+        let usual = usual.filter(|at| self.partitions.get(*at).is_some_and(is_it));
+        usual.or_else(|| self.partitions.iter().position(is_it))
     }
 
     /// Keeps partitions of `known` that have a later leader epoch, if it is the same topic.
@@ -120,8 +128,7 @@ impl Topic {
             return;
         }
         for partition in known.partitions {
-            let current =
-                self.partitions.iter_mut().find(|current| current.index == partition.index);
+            let current = self.place_of(partition.index).map(|at| &mut self.partitions[at]);
             if let Some(current) = current
                 && current.leader_epoch < partition.leader_epoch
             {

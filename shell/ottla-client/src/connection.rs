@@ -96,40 +96,44 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
+        let limit = options.connect_timeout;
+        let opened = env.timeout(limit, Self::open_untimed(env, address, options, security));
+        opened.await.unwrap_or_else(|_| {
+            let reason = format!("no answer within {} ms", limit.as_millis());
+            Err(Error::Connect { address: address.to_owned(), reason })
+        })
+    }
+
+    /// Like [`Connection::open_with`], but the caller limits the time. So [`Error::Connect`] means that the machine or
+    /// the network has refused, and never that the peer is silent.
+    pub(crate) async fn open_untimed(
+        env: &E,
+        address: &str,
+        options: &ClientOptions,
+        security: &ClientSecurity,
+    ) -> Result<Self> {
         let connect = |reason: String| Error::Connect { address: address.to_owned(), reason };
         let Some((host, port)) = host_and_port(address) else {
             return Err(Error::Invalid(format!("\"{address}\" is not host:port")));
         };
-        let opened = env.timeout(options.connect_timeout, async {
-            let mut last = connect("the host name has no address".to_owned());
-            for socket in env.resolve(host, port).await.map_err(|e| connect(e.to_string()))? {
-                match env.connect(socket).await {
-                    Ok(stream) => {
-                        let connection = match &security.tls {
-                            // Boxed, because a handshake is large and would be part of every caller's future.
-                            Some(tls) => {
-                                Box::pin(Self::encrypted(
-                                    env,
-                                    (address, host),
-                                    stream,
-                                    options,
-                                    tls,
-                                ))
+        let mut last = connect("the host name has no address".to_owned());
+        for socket in env.resolve(host, port).await.map_err(|e| connect(e.to_string()))? {
+            match env.connect(socket).await {
+                Ok(stream) => {
+                    let connection = match &security.tls {
+                        // Boxed, because a handshake is large and would be part of every caller's future.
+                        Some(tls) => {
+                            Box::pin(Self::encrypted(env, (address, host), stream, options, tls))
                                 .await?
-                            }
-                            None => Self::over(env, address, stream.split(), options),
-                        };
-                        return connection.negotiate(security).await;
-                    }
-                    Err(error) => last = connect(error.to_string()),
+                        }
+                        None => Self::over(env, address, stream.split(), options),
+                    };
+                    return connection.negotiate(security).await;
                 }
+                Err(error) => last = connect(error.to_string()),
             }
-            Err(last)
-        });
-        let limit = options.connect_timeout;
-        opened
-            .await
-            .unwrap_or_else(|_| Err(connect(format!("no answer within {} ms", limit.as_millis()))))
+        }
+        Err(last)
     }
 
     async fn encrypted(

@@ -5,6 +5,7 @@
 
 pub mod exit;
 pub mod output;
+pub mod units;
 
 pub mod jaas_file;
 pub mod position;

@@ -1,16 +1,25 @@
 //! Output for people and scripts. It is not an error if the reader closes early (`| head`).
 //!
+//! Clients choose the names of groups, users and more. [`shown`] keeps such a name from forging a line or steering a
+//! terminal.
+//!
 //! Commands wait for their reader, for example `less`. A node never does: see [`LogOutput`].
 
-use std::io::Write;
+use std::borrow::Cow;
+use std::io::{IsTerminal, Write};
+use std::sync::LazyLock;
 
 use ottla_env::os::LogOutput;
 
 static NODE_OUT: LogOutput = LogOutput::output();
 static NODE_ERR: LogOutput = LogOutput::error();
 
-/// Writes to standard output.
+/// Whether standard output is a terminal.
+pub(crate) static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
+
+/// Writes to standard output. A pipe gets the exact text, and a terminal no control characters but tabs and line ends.
 pub fn print(text: &str) {
+    let text = if *IS_TERMINAL { shown_lines(text) } else { text.into() };
     let mut out = std::io::stdout().lock();
     let _gone = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
@@ -18,7 +27,7 @@ pub fn print(text: &str) {
 /// Writes a line to standard error, apart from the results that scripts read.
 pub fn complain(text: &str) {
     let mut out = std::io::stderr().lock();
-    let _gone = writeln!(out, "{text}");
+    let _gone = writeln!(out, "{}", shown_lines(text));
 }
 
 /// Writes lines of a node to standard output.
@@ -29,4 +38,47 @@ pub fn announce(lines: &str) {
 /// Writes lines of a node's log to standard error.
 pub fn log(lines: &str) {
     NODE_ERR.write(lines);
+}
+
+/// Escapes control characters, Unicode's line breaks and its changes of direction. The escapes are those of JSON, so a
+/// line of JSON keeps its meaning.
+pub fn shown(text: &str) -> Cow<'_, str> {
+    escaped(text, &[])
+}
+
+/// Like [`shown`], for a text with its own tabs and line ends.
+pub(crate) fn shown_lines(text: &str) -> Cow<'_, str> {
+    escaped(text, &['\t', '\n'])
+}
+
+fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
+    let steers = |c: char| {
+        let is_layout = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        (c.is_control() || is_layout) && !kept.contains(&c)
+    };
+    if !text.contains(steers) {
+        return text.into();
+    }
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            _ if !steers(c) => out.push(c),
+            '\t' | '\n' | '\r' => out.extend(c.escape_default()),
+            _ => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+        }
+    }
+    out.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_steers_nothing_and_json_keeps_its_meaning() {
+        let name = "Zürich 🚋\u{1b}[31m\n\t\u{9b}\u{202e}";
+        assert_eq!(shown(name), r"Zürich 🚋\u001b[31m\n\t\u009b\u202e");
+        let json = serde_json::json!({ "group": name });
+        assert_eq!(shown_lines(&format!("{json:#}")).parse::<serde_json::Value>().unwrap(), json);
+    }
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::time::Duration;
 
-use ottla_client::offsets::{Isolation, OffsetSpec};
-use ottla_client::{Admin, TopicPartition};
+use ottla_client::admin::OffsetGoal;
+use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::os::OsEnv;
+
+use crate::units;
 
 /// A position whose offset is not yet known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +46,25 @@ impl FromStr for Position {
     }
 }
 
+impl Position {
+    /// This position in each of the partitions.
+    pub fn goals(
+        self,
+        partitions: &[TopicPartition],
+        now_ms: i64,
+    ) -> Vec<(TopicPartition, OffsetGoal)> {
+        let goal = match self {
+            Position::Beginning => OffsetGoal::Beginning,
+            Position::End => OffsetGoal::End,
+            Position::Offset(offset) => OffsetGoal::Offset(offset),
+            Position::BeforeEnd(count) => OffsetGoal::BeforeEnd(count),
+            Position::Time(ms) => OffsetGoal::Time(ms),
+            Position::Ago(ms) => OffsetGoal::Time(now_ms - ms),
+        };
+        partitions.iter().map(|partition| (partition.clone(), goal)).collect()
+    }
+}
+
 /// Finds the offset of a position in each partition. A time after the last record means the end.
 pub async fn find(
     admin: &Admin<OsEnv>,
@@ -51,63 +73,33 @@ pub async fn find(
     isolation: Isolation,
     now_ms: i64,
 ) -> ottla_client::Result<BTreeMap<TopicPartition, i64>> {
-    let ask = |spec: OffsetSpec| {
-        let wanted: Vec<_> = partitions.iter().map(|p| (p.clone(), spec)).collect();
-        async move { admin.list_offsets(&wanted, isolation).await }
-    };
-    let offsets = |found: BTreeMap<TopicPartition, ottla_client::offsets::FoundOffset>| {
-        found.into_iter().map(|(partition, found)| (partition, found.offset)).collect()
-    };
-    let earliest: BTreeMap<_, i64> = offsets(ask(OffsetSpec::Earliest).await?);
-    let latest: BTreeMap<_, i64> = offsets(ask(OffsetSpec::Latest).await?);
-    let at_time = match position {
-        Position::Time(ms) => offsets(ask(OffsetSpec::Timestamp(ms)).await?),
-        Position::Ago(ms) => offsets(ask(OffsetSpec::Timestamp(now_ms - ms)).await?),
-        _ => BTreeMap::new(),
-    };
-    let offset = |partition: &TopicPartition| {
-        let (low, high) = (earliest[partition], latest[partition]);
-        match position {
-            Position::Beginning => low,
-            Position::End => high,
-            Position::Offset(offset) => offset.clamp(low, high),
-            Position::BeforeEnd(count) => (high - count).max(low),
-            Position::Time(_) | Position::Ago(_) => match at_time[partition] {
-                -1 => high,
-                offset => offset,
-            },
-        }
-    };
-    Ok(partitions.iter().map(|partition| (partition.clone(), offset(partition))).collect())
+    admin.find_offsets(&position.goals(partitions, now_ms), isolation).await
 }
 
-/// `1700000000000`, `2026-11-22`, `2026-11-22T18:00:00Z`, `-90s`, `-15m`, `-1h`, `-2d`.
+/// `1700000000000`, `1700000000s`, `2026-11-22`, `2026-11-22T18:00:00Z`, `-90s`, `-15m`, `-1h`, `-2d`.
 fn time_position(text: &str) -> Result<Position, String> {
-    if let Some(ago) = text.strip_prefix('-').filter(|rest| !rest.contains('-')) {
-        return ago_ms(ago).map(Position::Ago);
+    /// From 1973 to 5138. A plain number outside these most likely has another unit.
+    const USUAL_MS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
+    let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+    if let Some(ago) = text.strip_prefix('-') {
+        return units::seconds(ago).map(ms).map(Position::Ago);
     }
-    if let Ok(ms) = text.parse::<i64>() {
-        return Ok(Position::Time(ms));
-    }
-    timestamp_ms(text).map(Position::Time).ok_or_else(|| {
+    let time = match text.parse::<i64>() {
+        Ok(number) if number == 0 || USUAL_MS.contains(&number) => Some(number),
+        Ok(number) => {
+            let when = if number < USUAL_MS.start { "before 1974" } else { "after the year 5000" };
+            return Err(format!(
+                "as milliseconds since 1970, {number} is {when}. Name its unit: @{number}s or @{number}ms"
+            ));
+        }
+        Err(_) if text.ends_with('s') => units::millis(text).ok().map(ms),
+        Err(_) => timestamp_ms(text),
+    };
+    time.map(Position::Time).ok_or_else(|| {
         format!(
             "\"{text}\" is not a time: write milliseconds since 1970, 2026-11-22T18:00:00Z or -1h"
         )
     })
-}
-
-pub fn ago_ms(text: &str) -> Result<i64, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "ms" => 1,
-        "s" | "" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        other => return Err(format!("\"{other}\" is not a unit: use ms, s, m, h or d")),
-    };
-    let count: i64 = digits.parse().map_err(|_| format!("\"{text}\" is not a length of time"))?;
-    count.checked_mul(unit).ok_or_else(|| format!("\"{text}\" is too long ago"))
 }
 
 /// Milliseconds since 1970 of an RFC 3339 time. The time of day, its fraction and the zone (UTC) are optional.
@@ -119,7 +111,9 @@ pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
     let mut date = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
     let (year, month, day) = (date.next()??, date.next()??, date.next()??);
     let plausible = (1970..10_000).contains(&year) && (1..=12).contains(&month);
-    if !plausible || !(1..=31).contains(&day) {
+    let last_day =
+        || days_from_civil(year + month / 12, month % 12 + 1, 1) - days_from_civil(year, month, 1);
+    if !plausible || !(1..=last_day()).contains(&day) {
         return None;
     }
     let (clock, zone) = match time.find(['Z', 'z', '+', '-']) {

@@ -7,10 +7,12 @@ use ottla_tools::commands::Format;
 use ottla_tools::commands::acl::AclCommand;
 use ottla_tools::commands::cert::CertCommand;
 use ottla_tools::commands::cluster::ClusterCommand;
+use ottla_tools::commands::config::RunningConfigCommand;
 use ottla_tools::commands::consume::Consume;
 use ottla_tools::commands::group::GroupCommand;
 use ottla_tools::commands::perf::PerfCommand;
 use ottla_tools::commands::produce::Produce;
+use ottla_tools::commands::profile::ProfileCommand;
 use ottla_tools::commands::quota::QuotaCommand;
 use ottla_tools::commands::scripts::ScriptsCommand;
 use ottla_tools::commands::token::DelegationCommand;
@@ -69,7 +71,10 @@ pub(crate) enum Command {
     /// Make certificates for development, and check certificates.
     #[command(subcommand)]
     Cert(CertCommand),
-    /// Explain, list and check settings.
+    /// Name the connections to clusters, and choose the one that commands use.
+    #[command(subcommand, alias = "profiles")]
+    Profile(ProfileCommand),
+    /// Explain, list and check a node's settings; get and set those of a running cluster.
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Print the script that completes commands, topics and groups in a shell.
@@ -136,12 +141,14 @@ pub(crate) struct HealthFlags {
     #[arg(long)]
     pub(crate) live: bool,
     /// Give up after this many seconds without an answer.
-    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
-    pub(crate) timeout: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = ottla_tools::units::seconds)]
+    pub(crate) timeout: std::time::Duration,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
+    #[command(flatten)]
+    Running(RunningConfigCommand),
     /// Show a key's value, its source, its default and the allowed values.
     Explain {
         /// The key, for example log.retention.ms.

@@ -26,6 +26,7 @@ pub(crate) fn run(command: &ConfigCommand) -> Exit {
                 list(scope, *changed, *output, &loaded.layers)
             })
         }
+        ConfigCommand::Running(command) => ottla_tools::commands::config::run(command),
         ConfigCommand::Check { sources } => with(sources, check),
     }
 }

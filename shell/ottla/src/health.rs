@@ -1,7 +1,5 @@
 //! `ottla health`: asks a node's HTTP listener. It needs no login, so it suits the health check of any container.
 
-use std::time::Duration;
-
 use ottla_config::{listen_address, resolve};
 use ottla_env::{Env, os};
 use ottla_tools::exit::Exit;
@@ -32,7 +30,7 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
         (Exit::Usage, format!("{address:?} is not HOST:PORT; the node needs an address in {KEY}"))
     })?;
     let (path, healthy) = if flags.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
-    let limit = Duration::from_secs(flags.timeout);
+    let limit = flags.timeout;
     let asked = os::run(Some(1), async |env| {
         env.timeout(limit, ottla_http::probe(&env, &host, port, path)).await
     });
@@ -45,9 +43,10 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
         Ok(Err(error)) => {
             Err((Exit::CannotConnect, format!("cannot ask {address}: {error}; {advice}")))
         }
-        Err(_) => {
-            Err((Exit::TimedOut, format!("{address} did not answer within {} s", flags.timeout)))
-        }
+        Err(_) => Err((
+            Exit::TimedOut,
+            format!("{address} did not answer within {} s", limit.as_secs_f64()),
+        )),
     }
 }
 

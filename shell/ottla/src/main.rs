@@ -55,6 +55,7 @@ fn main() -> ExitCode {
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),
+        Some(Command::Profile(command)) => commands::profile::run(&command),
         Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Completion { shell }) => manuals::completion(&shell),

@@ -68,12 +68,11 @@ fn with_live_names(command: Command, parent: &str) -> Command {
 }
 
 fn candidates(names: LiveNames) -> Vec<CompletionCandidate> {
-    let bootstrap =
-        typed(&["-b", "--bootstrap", "--bootstrap-server", "--brokers"], "OTTLA_BOOTSTRAP");
     let cluster = ClusterFlags {
-        bootstrap: bootstrap.unwrap_or_else(|| "localhost:9092".to_owned()),
-        timeout: 1,
-        command_config: typed(&["--command-config"], "OTTLA_COMMAND_CONFIG").map(Into::into),
+        bootstrap: typed(&["-b", "--bootstrap", "--bootstrap-server", "--brokers"]),
+        command_config: typed(&["--command-config"]).map(Into::into),
+        profile: typed(&["--profile"]),
+        ..ClusterFlags::default()
     };
     // Anybody can name a group, and bash inserts a completion without quoting it.
     let is_plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
@@ -81,12 +80,12 @@ fn candidates(names: LiveNames) -> Vec<CompletionCandidate> {
     names.ask(&cluster).into_iter().filter(is_plain).map(candidate).collect()
 }
 
-/// The value of a flag on the line being typed, or else of its variable.
-fn typed(flags: &[&str], variable: &str) -> Option<String> {
+/// The value of a flag on the line being typed.
+fn typed(flags: &[&str]) -> Option<String> {
     let words: Vec<String> =
         std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     // Bash splits words at colons and equals signs.
     let line = words.join("\0").replace("\0:\0", ":").replace("\0=\0", "=");
     let mut words = line.split(['\0', '=']).skip_while(|word| !flags.contains(word));
-    words.nth(1).map(str::to_owned).or_else(|| std::env::var(variable).ok())
+    words.nth(1).map(str::to_owned)
 }

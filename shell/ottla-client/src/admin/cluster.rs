@@ -14,7 +14,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::Admin;
 use crate::client::Target;
-use crate::cluster::Cluster;
+use crate::cluster::{Broker, Cluster};
 use crate::error::{Error, Result};
 
 /// The registered nodes of a cluster, including those that do not serve clients.
@@ -33,6 +33,13 @@ pub struct BrokerListing {
     pub rack: Option<Str>,
     /// The broker does not serve clients: it is down or not ready yet.
     pub fenced: bool,
+}
+
+impl BrokerListing {
+    /// "host:port", with brackets around an IPv6 address.
+    pub fn address(&self) -> String {
+        Broker { id: self.id, host: self.host.clone(), port: self.port, rack: None }.address()
+    }
 }
 
 /// The metadata quorum, as its leader reports it.

@@ -1,13 +1,15 @@
 //! Configurations of topics, brokers and groups.
 
 use ottla_env::Env;
-use ottla_protocol::Str;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use ottla_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use ottla_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
 
 use super::Admin;
 use crate::client::Target;
@@ -58,6 +60,16 @@ pub enum ConfigChange {
     Append(Str, Str),
     /// Removes values from a list.
     Subtract(Str, Str),
+}
+
+impl ConfigChange {
+    /// Sets a key, or resets it if there is no value.
+    pub(super) fn to(key: &'static str, value: Option<&str>) -> ConfigChange {
+        match value {
+            Some(value) => ConfigChange::Set(Str::from_static(key), Str::copy_from(value)),
+            None => ConfigChange::Delete(Str::from_static(key)),
+        }
+    }
 }
 
 impl Resource {
@@ -151,6 +163,17 @@ impl<E: Env> Admin<E> {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<()> {
+        let target = resource.target(Target::Controller);
+        self.alter_configs_at(target, resource, changes, validate_only).await
+    }
+
+    pub(super) async fn alter_configs_at(
+        &self,
+        target: Target,
+        resource: &Resource,
+        changes: &[ConfigChange],
+        validate_only: bool,
+    ) -> Result<()> {
         let (resource_type, resource_name) = resource.code_and_name();
         let altered = |change: &ConfigChange| {
             let (name, config_operation, value) = match change {
@@ -177,13 +200,17 @@ impl<E: Env> Admin<E> {
             ..IncrementalAlterConfigsRequest::default()
         };
         let doing = || format!("change the configuration of \"{resource_name}\"");
-        let target = resource.target(Target::Controller);
-        let answered = self.client.retry(target, &request, |response| {
+        let check = |response: &IncrementalAlterConfigsResponse| {
             let mut responses = response.responses.iter();
             responses.try_for_each(|answer| {
                 Error::check(answer.error_code, doing, answer.error_message.as_deref())
             })
+        };
+        let answered = self.client.retry(target, &request, |response| match check(response) {
+            // Kafka calls this error retriable, but the controller knows all topics.
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+            other => other,
         });
-        answered.await.map(|_| ())
+        check(&answered.await?)
     }
 }

@@ -16,6 +16,7 @@ use super::Connection;
 use crate::bearer::BearerLogin;
 use crate::error::{Error, Result};
 use crate::login::Login;
+use crate::options::ClientOptions;
 use crate::security::{ClientSecurity, TokenLogin};
 
 /// Random bytes of the client's nonce.
@@ -30,6 +31,39 @@ impl<E: Env> Connection<E> {
             (None, Some(login)) => self.prove_password(login, false).await,
             (None, None) => Ok(0),
         }
+    }
+
+    /// A listener that wants a login closes the connection at the first request without one. This asks the listener
+    /// whether that caused `error`, and returns a better error if so.
+    pub(crate) async fn explain(
+        env: &E,
+        options: &ClientOptions,
+        security: &ClientSecurity,
+        error: Error,
+    ) -> Error {
+        let (Error::Disconnected { address, .. }, None, None) =
+            (&error, &security.login, &security.token)
+        else {
+            return error;
+        };
+        // No listener has a mechanism without a name, so it answers with the ones it has.
+        let request = SaslHandshakeRequest { mechanism: Str::default() };
+        let asked = Box::pin(async {
+            let connection = Self::open_with(env, address, options, security).await?;
+            connection.call(&request, Duration::ZERO).await
+        });
+        let code = ErrorCode::UnsupportedSaslMechanism.code();
+        let Some(answer) = asked.await.ok().filter(|answer| answer.error_code == code) else {
+            return error;
+        };
+        let names: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
+        let protocol = if security.tls.is_some() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+        let message = format!(
+            "the listener wants a login. Set security.protocol={protocol}, sasl.mechanism={}, and the user",
+            names.join(" or ")
+        );
+        let code = ErrorCode::SaslAuthenticationFailed.code();
+        Error::answer(code, format!("use {address}"), Some(&message))
     }
 
     async fn show_token(&self, bearer: &BearerLogin) -> Result<i64> {

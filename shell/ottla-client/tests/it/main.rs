@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // Unwrapping fails the test.
 
+mod admin;
 mod copiers;
 mod groups;
 mod transactions;

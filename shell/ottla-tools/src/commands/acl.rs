@@ -134,7 +134,7 @@ fn show(acls: &[AclBinding], format: Format) {
     match format {
         Format::Text => {
             let mut table = table::table(&COLUMNS);
-            table.add_rows(acls.iter().map(cells));
+            acls.iter().for_each(|acl| table.add_row(cells(acl)));
             output::print(&table::text(&table));
         }
         Format::Json => {

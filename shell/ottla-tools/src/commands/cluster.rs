@@ -6,15 +6,13 @@ use ottla_client::Admin;
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 
-mod ask;
 mod elect;
-mod closing;
+mod recommission;
 mod health;
 mod moves;
 mod plan;
 mod start;
 mod status;
-mod view;
 
 /// `ottla cluster ...`
 #[derive(Debug, Subcommand)]
@@ -31,7 +29,7 @@ pub enum ClusterCommand {
     /// Move all replicas away from a node, and remove it from the cluster once it is stopped.
     Decommission(moves::Decommission),
     /// Let a decommissioned node take replicas again.
-    Recommission(closing::Recommission),
+    Recommission(recommission::Recommission),
     /// Return leadership to the preferred replicas, or elect leaders uncleanly.
     Elect(elect::Elect),
 }
@@ -49,10 +47,10 @@ pub fn run(command: ClusterCommand) -> Exit {
     match command {
         ClusterCommand::Start(flags) => start::run(&flags),
         ClusterCommand::Status(flags) => ClusterFlags::run_unconnected(|env| async move {
-            status::status(&env, &flags.connection, flags.output).await
+            status::status(&Admin::new(flags.connection.client(env)?), flags.output).await
         }),
         ClusterCommand::Health(flags) => ClusterFlags::run_unconnected(|env| async move {
-            health::health(&env, &flags.connection, flags.output).await
+            health::health(&Admin::new(flags.connection.client(env)?), flags.output).await
         }),
         ClusterCommand::Rebalance(flags) => {
             let connection = flags.connection.clone();
@@ -67,7 +65,7 @@ pub fn run(command: ClusterCommand) -> Exit {
         ClusterCommand::Recommission(flags) => {
             let connection = flags.connection.clone();
             connection.run(|client| async move {
-                closing::recommission(&Admin::new(client), flags.id).await
+                recommission::recommission(&Admin::new(client), flags.id).await
             })
         }
         ClusterCommand::Elect(flags) => {

@@ -99,7 +99,7 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         AssignedBy::Classic => GroupProtocol::Classic,
         AssignedBy::Consumer => GroupProtocol::Consumer { assignor: None },
     };
-    let consumer = Consumer::new(client.clone(), options(flags, isolation));
+    let consumer = Consumer::new(client.clone(), options(flags, isolation, now_ms)?);
     let mut consumer = consumer.with_protocol(protocol);
     if flags.group.is_some() {
         consumer.subscribe(topics)?;
@@ -115,24 +115,29 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     Ok(exit)
 }
 
-fn options(flags: &Consume, isolation: Isolation) -> ConsumerOptions {
-    ConsumerOptions {
+fn options(flags: &Consume, isolation: Isolation, now_ms: i64) -> CommandResult<ConsumerOptions> {
+    Ok(ConsumerOptions {
         group: flags.group.as_ref().map(Str::from),
-        reset: Some(reset(flags.from)),
+        reset: Some(reset(flags.from, flags.group.is_some(), now_ms)?),
         isolation,
         // Each poll commits only records of earlier polls, which are already written.
         auto_commit: flags.group.is_some().then_some(Duration::from_secs(1)),
         ..ConsumerOptions::default()
-    }
+    })
 }
 
-/// Start of a group without committed offsets.
-pub(super) fn reset(from: Position) -> OffsetSpec {
-    match from {
+/// Start of a group without committed offsets, and of a reader whose records were deleted.
+pub(super) fn reset(from: Position, is_group: bool, now_ms: i64) -> CommandResult<OffsetSpec> {
+    Ok(match from {
         Position::End => OffsetSpec::Latest,
         Position::Time(ms) => OffsetSpec::Timestamp(ms),
+        Position::Ago(ms) => OffsetSpec::Timestamp(0.max(now_ms - ms)),
+        Position::Offset(1..) | Position::BeforeEnd(_) if is_group => {
+            let text = "a group starts at the beginning, the end or a time; `ottla group seek` moves it to an offset";
+            return Err(Failure::Input(text.to_owned()));
+        }
         _ => OffsetSpec::Earliest,
-    }
+    })
 }
 
 /// The given partitions of each topic, or all partitions if none are given.

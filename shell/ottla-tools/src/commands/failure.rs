@@ -25,11 +25,16 @@ impl Failure {
     /// Writes the reason to standard error, and returns the exit code.
     pub(super) fn report(&self) -> Exit {
         let text = match self {
-            Failure::Client(error) => error.to_string(),
+            Failure::Client(error) => output::shown(&error.to_string()).into_owned(),
             Failure::Input(text) | Failure::NotFound(text) | Failure::Other(text) => text.clone(),
             Failure::Io(error) => error.to_string(),
         };
         output::complain(&format!("error: {text}"));
+        if self.is(ErrorCode::SaslAuthenticationFailed) {
+            output::complain(
+                "note: the login comes from --command-config FILE, or from the profile",
+            );
+        }
         self.exit()
     }
 

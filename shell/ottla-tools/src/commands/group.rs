@@ -1,16 +1,16 @@
 //! `ottla group`: lists, describes, moves and deletes consumer groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use ottla_client::admin::{GroupDescription, GroupListing};
-use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use ottla_client::admin::{GroupDescription, OffsetMove, PartitionLag};
+use ottla_client::{Admin, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
-use super::position::{self, Position};
+use super::position::Position;
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
@@ -106,54 +106,40 @@ pub fn run(command: GroupCommand) -> Exit {
 
 async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
     let groups = admin.list_groups().await?;
-    let to_json = |listed: &GroupListing| {
-        json!({
+    let (mut table, mut objects) =
+        (table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR"]), Vec::new());
+    for listed in &groups {
+        table.add_row([
+            &*listed.group,
+            &*listed.kind,
+            &*listed.state,
+            &listed.coordinator.to_string(),
+        ]);
+        objects.push(json!({
             "group": &*listed.group,
             "type": &*listed.kind,
             "protocol_type": &*listed.protocol_type,
             "state": &*listed.state,
             "coordinator": listed.coordinator,
-        })
-    };
-    match flags.output {
-        Format::Text => {
-            let mut table = table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR"]);
-            for listed in &groups {
-                let coordinator = listed.coordinator.to_string();
-                table.add_row([&*listed.group, &*listed.kind, &*listed.state, &coordinator]);
-            }
-            output::print(&table::text(&table));
-        }
-        Format::Json => {
-            let all: Vec<Value> = groups.iter().map(to_json).collect();
-            output::print(&format!("{:#}\n", Value::from(all)));
-        }
-        Format::Jsonl => {
-            groups.iter().for_each(|listed| output::print(&format!("{}\n", to_json(listed))));
-        }
+        }));
     }
+    output::print(&flags.output.list(&table, objects));
     Ok(Exit::Done)
 }
 
-/// A partition with a committed offset or an assigned member.
-struct GroupRow {
-    partition: TopicPartition,
-    committed: Option<i64>,
-    end: Option<i64>,
-    /// Index among the members.
-    member: Option<usize>,
+/// A group that is ahead of the end has nothing left to read.
+fn lag(row: &PartitionLag) -> Option<i64> {
+    row.lag().map(|lag| lag.max(0))
 }
 
-impl GroupRow {
-    fn lag(&self) -> Option<i64> {
-        Some((self.end? - self.committed?).max(0))
-    }
+fn committed(row: &PartitionLag) -> Option<i64> {
+    row.committed.as_ref().map(|committed| committed.offset)
 }
 
 async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult {
     let group = Str::from(&flags.group);
     let (kind, described) = admin.describe_typed_group(&group).await?;
-    let rows = rows(admin, &described).await?;
+    let rows = admin.group_lags(std::slice::from_ref(&described)).await?.concat();
     // Brokers before 3.9 describe a group that does not exist as dead.
     if described.state == "Dead" && rows.is_empty() {
         let doing = format!("describe group \"{group}\"");
@@ -168,36 +154,14 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult 
     Ok(Exit::Done)
 }
 
-/// One row for each partition that has a committed offset or is assigned to a member.
-async fn rows(admin: &Admin<OsEnv>, described: &GroupDescription) -> CommandResult<Vec<GroupRow>> {
-    let committed = admin.group_offsets(&described.group).await?;
-    let assigned = described.members.iter().enumerate().flat_map(|(index, member)| {
-        member.assignment.iter().map(move |partition| (partition.clone(), index))
-    });
-    let assigned: BTreeMap<TopicPartition, usize> = assigned.collect();
-    let all: BTreeSet<TopicPartition> = committed.keys().chain(assigned.keys()).cloned().collect();
-    let mut rows = Vec::with_capacity(all.len());
-    for partition in all {
-        // The topic may have been deleted: show the row without its end.
-        let wanted = [(partition.clone(), OffsetSpec::Latest)];
-        let end = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await;
-        rows.push(GroupRow {
-            committed: committed.get(&partition).map(|found| found.offset),
-            end: end.ok().and_then(|found| found.get(&partition).map(|found| found.offset)),
-            member: assigned.get(&partition).copied(),
-            partition,
-        });
-    }
-    Ok(rows)
-}
-
-fn described_text(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -> String {
-    let total: i64 = rows.iter().filter_map(GroupRow::lag).sum();
-    let protocol = if described.protocol.is_empty() { "-" } else { &described.protocol };
+fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {
+    let total: i64 = rows.iter().filter_map(lag).sum();
+    let protocol =
+        output::shown(if described.protocol.is_empty() { "-" } else { &described.protocol });
     let mut text = format!(
         "group {}, type {kind}, state {}, assignor {protocol}, coordinator {}, members {}, lag \
          {total}\n",
-        described.group,
+        output::shown(&described.group),
         described.state,
         described.coordinator,
         described.members.len(),
@@ -213,9 +177,9 @@ fn described_text(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -
         table.add_row([
             row.partition.topic.to_string(),
             row.partition.partition.to_string(),
-            number(row.committed),
+            number(committed(row)),
             number(row.end),
-            number(row.lag()),
+            number(lag(row)),
             member.map_or("-".to_owned(), |member| member.member_id.to_string()),
             member.map_or("-".to_owned(), |member| member.client_id.to_string()),
             member.map_or("-".to_owned(), |member| member.host.to_string()),
@@ -226,7 +190,7 @@ fn described_text(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -
     text
 }
 
-fn described_json(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -> Value {
+fn described_json(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> Value {
     let members = described.members.iter().map(|member| {
         json!({
             "member_id": &*member.member_id,
@@ -240,9 +204,9 @@ fn described_json(kind: &str, described: &GroupDescription, rows: &[GroupRow]) -
         json!({
             "topic": &*row.partition.topic,
             "partition": row.partition.partition,
-            "committed": row.committed,
+            "committed": committed(row),
             "end_offset": row.end,
-            "lag": row.lag(),
+            "lag": lag(row),
             "member_id": row.member.map(|index| described.members[index].member_id.to_string()),
         })
     });
@@ -264,9 +228,8 @@ fn partition_json(partition: &TopicPartition) -> Value {
 
 async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     let group = Str::from(&flags.group);
-    let before = admin.group_offsets(&group).await?;
     let partitions = if flags.topics.is_empty() {
-        before.keys().cloned().collect()
+        admin.group_offsets(&group).await?.into_keys().collect()
     } else {
         named_partitions(admin, &flags.topics).await?
     };
@@ -274,30 +237,27 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
         let text = format!("group {group} has no committed offsets: name topics with --topic");
         return Err(Failure::Input(text));
     }
-    let now_ms = admin.client().env().wall_ms();
-    let isolation = Isolation::ReadUncommitted;
-    let to = position::find(admin, &partitions, flags.to, isolation, now_ms).await?;
+    let goals = flags.to.goals(&partitions, admin.client().env().wall_ms());
+    let moves = admin.plan_reset(&group, &goals).await?;
     if !flags.dry_run {
-        admin.set_group_offsets(&group, &to).await?;
+        let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
+        admin.set_group_offsets(&group, &offsets.collect()).await?;
     }
-    match flags.output {
-        Format::Text => {
-            let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
-            for (partition, offset) in &to {
-                let before = before.get(partition).map_or("-".to_owned(), |p| p.offset.to_string());
-                let index = partition.partition.to_string();
-                table.add_row([&*partition.topic, &index, &before, &offset.to_string()]);
-            }
-            output::print(&table::text(&table));
-        }
-        Format::Json | Format::Jsonl => {
-            let all = to.iter().map(|(partition, offset)| {
-                let before = before.get(partition).map(|found| found.offset);
-                let topic = &*partition.topic;
-                json!({ "topic": topic, "partition": partition.partition, "before": before, "after": offset })
-            });
-            output::print(&format!("{:#}\n", Value::from(all.collect::<Vec<_>>())));
-        }
+    let (mut table, mut objects) =
+        (table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]), Vec::new());
+    for (TopicPartition { topic, partition }, OffsetMove { before, after, .. }) in &moves {
+        let earlier = before.map_or("-".to_owned(), |offset| offset.to_string());
+        table.add_row([topic.to_string(), partition.to_string(), earlier, after.to_string()]);
+        objects.push(
+            json!({ "topic": &**topic, "partition": partition, "before": before, "after": after }),
+        );
+    }
+    output::print(&flags.output.list(&table, objects));
+    let outside = moves.values().filter(|one| one.is_clamped).count();
+    if outside > 0 && matches!(flags.to, Position::Offset(1..)) {
+        output::complain(&format!(
+            "warning: {outside} of the partitions lack this offset and got their nearer end; a time begins with @"
+        ));
     }
     if flags.dry_run {
         output::complain("nothing was committed: this was a dry run");
@@ -336,7 +296,7 @@ async fn named_partitions(
 
 async fn delete(admin: &Admin<OsEnv>, flags: &DeleteGroups) -> CommandResult {
     for name in &flags.groups {
-        let group = Str::from(name);
+        let (group, name) = (Str::from(name), output::shown(name));
         let deleted = if flags.dry_run {
             admin.describe_group(&group).await.map(|_| ())
         } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{Admin, Client, ClientOptions};
+use ottla_client::Admin;
 use ottla_env::{Env, os};
 
 use super::ClusterFlags;
@@ -22,10 +22,8 @@ impl LiveNames {
     pub fn ask(self, cluster: &ClusterFlags) -> Vec<String> {
         let found = os::run(Some(1), |env| async move {
             let asking = async {
-                let (options, security) =
-                    (ClientOptions::new(&cluster.bootstrap), cluster.security().ok()?);
-                let admin =
-                    Admin::new(Client::connect_with(env.clone(), options, security).await.ok()?);
+                let cluster = ClusterFlags { timeout: ANSWER_MAX, ..cluster.clone() };
+                let admin = Admin::new(cluster.connect(env.clone()).await.ok()?);
                 Some(match self {
                     Self::Topics => admin
                         .list_topics()

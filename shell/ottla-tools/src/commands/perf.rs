@@ -60,11 +60,10 @@ fn report(meter: &meter::Meter, format: Format, stopped: Option<Exit>) -> Exit {
 
 /// Parses a length of time in seconds.
 fn seconds(text: &str) -> Result<Duration, String> {
-    const SECONDS_MAX: f64 = 1e9;
-    let seconds = text.parse::<f64>().ok().filter(|s| *s > 0.0 && *s <= SECONDS_MAX);
-    let seconds =
-        seconds.ok_or_else(|| format!("\"{text}\" is not a number of seconds above 0"))?;
-    Ok(Duration::from_secs_f64(seconds))
+    const TIME_MAX: Duration = Duration::from_secs(1_000_000_000);
+    let time =
+        Some(crate::units::seconds(text)?).filter(|time| !time.is_zero() && *time <= TIME_MAX);
+    time.ok_or_else(|| format!("\"{text}\" is not a time from 1 ms to {TIME_MAX:?}"))
 }
 
 /// Parses a rate in records per second.

@@ -28,7 +28,7 @@ pub struct Produce {
     /// Key of every record.
     #[arg(short, long)]
     key: Option<String>,
-    /// Text between key and value in each line.
+    /// Text between key and value in each line, such as : or \t. Empty lines are skipped.
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key")]
     key_separator: Option<String>,
     /// A header of every record; repeat the flag for more.
@@ -40,7 +40,7 @@ pub struct Produce {
     /// Compression of batches: none, gzip, snappy, lz4, zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
     compression: Compression,
-    /// Format of the lines: text, or jsonl as written by `consume -o jsonl`.
+    /// Format of the lines: text, or jsonl as written by `consume -o jsonl`, kcat -J or rpk.
     #[arg(short, long, value_enum, default_value_t)]
     input: Input,
     /// With jsonl: use each line's partition.
@@ -63,11 +63,11 @@ pub struct Produce {
     #[arg(long, value_name = "N|TIME", requires = "transactional_id", value_parser = CommitEvery::parse)]
     commit_every: Option<CommitEvery>,
     /// The cluster aborts a transaction that takes longer.
-    #[arg(long, value_name = "SECONDS", requires = "transactional_id", default_value_t = 60)]
-    transaction_timeout: u64,
+    #[arg(long, value_name = "SECONDS", requires = "transactional_id", default_value = "60", value_parser = crate::units::seconds)]
+    transaction_timeout: Duration,
     /// How long a batch waits for more records.
-    #[arg(long, value_name = "MS", default_value_t = 5)]
-    linger: u64,
+    #[arg(long, value_name = "MS", default_value = "5", value_parser = crate::units::millis)]
+    linger: Duration,
     /// Print the partition and offset of each record.
     #[arg(short, long)]
     verbose: bool,
@@ -86,6 +86,14 @@ enum Input {
 const DELIVERIES_MAX: usize = 10_000;
 
 pub fn run(flags: Produce) -> Exit {
+    let unused = match flags.input {
+        Input::Text if flags.keep_partition || flags.keep_timestamp => {
+            Some("--keep-partition and --keep-timestamp have no effect without -i jsonl")
+        }
+        Input::Jsonl if flags.key_separator.is_some() => Some("-K has no effect with -i jsonl"),
+        _ => None,
+    };
+    unused.inspect(|text| output::complain(&format!("warning: {text}")));
     let connection = flags.connection.clone();
     connection.run(|client| async move { produce(client, &flags).await })
 }
@@ -99,8 +107,8 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         acks: flags.acks,
         idempotent: flags.acks == Acks::All,
         compression: flags.compression,
-        linger: Duration::from_millis(flags.linger),
-        delivery_timeout: Duration::from_secs(flags.connection.timeout.max(1)),
+        linger: flags.linger,
+        delivery_timeout: flags.connection.patience(),
         ..ProducerOptions::default()
     };
     if let Some(id) = &flags.transactional_id {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
-use crate::output;
+use crate::{output, units};
 
 /// `ottla quota ...`
 #[derive(Debug, Subcommand)]
@@ -100,11 +100,11 @@ pub fn run(command: QuotaCommand) -> Exit {
     }
 }
 
-fn limit(word: &str) -> Result<(Str, Option<f64>), &'static str> {
-    let parsed = word.split_once('=').and_then(|(key, number)| {
-        Some((Str::copy_from(key.trim()), Some(number.trim().parse().ok()?)))
-    });
-    parsed.ok_or("write a key and a plain number, like producer_byte_rate=1000000")
+fn limit(word: &str) -> Result<(Str, Option<f64>), String> {
+    let shape = || "write a key and a number, like producer_byte_rate=1MB".to_owned();
+    let (key, number) = word.split_once('=').ok_or_else(shape)?;
+    let number = units::setting(key.trim(), number.trim())?.parse().map_err(|_| shape())?;
+    Ok((Str::copy_from(key.trim()), Some(number)))
 }
 
 async fn list(admin: Admin<OsEnv>, format: Format) -> CommandResult {
@@ -122,9 +122,9 @@ async fn list(admin: Admin<OsEnv>, format: Format) -> CommandResult {
             for ClientQuota { holder, limits } in &quotas {
                 let name =
                     |part| holder.get(part).map_or("-", |name| name.as_deref().unwrap_or("<each>"));
-                let [user, client, ip] = PARTS.map(|part| name(part).escape_debug().to_string());
+                let [user, client, ip] = PARTS.map(name);
                 for (key, limit) in limits {
-                    table.add_row([&user, &client, &ip, &**key, &limit.to_string()]);
+                    table.add_row([user, client, ip, &**key, &limit.to_string()]);
                 }
             }
             table::text(&table)

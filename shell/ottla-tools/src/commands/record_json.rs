@@ -1,13 +1,25 @@
 //! Records as JSON, one per line. `produce` reads what `consume` writes.
 //!
 //! Keys, values and header values are strings if they are valid UTF-8. Otherwise they are in base64, in `key_base64` or
-//! `value_base64`. A null value is null.
+//! `value_base64`. A null value is null. A line that would lose anything on its way into a record is refused.
 
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use ottla_client::{ConsumedRecord, ProducerRecord};
 use ottla_protocol::Str;
 use ottla_protocol::records::TimestampType;
+use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
+
+/// Most fields of a record, and most entries of its headers. Each takes more memory than its text.
+const ITEMS_MAX: usize = 1_000_000;
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 /// Converts a consumed record.
 pub fn to_json(record: &ConsumedRecord) -> Value {
@@ -33,32 +45,45 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
     Value::Object(object)
 }
 
-/// Parses a record to send. Its own topic is ignored, so that records of one topic can be sent to another. Partition
-/// and timestamp are kept only if `keep` says so.
+/// Parses a record to send, as `consume`, kcat or rpk write it. Its own topic is ignored, so that records of one topic
+/// can be sent to another. Partition and timestamp are kept only if `keep` says so.
 pub(super) fn from_json(
     line: &str,
     topic: &Str,
     keep: KeptFields,
 ) -> Result<ProducerRecord, String> {
-    let value: Value = serde_json::from_str(line).map_err(|error| format!("not JSON: {error}"))?;
-    let Value::Object(object) = value else {
-        return Err("not a JSON object with key and value".to_owned());
-    };
-    let number = |name: &str| object.get(name).and_then(Value::as_i64);
-    let mut headers = Vec::new();
-    for header in object.get("headers").and_then(Value::as_array).into_iter().flatten() {
-        let header = header.as_object().ok_or("a header is an object with key and value")?;
-        let key = header.get("key").and_then(Value::as_str).ok_or("a header without a key")?;
-        headers.push((Str::copy_from(key), take_bytes(header, "value")?));
+    const PLAIN: &str = "to send each line as a value, leave out -i jsonl";
+    let items: JsonItems<'_> = serde_json::from_str(line)
+        .map_err(|error| format!("not a record in JSON: {}; {PLAIN}", fault(&error)))?;
+    let (mut key, mut value, mut headers, mut partition, mut timestamp) =
+        (None, None, None, None, None);
+    for (name, json) in items.0 {
+        let name = name.ok_or_else(|| format!("a record is an object, not an array; {PLAIN}"))?;
+        let is_repeated = match name.as_str() {
+            "key" | "key_base64" => key.replace(take_bytes(&name, json)?).is_some(),
+            "value" | "value_base64" | "payload" => {
+                value.replace(take_bytes(&name, json)?).is_some()
+            }
+            "headers" => headers.replace(take_headers(json)?).is_some(),
+            "partition" if keep.partition => partition.replace(parsed(&name, json)?).is_some(),
+            "timestamp" | "ts" if keep.timestamp => {
+                timestamp.replace(parsed(&name, json)?).is_some()
+            }
+            "topic" | "partition" | "offset" | "timestamp" | "timestamp_type" | "ts" | "tstype"
+            | "broker" => false,
+            _ => return Err(format!("a record has no field \"{name:.60}\"; {PLAIN}")),
+        };
+        if is_repeated {
+            return Err(format!("{name} repeats an earlier field"));
+        }
     }
-    let partition = number("partition").filter(|_| keep.partition);
     Ok(ProducerRecord {
         topic: topic.clone(),
-        partition: partition.map(i32::try_from).transpose().map_err(|e| e.to_string())?,
-        key: take_bytes(&object, "key")?,
-        value: take_bytes(&object, "value")?,
-        headers,
-        timestamp: number("timestamp").filter(|_| keep.timestamp),
+        partition: partition.flatten(),
+        key: key.flatten(),
+        value: value.ok_or(r#"the record has no value; write "value":null for a tombstone"#)?,
+        headers: headers.unwrap_or_default(),
+        timestamp: timestamp.flatten(),
     })
 }
 
@@ -76,59 +101,104 @@ fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>)
     };
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), json!(text)),
-        Err(_) => object.insert(format!("{name}_base64"), json!(encode_base64(bytes))),
+        Err(_) => object.insert(format!("{name}_base64"), json!(BASE64.encode(bytes))),
     };
 }
 
-fn take_bytes(object: &Map<String, Value>, name: &str) -> Result<Option<Bytes>, String> {
-    if let Some(encoded) = object.get(&format!("{name}_base64")).and_then(Value::as_str) {
-        let decoded = decode_base64(encoded);
-        return decoded
-            .map(|b| Some(b.into()))
-            .ok_or_else(|| format!("{name}_base64 is not base64"));
-    }
-    Ok(match object.get(name) {
-        None | Some(Value::Null) => None,
-        Some(Value::String(text)) => Some(Bytes::copy_from_slice(text.as_bytes())),
-        // Users write `{"value": {...}}` to send JSON text.
-        Some(other) => Some(Bytes::from(other.to_string())),
-    })
+/// A string gives its text. Users write `{"value": {...}}` to send JSON, which must keep every byte.
+fn take_bytes(name: &str, json: &RawValue) -> Result<Option<Bytes>, String> {
+    Ok(Some(match json.get() {
+        "null" => return Ok(None),
+        _ if name.ends_with("_base64") => {
+            let decoded = BASE64.decode(parsed::<String>(name, json)?);
+            decoded.map_err(|_| format!("{name} is not base64"))?.into()
+        }
+        text if text.starts_with('"') => parsed::<String>(name, json)?.into(),
+        text => Bytes::copy_from_slice(text.as_bytes()),
+    }))
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-fn encode_base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let three = [chunk[0], *chunk.get(1).unwrap_or(&0), *chunk.get(2).unwrap_or(&0)];
-        let bits = u32::from_be_bytes([0, three[0], three[1], three[2]]);
-        for at in 0..4 {
-            if at > chunk.len() {
-                text.push('=');
-            } else {
-                text.push(char::from(ALPHABET[(bits >> (18 - 6 * at)) as usize & 63]));
+/// Takes `[{"key":"a","value":"b"}]`, `{"a":"b"}` and kcat's `["a","b"]`.
+fn take_headers(json: &RawValue) -> Result<Vec<(Str, Option<Bytes>)>, String> {
+    let items: Option<JsonItems<'_>> = parsed("headers", json)?;
+    let (mut items, mut headers) = (items.into_iter().flat_map(|items| items.0), Vec::new());
+    while let Some((name, json)) = items.next() {
+        let (key, value) = match name {
+            Some(key) => (key, take_bytes("a header", json)?),
+            None if json.get().starts_with('{') => take_header(json)?,
+            None => {
+                let (_, value) = items.next().ok_or("the last header has no value")?;
+                (parsed("the key of a header", json)?, take_bytes("a header", value)?)
             }
-        }
+        };
+        headers.push((Str::from(key), value));
     }
-    text
+    Ok(headers)
 }
 
-fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=').as_bytes();
-    let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    for chunk in digits.chunks(4) {
-        let mut bits = 0u32;
-        for at in 0..4 {
-            let value = match chunk.get(at) {
-                Some(digit) => ALPHABET.iter().position(|known| known == digit)?,
-                None => 0,
-            };
-            bits = bits << 6 | value as u32;
+fn take_header(json: &RawValue) -> Result<(String, Option<Bytes>), String> {
+    const SHAPE: &str = "a header in a list has one key and one value";
+    let (mut key, mut value) = (None, None);
+    for (name, json) in parsed::<JsonItems<'_>>("a header", json)?.0 {
+        match name.as_deref() {
+            Some("key") if key.is_none() => key = Some(parsed("the key of a header", json)?),
+            Some(name @ ("value" | "value_base64")) if value.is_none() => {
+                value = Some(take_bytes(name, json)?)
+            }
+            _ => return Err(SHAPE.to_owned()),
         }
-        let three = bits.to_be_bytes();
-        bytes.extend_from_slice(&three[1..chunk.len().max(1)]);
     }
-    (digits.len() % 4 != 1).then_some(bytes)
+    Ok((key.ok_or(SHAPE)?, value.flatten()))
+}
+
+fn parsed<'a, T: Deserialize<'a>>(name: &str, json: &'a RawValue) -> Result<T, String> {
+    serde_json::from_str(json.get()).map_err(|error| format!("{name}: {}", fault(&error)))
+}
+
+/// The parser sees one line, so its "line 1" would mislead. It also quotes its input, which may be long.
+fn fault(error: &serde_json::Error) -> String {
+    format!("{:.200}", error.to_string().replace(" at line 1 column", " at column"))
+}
+
+/// The fields of an object, or without names the elements of an array: unparsed, in order, and with repetitions.
+struct JsonItems<'a>(Vec<(Option<String>, &'a RawValue)>);
+
+impl<'a> Deserialize<'a> for JsonItems<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(JsonItems(Vec::new()))
+    }
+}
+
+impl<'a> JsonItems<'a> {
+    fn push<E: de::Error>(&mut self, name: Option<String>, json: &'a RawValue) -> Result<(), E> {
+        if self.0.len() == ITEMS_MAX {
+            return Err(E::custom(format!("more than {ITEMS_MAX} entries")));
+        }
+        self.0.push((name, json));
+        Ok(())
+    }
+}
+
+impl<'a> Visitor<'a> for JsonItems<'a> {
+    type Value = Self;
+
+    fn expecting(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut fields: A) -> Result<Self, A::Error> {
+        while let Some((name, json)) = fields.next_entry()? {
+            self.push(Some(name), json)?;
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut elements: A) -> Result<Self, A::Error> {
+        while let Some(json) = elements.next_element()? {
+            self.push(None, json)?;
+        }
+        Ok(self)
+    }
 }
 
 #[cfg(test)]

@@ -18,11 +18,36 @@ use crate::output;
 /// How the program ends, or the command line of `ottla` to go on with.
 pub type Dispatched = ControlFlow<ExitCode, Vec<OsString>>;
 
-/// A script that needs the code of a node. It gets the arguments after its name.
+/// A script that leads to other code. It gets the arguments after its name.
 type NodeScript = fn(&[OsString]) -> Dispatched;
 
 /// The scripts that are not in `crate::scripts`.
-const NODE_SCRIPTS: &[(&str, NodeScript)] = &[("kafka-storage", storage)];
+const NODE_SCRIPTS: &[(&str, NodeScript)] =
+    &[("kafka-storage", storage), ("kafka-run-class", run_class)];
+
+/// The main classes of Kafka's tools, and their scripts. Packages are left out: they differ between Kafka's versions.
+const CLASSES: &[(&str, &str)] = &[
+    ("AclCommand", "kafka-acls"),
+    ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
+    ("ClusterTool", "kafka-cluster"),
+    ("ConfigCommand", "kafka-configs"),
+    ("ConsoleConsumer", "kafka-console-consumer"),
+    ("ConsoleProducer", "kafka-console-producer"),
+    ("ConsumerGroupCommand", "kafka-consumer-groups"),
+    ("ConsumerPerformance", "kafka-consumer-perf-test"),
+    ("DeleteRecordsCommand", "kafka-delete-records"),
+    ("FeatureCommand", "kafka-features"),
+    ("GetOffsetShell", "kafka-get-offsets"),
+    ("GroupsCommand", "kafka-groups"),
+    ("LeaderElectionCommand", "kafka-leader-election"),
+    ("LogDirsCommand", "kafka-log-dirs"),
+    ("MetadataQuorumCommand", "kafka-metadata-quorum"),
+    ("ProducerPerformance", "kafka-producer-perf-test"),
+    ("ReassignPartitionsCommand", "kafka-reassign-partitions"),
+    ("StorageTool", "kafka-storage"),
+    ("TopicCommand", "kafka-topics"),
+    ("TransactionsCommand", "kafka-transactions"),
+];
 
 /// The scripts of `server_scripts`, which `main` asks first. That module relies on their order.
 pub const SERVER_SCRIPTS: [&str; 4] =
@@ -53,6 +78,31 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
 
 fn storage(arguments: &[OsString]) -> Dispatched {
     ControlFlow::Continue([&["ottla".into(), "storage".into()], arguments].concat())
+}
+
+/// `kafka-run-class [-name NAME] [-loggc] CLASS ARGUMENTS`. The options concern only Java's logs.
+fn run_class(arguments: &[OsString]) -> Dispatched {
+    let fault = match arguments {
+        [option, _, rest @ ..] if option == "-name" => return run_class(rest),
+        [option, rest @ ..] if option == "-loggc" => return run_class(rest),
+        [class, rest @ ..] if !class.as_encoded_bytes().starts_with(b"-") => {
+            let class = class.to_string_lossy();
+            let is_kafkas = class.starts_with("kafka.") || class.starts_with("org.apache.kafka.");
+            let name = class.rsplit('.').next().filter(|_| is_kafkas);
+            match CLASSES.iter().find(|(known, _)| Some(*known) == name) {
+                Some((_, script)) => return dispatch([&[script.into()], rest].concat()),
+                None if class == "kafka.Kafka" => {
+                    "error: start a node with kafka-server-start".to_owned()
+                }
+                None => format!(
+                    "error: Ottla cannot load the Java class {class}; `ottla scripts list` shows its tools"
+                ),
+            }
+        }
+        _ => "USAGE: kafka-run-class [-name servicename] [-loggc] classname [opts]".to_owned(),
+    };
+    output::complain(&fault);
+    ControlFlow::Break(Exit::Failed.into())
 }
 
 #[derive(Debug, Subcommand)]
@@ -127,4 +177,18 @@ fn link(flags: &LinkFlags) -> CommandResult {
     }
     output::complain(&format!("made {} links in {}", missing.len(), flags.directory.display()));
     Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_tool_of_kafka_has_its_class() {
+        let mut tools = names();
+        tools.retain(|name| {
+            !SERVER_SCRIPTS.contains(name) && !["cub", "kafka-run-class"].contains(name)
+        });
+        assert_eq!(Vec::from_iter(CLASSES.iter().map(|(_, script)| *script)), tools);
+    }
 }

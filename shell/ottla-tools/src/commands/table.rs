@@ -1,19 +1,30 @@
 //! Tables with aligned columns and no borders, so that `grep` and `awk` work on them too.
 
-use comfy_table::{Cell, Table, presets};
+use comfy_table::{Table, presets};
+
+use crate::output::shown;
+
+/// A table in which no cell can forge a row or steer a terminal.
+pub struct TextTable(Table);
 
 /// An empty table with this header.
-pub fn table(header: &[&str]) -> Table {
+pub fn table(header: &[&str]) -> TextTable {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.set_header(header.iter().map(Cell::new));
-    table
+    table.set_header(header);
+    TextTable(table)
+}
+
+impl TextTable {
+    pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
+        self.0.add_row(cells.into_iter().map(|cell| shown(cell.as_ref()).into_owned()));
+    }
 }
 
 /// The table's text, without spaces at the beginning and end of lines.
-pub fn text(table: &Table) -> String {
+pub fn text(table: &TextTable) -> String {
     let mut text = String::new();
-    for line in table.lines() {
+    for line in table.0.lines() {
         let line = line.strip_prefix(' ').unwrap_or(&line);
         text.push_str(line.trim_end());
         text.push('\n');

@@ -10,9 +10,9 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 use serde_json::{Value, json};
 
-use super::{ClusterFlags, CommandResult, Failure, Format, position, table};
+use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
-use crate::output;
+use crate::{output, units};
 
 /// `ottla token ...`
 #[derive(Debug, Subcommand)]
@@ -121,7 +121,7 @@ async fn list(admin: &Admin<OsEnv>, format: Format) -> CommandResult<String> {
                 "RENEWABLE-FOR",
                 "RENEWERS",
             ]);
-            let name = |user: &Str| user.escape_debug().to_string();
+            let name = |user: &Str| user.to_string();
             for token in &tokens {
                 table.add_row([
                     name(&token.id),
@@ -175,6 +175,6 @@ fn user(text: &str) -> Result<Str, &'static str> {
 }
 
 fn period(text: &str) -> Result<Duration, String> {
-    let ms = u64::try_from(position::ago_ms(text)?).ok().filter(|ms| *ms > 0);
-    ms.map(Duration::from_millis).ok_or_else(|| "the time must be above 0".to_owned())
+    let period = Some(units::seconds(text)?).filter(|period| !period.is_zero());
+    period.ok_or_else(|| "the time must be above 0".to_owned())
 }

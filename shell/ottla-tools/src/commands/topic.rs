@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
-use crate::output;
+use crate::{output, units};
 
 /// `ottla topic ...`
 #[derive(Debug, Subcommand)]
@@ -43,8 +43,8 @@ pub struct Create {
     /// Replicas of each partition; the broker's default.replication.factor by default.
     #[arg(short, long, alias = "replication-factor")]
     replicas: Option<i16>,
-    /// A setting of the topic, such as cleanup.policy=compact; repeat the flag for more.
-    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    /// A setting of the topic, such as cleanup.policy=compact or retention.ms=7d; repeat the flag for more.
+    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     configs: Vec<(String, String)>,
     /// Succeed if a topic already exists.
     #[arg(long)]
@@ -103,7 +103,7 @@ pub struct Alter {
     #[arg(short, long)]
     partitions: Option<i32>,
     /// A setting; repeat the flag for more.
-    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     configs: Vec<(String, String)>,
     /// A setting to reset to its default; repeat the flag for more.
     #[arg(long, value_name = "KEY", alias = "delete-config")]
@@ -348,6 +348,12 @@ async fn alter(admin: &Admin<OsEnv>, flags: &Alter) -> CommandResult {
     let done = if flags.dry_run { "could be changed" } else { "changed" };
     output::print(&format!("{name} {done}\n"));
     Ok(Exit::Done)
+}
+
+/// Parses a setting, whose value may have a unit.
+pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+    let (key, value) = key_value(text)?;
+    units::setting(&key, &value).map(|value| (key, value))
 }
 
 /// Parses `KEY=VALUE`. The value may be empty.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
-use crate::output;
+use crate::{output, units};
 
 /// `ottla txn ...`
 #[derive(Debug, Subcommand)]
@@ -32,8 +32,8 @@ pub enum TxnCommand {
 #[derive(Debug, Args)]
 pub struct ListTransactions {
     /// Only transactions that have been open for longer.
-    #[arg(long, value_name = "MS")]
-    duration_filter: Option<u64>,
+    #[arg(long, value_name = "MS", value_parser = units::millis)]
+    duration_filter: Option<Duration>,
     /// Only ids that match this regular expression.
     #[arg(long, value_name = "REGEX")]
     transactional_id_pattern: Option<String>,
@@ -80,8 +80,8 @@ pub struct FindHanging {
     #[arg(long, requires = "topic")]
     partition: Option<i32>,
     /// The largest transaction.max.timeout.ms of the brokers, in minutes. Younger transactions do not hang.
-    #[arg(long, value_name = "MINUTES", default_value_t = 15)]
-    max_transaction_timeout: u64,
+    #[arg(long, value_name = "MINUTES", default_value = "15", value_parser = units::minutes)]
+    max_transaction_timeout: Duration,
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]
@@ -111,7 +111,7 @@ pub fn run(command: TxnCommand) -> Exit {
 
 async fn list(admin: &Admin<OsEnv>, flags: &ListTransactions) -> CommandResult {
     let mut filter = TransactionFilter::default();
-    filter.longer_than = flags.duration_filter.map(Duration::from_millis);
+    filter.longer_than = flags.duration_filter;
     filter.pattern = flags.transactional_id_pattern.as_ref().map(Str::from);
     let transactions = admin.list_transactions_by(&filter).await?;
     let to_json = |listed: &TransactionListing| {
@@ -169,7 +169,7 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTransaction) -> CommandR
             output::print(&format!(
                 "transaction  {}\nstate        {state}\nproducer     {producer_id}, epoch \
                  {producer_epoch}\ntimeout      {timeout_ms} ms\ncoordinator  {coordinator}\n",
-                flags.id
+                output::shown(&flags.id)
             ));
             if !partitions.is_empty() {
                 output::print(&format!("partitions   {}\n", partitions.join(" ")));
@@ -216,7 +216,7 @@ async fn find_hanging(admin: &Admin<OsEnv>, flags: &FindHanging) -> CommandResul
     });
     let partitions: Vec<TopicPartition> =
         partitions.filter(|at| flags.partition.is_none_or(|only| only == at.partition)).collect();
-    let idle = Duration::from_secs(flags.max_transaction_timeout.saturating_mul(60));
+    let idle = flags.max_transaction_timeout;
     let found = admin.hanging_transactions(&partitions, idle).await?;
     let to_json = |found: &HangingTransaction| {
         json!({

@@ -11,6 +11,10 @@ fn places() {
         ("0", Position::Offset(0)),
         ("-5", Position::BeforeEnd(5)),
         ("@1700000000000", Position::Time(1_700_000_000_000)),
+        ("@1798270000s", Position::Time(1_798_270_000_000)),
+        ("@5ms", Position::Time(5)),
+        ("@0", Position::Time(0)),
+        ("@2023-12-31", Position::Time(1_703_980_800_000)),
         ("@-90s", Position::Ago(90_000)),
         ("@-2d", Position::Ago(172_800_000)),
         ("@1970-01-01", Position::Time(0)),
@@ -22,7 +26,10 @@ fn places() {
     for (text, expected) in cases {
         assert_eq!(text.parse::<Position>(), Ok(expected), "{text}");
     }
-    for bad in ["", "x", "@", "@x", "@-1y", "@2023-13-01", "@2023-11-14T25:00:00Z", "@2023-11"] {
+    for bad in ["", "x", "@", "@x", "@-1y", "@2023-13-01", "@2023-11-14T25:00:00Z", "@2023-11"]
+        .into_iter()
+        .chain(["@1798270000", "@20261122", "@1798270000000000", "@2023-02-29"])
+    {
         assert!(bad.parse::<Position>().is_err(), "{bad}");
     }
 }

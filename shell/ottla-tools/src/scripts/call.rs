@@ -9,9 +9,10 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
+pub(crate) use crate::output::complain as note;
+use crate::output::{IS_TERMINAL, shown_lines};
 use crate::scripts::error::{ScriptOutcome, usage};
 use crate::scripts::flags::ScriptFlags;
-use crate::scripts::layout::escaped;
 use crate::scripts::properties::ScriptProperties;
 
 /// Makes TLS and login from the keys of a `client.properties`, or says what is wrong with them.
@@ -35,14 +36,10 @@ macro_rules! say {
 }
 pub(crate) use say;
 
-/// Writes a line to standard error.
-pub(crate) fn note(text: &str) {
-    let _gone = writeln!(io::stderr().lock(), "{}", escaped(text, "\t\n"));
-}
-
 impl ScriptCall {
     pub(crate) fn line(&self, text: &str) {
-        self.write((escaped(text, "\t\n") + "\n").as_bytes());
+        let text = if *IS_TERMINAL { shown_lines(text) } else { text.into() };
+        self.write(format!("{text}\n").as_bytes());
     }
 
     /// Writes to standard output, and returns whether that worked.

@@ -109,11 +109,7 @@ async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
         "delete" => delete(call, &admin, &groups).await,
         "delete-offsets" => delete_offsets(call, &admin).await?,
         "reset-offsets" => reset::run(call, &admin, &groups).await?,
-        _ => {
-            for group in &groups {
-                describe::print(call, &admin, group).await?;
-            }
-        }
+        _ => describe::run(call, &admin, &groups).await?,
     }
     Ok(())
 }

@@ -33,7 +33,8 @@ pub(crate) fn text(path: &str) -> ScriptOutcome<String> {
 
 /// The entries of a JSON file of the form `{"version": 1, "LIST": [...]}`.
 pub(crate) fn entries(path: &str, list: &str) -> ScriptOutcome<Vec<Value>> {
-    let document: Value = serde_json::from_str(&text(path)?)
+    // Kafka takes a comma after the document, as one that was copied out of a list has it.
+    let document: Value = serde_json::from_str(text(path)?.trim_end().trim_end_matches(','))
         .map_err(|error| format!("{path} is not valid JSON: {error}"))?;
     if let Some(version) = document.get("version").filter(|version| **version != 1) {
         return fail(format!("{path} has version {version}, but only version 1 is known"));

@@ -52,6 +52,15 @@ pub(crate) fn double<N: Copy + Into<f64> + Debug + UpperExp>(number: N) -> Strin
     if text.contains('.') { text } else { text.replace('E', ".0E") }
 }
 
+/// A byte as `toString` of Kafka's class `Bytes` writes it.
+pub(crate) fn printable(byte: u8) -> Vec<u8> {
+    if (b' '..=b'~').contains(&byte) && byte != b'\\' {
+        vec![byte]
+    } else {
+        format!("\\x{byte:02X}").into_bytes()
+    }
+}
+
 /// Orders items as a `HashMap` of these keys does, if it began with `buckets` buckets.
 pub(crate) fn hash_order<T>(items: &mut [T], buckets: usize, key: impl Fn(&T) -> &str) {
     let buckets = (items.len() * 4).div_ceil(3).max(buckets).next_power_of_two();

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::output;
+
 /// The cells of a row, from values of any types.
 macro_rules! row {
     ($($cell:expr),* $(,)?) => { vec![$($cell.to_string()),*] };
@@ -58,22 +60,9 @@ pub(crate) fn longest(rows: &[Vec<String>], column: usize) -> usize {
     rows.iter().map(|row| shown(&row[column]).chars().count()).max().unwrap_or(0)
 }
 
-/// Escapes control characters, so that a name which a client chose can neither forge a row nor steer the terminal.
+/// A name that a client chose. It is escaped on a terminal; other programs get it exactly, as from Kafka's tools.
 pub(crate) fn shown(text: &str) -> String {
-    escaped(text, "")
-}
-
-/// Escapes all control characters but the `kept` ones.
-pub(crate) fn escaped(text: &str, kept: &str) -> String {
-    let mut result = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() && !kept.contains(character) {
-            result.extend(character.escape_default());
-        } else {
-            result.push(character);
-        }
-    }
-    result
+    if *output::IS_TERMINAL { output::shown(text).into_owned() } else { text.to_owned() }
 }
 
 pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, between: &str) -> String {
@@ -89,14 +78,4 @@ pub(crate) fn or(value: Option<impl Display>, missing: &str) -> String {
 /// A JSON string. Objects are written by hand, because scripts rely on the order of their fields.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_cannot_forge_a_row() {
-        assert_eq!(tabbed("A B", &[row!["x\ny\t", 1]]), "A     \tB\t\nx\\ny\\t\t1\t");
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use ottla_tools::output::shown;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
@@ -20,13 +21,13 @@ pub(super) fn text_field(
     if field.name() != "message" {
         write!(out, "{field}=")?;
     }
-    out.write_str(&escaped(&format!("{value:?}")))
+    out.write_str(&shown(&format!("{value:?}")))
 }
 
 /// All lines but the first are indented, so that none looks like an event of its own.
 pub(super) fn text_report(text: &str) -> String {
-    let lines: Vec<String> =
-        text.lines().map(|line| escaped(line.strip_prefix("  ").unwrap_or(line))).collect();
+    let lines: Vec<_> =
+        text.lines().map(|line| shown(line.strip_prefix("  ").unwrap_or(line))).collect();
     lines.join("\n  ") + "\n"
 }
 
@@ -72,7 +73,7 @@ impl JsonLine {
     }
 
     fn end(self) -> String {
-        escaped(&self.0) + "}\n"
+        format!("{}}}\n", shown(&self.0))
     }
 }
 
@@ -96,22 +97,4 @@ impl Visit for JsonLine {
     fn record_bool(&mut self, field: &Field, value: bool) {
         self.add(field.name(), value);
     }
-}
-
-/// Writes control characters, Unicode's line breaks and its changes of direction as JSON's escapes.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '\n' => out.push_str("\\n"),
-            '\0'..='\u{1f}'
-            | '\u{7f}'..='\u{9f}'
-            | '\u{2028}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => {
-                let _in_memory = write!(out, "\\u{:04x}", u32::from(c));
-            }
-            _ => out.push(c),
-        }
-    }
-    out
 }

@@ -55,7 +55,7 @@ fn quotas_are_set_listed_and_deleted() {
         ("quota set --for-user ann --each-client request_percentage=0.5", 0, &[]),
         ("quota set --for-ip ::1 connection_creation_rate=20", 0, &[]),
         ("quota set producer_byte_rate=1", 2, &[]),
-        ("quota set --each-user producer_byte_rate=1MB", 2, &[]),
+        ("quota set --each-user producer_byte_rate=1M", 2, &[]),
         ("quota set --each-ip producer_byte_rate=1", 1, &[]),
         ("quota list", 0, &[user, address]),
         ("quota delete --for-user ann", 5, &[]),

@@ -12,6 +12,7 @@ mod missing;
 mod disks;
 mod monitoring;
 mod node;
+mod mistakes;
 mod perf;
 mod released;
 mod scripts;

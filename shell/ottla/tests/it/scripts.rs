@@ -6,13 +6,13 @@ use std::process::{Command, Stdio};
 use crate::node::{Ended, Folder, Node, WAIT_MAX, finish, ottla, within};
 
 /// A node, and a folder with the links.
-struct Linked {
+pub(crate) struct Linked {
     node: Node,
     folder: Folder,
 }
 
 impl Linked {
-    fn new(flags: &[&str]) -> Self {
+    pub(crate) fn new(flags: &[&str]) -> Self {
         let folder = Folder::new();
         for words in [["scripts", "link", "bin"], ["cert", "dev", "."]] {
             assert_eq!(finish(ottla(&folder).args(words)).code, Some(0));
@@ -34,7 +34,7 @@ impl Linked {
     }
 
     #[track_caller]
-    fn check(&self, line: &str, code: i32, out: &str, in_err: &str) -> Ended {
+    pub(crate) fn check(&self, line: &str, code: i32, out: &str, in_err: &str) -> Ended {
         let ended = finish(&mut self.shell(line));
         assert_eq!((ended.code, ended.out.as_str()), (Some(code), out), "{ended:?}");
         assert!(ended.err.contains(in_err), "{ended:?}");
@@ -42,7 +42,7 @@ impl Linked {
     }
 }
 
-const PLAINTEXT: &[&str] = &["-l", "127.0.0.1:0"];
+pub(crate) const PLAINTEXT: &[&str] = &["-l", "127.0.0.1:0"];
 
 #[test]
 fn links_replace_nothing_and_old_flags_work() {

@@ -44,6 +44,17 @@ impl AclGrant {
                     "no topic matches {name:?}; use '*' alone, or --prefixed and a name without '*'"
                 ));
             }
+            let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-*".contains(c);
+            if resource_type == Topic && !name.chars().all(is_legal) {
+                return Err(format!(
+                    "no topic matches {name:?}: names of topics have only letters, digits, '.', '_' and '-'"
+                ));
+            }
+            if name.contains(',') && resource_type != AclResourceType::User {
+                crate::output::complain(&format!(
+                    "warning: {name:?} is the name of one {resource_type}; repeat the flag to name several"
+                ));
+            }
             acls.extend(self.operations(resource_type)?.into_iter().map(|operation| AclBinding {
                 resource_type,
                 name: name.clone(),
@@ -114,7 +125,11 @@ impl AclSearch {
         let permission =
             self.allow.then_some(AclPermission::Allow).or(self.deny.then_some(AclPermission::Deny));
         let mut filters = Vec::new();
-        for pattern in each_or_any(&self.resources.patterns()) {
+        let mut patterns = self.resources.patterns();
+        // Other tools store a list of topics as one name, and such an ACL must be found too.
+        let lists = self.resources.topic.iter().filter(|name| name.contains([',', ' ']));
+        patterns.extend(lists.map(|name| (Topic, self.resources.kind(), Str::from(name))));
+        for pattern in each_or_any(&patterns) {
             filters.extend(each_or_any(&self.operation).map(|operation| AclFilter {
                 resource_type: pattern.map(|(resource_type, ..)| *resource_type),
                 names: pattern.map(|(_, kind, name)| AclNames::Exactly(*kind, name.clone())),
@@ -131,7 +146,7 @@ impl AclSearch {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("named").multiple(true))]
 struct AclResources {
-    /// A topic, or '*' for all. May be repeated.
+    /// Topics, separated by commas, or '*' for all. May be repeated.
     #[arg(long, value_name = "NAME", group = "named")]
     topic: Vec<String>,
     /// A group, or '*' for all. May be repeated.
@@ -155,10 +170,16 @@ struct AclResources {
 }
 
 impl AclResources {
+    fn kind(&self) -> AclPatternType {
+        if self.prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal }
+    }
+
     fn patterns(&self) -> Vec<(AclResourceType, AclPatternType, Str)> {
-        let kind = if self.prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal };
+        let kind = self.kind();
+        let topics = self.topic.iter().flat_map(|list| list.split(','));
+        let topics: Vec<String> = topics.map(|name| name.trim().to_owned()).collect();
         let named = [
-            (Topic, &self.topic),
+            (Topic, &topics),
             (Group, &self.group),
             (TransactionalId, &self.transactional_id),
             (AclResourceType::User, &self.token_owner),

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use ottla_client::admin::{ConfigChange, Election, QuorumReplica, Resource};
+use ottla_client::admin::{Election, QuorumReplica, ThrottledMoves};
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::ErrorCode;
 use serde_json::Value;
 
 use super::plan::{self, MovePlan, PartitionMove};
-use super::{ClusterFlags, CommandResult, Failure, Format, closing};
+use super::{ClusterFlags, CommandResult, Failure, Format};
 use crate::exit::Exit;
 use crate::output;
 
@@ -45,7 +45,7 @@ struct MoveOptions {
     #[arg(long)]
     dry_run: bool,
     /// Limit for copying replicas, in bytes per second: each broker sends and fetches at most this much.
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = crate::units::bytes)]
     throttle: Option<u64>,
     /// Replicas that are copied at the same time.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
@@ -80,7 +80,7 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
     }
     if broker.is_some() {
         refuse_if_too_few(admin, &leaving, id).await?;
-        closing::set_closed(admin, id, true).await?;
+        admin.set_broker_closed(id, true).await?;
     }
     let copied = carry_out(admin, &leaving, &flags.options).await?;
     if holds_replicas(admin, id).await? {
@@ -213,10 +213,10 @@ async fn carry_out(
     name_silent(&silent, &mut named);
     let total: usize = all.iter().map(|proposed| proposed.copies).sum();
     let partitions = all.iter().map(|proposed| &proposed.partition).chain(&begun);
-    let topics: BTreeSet<Str> = partitions.map(|partition| partition.topic.clone()).collect();
+    let throttled = ThrottledMoves::of_topics(partitions.map(|partition| partition.topic.clone()));
     let has_copies = total > 0 || !begun.is_empty();
     if let Some(rate) = options.throttle.filter(|_| has_copies) {
-        throttle(admin, &topics, Some(rate)).await?;
+        admin.throttle_moves(&throttled, Some(rate)).await?;
     }
     let moved = async {
         if !begun.is_empty() {
@@ -229,7 +229,7 @@ async fn carry_out(
     };
     let moved = moved.await;
     if options.throttle.is_some() {
-        throttle(admin, &topics, None).await?;
+        admin.throttle_moves(&throttled, None).await?;
     }
     moved
 }
@@ -296,31 +296,4 @@ async fn until_done(
         }
         admin.client().env().sleep(LOOK_PAUSE).await;
     }
-}
-
-/// Limits the rate at which replicas of these topics are copied, or removes the limit (KIP-73).
-async fn throttle(
-    admin: &Admin<OsEnv>,
-    topics: &BTreeSet<Str>,
-    rate: Option<u64>,
-) -> CommandResult<()> {
-    let change = |key: &'static str, value: Option<String>| match value {
-        Some(value) => ConfigChange::Set(Str::from_static(key), Str::from(value)),
-        None => ConfigChange::Delete(Str::from_static(key)),
-    };
-    let rate = rate.map(|rate| rate.to_string());
-    let every = rate.is_some().then(|| "*".to_owned());
-    let of_topic = [
-        change("leader.replication.throttled.replicas", every.clone()),
-        change("follower.replication.throttled.replicas", every),
-    ];
-    for topic in topics {
-        admin.alter_configs(&Resource::Topic(topic.clone()), &of_topic, false).await?;
-    }
-    let of_brokers = [
-        change("leader.replication.throttled.rate", rate.clone()),
-        change("follower.replication.throttled.rate", rate),
-    ];
-    admin.alter_configs(&Resource::Broker(None), &of_brokers, false).await?;
-    Ok(())
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{BrokerListing, Reassignment};
+use ottla_client::admin::{BrokerListing, NodeContact, Reassignment};
 use ottla_client::cluster::Cluster;
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::os::OsEnv;
@@ -11,8 +11,7 @@ use ottla_metadata::balance::{self, BrokerView};
 use ottla_metadata::image::PartitionId;
 use serde_json::{Value, json};
 
-use super::ask::Contact;
-use super::{CommandResult, Failure, ask, table};
+use super::{CommandResult, Failure, table};
 
 /// How often the cluster's state is read again because somebody else moves replicas meanwhile.
 const LOOKS_MAX: usize = 20;
@@ -61,17 +60,14 @@ pub(super) async fn propose(
 /// Nodes that keep their replicas and get no new ones: decommissioned nodes, and nodes that do not answer. Returns the
 /// latter also by themselves.
 async fn closed(admin: &Admin<OsEnv>) -> CommandResult<(BTreeSet<i32>, BTreeSet<i32>)> {
-    let client = admin.client();
-    let bootstrap = client.options().bootstrap.join(",");
-    let answers = ask::ask_cluster(client.env(), &bootstrap, client.security()).await?;
     let (mut closed, mut silent) = (BTreeSet::new(), BTreeSet::new());
-    for broker in &answers.brokers {
-        let own = answers.nodes.get(&broker.id);
-        if own.is_none_or(|own| own.contact != Some(Contact::Answers)) {
-            silent.insert(broker.id);
-        } else if own.is_some_and(|own| own.is_closed) {
-            closed.insert(broker.id);
-        }
+    // A node without an address is not registered.
+    for node in admin.cluster_status().await?.nodes.iter().filter(|node| node.address.is_some()) {
+        match &node.broker {
+            Some(broker) if broker.contact != NodeContact::Answers => silent.insert(node.id),
+            Some(broker) if broker.is_closed => closed.insert(node.id),
+            _ => continue,
+        };
     }
     closed.extend(&silent);
     Ok((closed, silent))

@@ -1,15 +1,16 @@
 //! `ottla cluster status`: shows the nodes, the metadata quorum, and partitions by state.
 
+use ottla_client::Admin;
+use ottla_client::admin::{ClusterStatus, NodeContact, NodeStatus};
 use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
 
-use super::view::{self, ClusterStatus};
-use super::{ClusterFlags, CommandResult, Format, ask, table};
+use super::{CommandResult, Format, table};
 use crate::exit::Exit;
 use crate::output;
 
-pub(super) async fn status(env: &OsEnv, flags: &ClusterFlags, format: Format) -> CommandResult {
-    let view = view::view(ask::ask_cluster(env, &flags.bootstrap, &flags.security()?).await?);
+pub(super) async fn status(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
+    let view = admin.cluster_status().await?;
     output::print(&match format {
         Format::Text => text(&view),
         Format::Json => format!("{:#}\n", json(&view)),
@@ -75,7 +76,7 @@ fn json(view: &ClusterStatus) -> Value {
             "voters": quorum.voters.iter().map(|voter| voter.id).collect::<Vec<_>>(),
         })
     });
-    let nodes: Vec<Value> = view.nodes.iter().map(view::NodeStatus::json).collect();
+    let nodes: Vec<Value> = view.nodes.iter().map(node_json).collect();
     json!({
         "cluster": view.cluster_id,
         "quorum": quorum,
@@ -89,5 +90,24 @@ fn json(view: &ClusterStatus) -> Value {
             "moving": view.partitions.moving,
             "not_preferred": view.partitions.not_preferred,
         },
+    })
+}
+
+fn node_json(node: &NodeStatus) -> Value {
+    let answers = node.broker.as_ref().map(|broker| broker.contact == NodeContact::Answers);
+    let serves = node.broker.as_ref().map(|broker| broker.is_unfenced);
+    json!({
+        "id": node.id,
+        "address": node.address,
+        "rack": node.rack,
+        "broker": node.broker.is_some(),
+        "up": answers.zip(serves).map(|(answers, serves)| answers && serves),
+        "state": node.state(),
+        "takes_replicas": node.broker.as_ref().map(|broker| !broker.is_closed),
+        "voter": node.is_voter,
+        "quorum_leader": node.is_quorum_leader,
+        "leaders": node.leaders,
+        "replicas": node.replicas,
+        "metadata_lag": node.metadata_lag,
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::{
-    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicPartition,
+    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OffsetSpec, TopicPartition,
 };
 use ottla_env::os::{OsEnv, shutdown_signal};
 use ottla_env::{Env, MonoTime};
@@ -64,7 +64,8 @@ async fn consume(client: Client<OsEnv>, flags: &PerfConsume) -> CommandResult {
     let find = |place| position::find(&admin, &partitions, place, isolation, env.wall_ms());
     let starts = find(flags.from).await?;
     let ends = if endless { Some(find(Position::End).await?) } else { None };
-    let mut consumer = Consumer::new(client.clone(), options(flags, isolation));
+    let reset = reset(flags.from, flags.group.is_some(), env.wall_ms())?;
+    let mut consumer = Consumer::new(client.clone(), options(flags, isolation, reset));
     if flags.group.is_some() {
         consumer.subscribe(topics)?;
     } else {
@@ -89,10 +90,10 @@ async fn consume(client: Client<OsEnv>, flags: &PerfConsume) -> CommandResult {
     Ok(exit)
 }
 
-fn options(flags: &PerfConsume, isolation: Isolation) -> ConsumerOptions {
+fn options(flags: &PerfConsume, isolation: Isolation, reset: OffsetSpec) -> ConsumerOptions {
     ConsumerOptions {
         group: flags.group.as_ref().map(Str::from),
-        reset: Some(reset(flags.from)),
+        reset: Some(reset),
         isolation,
         auto_commit: flags.group.is_some().then_some(Duration::from_secs(1)),
         ..ConsumerOptions::default()
@@ -117,7 +118,7 @@ impl Reading<'_> {
         first: Vec<ConsumedRecord>,
     ) -> CommandResult<Option<Exit>> {
         const POLL: Duration = Duration::from_millis(500);
-        let patience = Duration::from_secs(self.flags.connection.timeout);
+        let patience = self.flags.connection.timeout;
         let until = self.flags.seconds.map(|seconds| self.begin + seconds);
         let mut last = self.begin;
         let mut records = first;

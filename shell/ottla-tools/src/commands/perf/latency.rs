@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::load::{self, LoadPlan};
 use super::meter::{Meter, WatchedEnd, watch};
-use super::produce::{RECORD_BYTES_MAX, payload};
+use super::produce::{payload, record_bytes};
 use super::schedule::{self, SendSchedule};
 use crate::commands::consume::partitions;
 use crate::commands::position::{self, Position};
@@ -35,8 +35,7 @@ pub struct PerfLatency {
     seconds: Duration,
     /// Size of a record's value. At least 16 bytes, which hold the run's number and the time when the record was due.
     #[arg(long, value_name = "BYTES", alias = "record-size", default_value_t = 100,
-        value_parser = clap::value_parser!(u32)
-            .range(schedule::STAMP_BYTES as i64..=RECORD_BYTES_MAX))]
+        value_parser = |text: &str| record_bytes(text, schedule::STAMP_BYTES as u32))]
     record_bytes: u32,
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
@@ -54,7 +53,7 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     let topic = Str::from(&flags.topic);
     client.topics(std::slice::from_ref(&topic), true).await?;
     let env = client.env().clone();
-    let patience = Duration::from_secs(flags.connection.timeout.max(1));
+    let patience = flags.connection.patience();
     let consumer = at_the_end(&client, &topic).await?;
     let producer = Arc::new(Producer::new(client, options(flags, patience))?);
     let schedule = SendSchedule { rate: flags.rate };

@@ -30,7 +30,7 @@ pub struct PerfProduce {
     seconds: Option<Duration>,
     /// Size of a record's value.
     #[arg(long, value_name = "BYTES", alias = "record-size", default_value_t = 1024,
-        value_parser = clap::value_parser!(u32).range(1..=RECORD_BYTES_MAX))]
+        value_parser = |text: &str| record_bytes(text, 1))]
     record_bytes: u32,
     /// Records per second, evenly spaced; as fast as possible by default. Latency begins when a record was due.
     #[arg(short, long, value_name = "RECORDS/S", alias = "throughput", value_parser = super::rate)]
@@ -42,8 +42,8 @@ pub struct PerfProduce {
     #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
     compression: Compression,
     /// How long a batch waits for more records.
-    #[arg(long, value_name = "MS", alias = "linger-ms", default_value_t = 5)]
-    linger: u64,
+    #[arg(long, value_name = "MS", alias = "linger-ms", default_value = "5", value_parser = crate::units::millis)]
+    linger: Duration,
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]
@@ -51,7 +51,14 @@ pub struct PerfProduce {
 }
 
 /// Largest record. Topics take larger ones only with unusual settings.
-pub(super) const RECORD_BYTES_MAX: i64 = 16 << 20;
+const RECORD_BYTES_MAX: u32 = 16 << 20;
+
+/// Parses the size of a record.
+pub(super) fn record_bytes(text: &str, least: u32) -> Result<u32, String> {
+    let bytes = u32::try_from(crate::units::bytes(text)?).ok();
+    let bytes = bytes.filter(|bytes| (least..=RECORD_BYTES_MAX).contains(bytes));
+    bytes.ok_or_else(|| format!("a record has from {least} to {RECORD_BYTES_MAX} bytes"))
+}
 
 pub(super) fn run(flags: PerfProduce) -> Exit {
     let connection = flags.connection.clone();
@@ -69,7 +76,7 @@ async fn produce(client: Client<OsEnv>, flags: &PerfProduce) -> CommandResult {
     let seconds = flags.seconds.or(flags.records.is_none().then_some(SECONDS));
     // With a rate, the number of records is known, and a sender that falls behind still sends all of them.
     let due = schedule.zip(seconds).map(|(schedule, seconds)| schedule.count(seconds));
-    let grace = due.map_or(Duration::ZERO, |_| Duration::from_secs(flags.connection.timeout));
+    let grace = due.map_or(Duration::ZERO, |_| flags.connection.timeout);
     let payload = payload(&env, flags.record_bytes as usize);
     let begin = env.now();
     let meter = Arc::new(Meter::new(begin));
@@ -93,8 +100,8 @@ fn options(flags: &PerfProduce) -> ProducerOptions {
         acks: flags.acks,
         idempotent: flags.acks == Acks::All,
         compression: flags.compression,
-        linger: Duration::from_millis(flags.linger),
-        delivery_timeout: Duration::from_secs(flags.connection.timeout.max(1)),
+        linger: flags.linger,
+        delivery_timeout: flags.connection.patience(),
         // Leave it to the broker to reject records that are too large for the topic.
         request_bytes_max: defaults.request_bytes_max.max(flags.record_bytes as usize + OVERHEAD),
         ..defaults

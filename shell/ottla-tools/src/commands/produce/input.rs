@@ -24,6 +24,8 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     text: TextInput,
+    /// The bytes between key and value; empty if lines have no key.
+    separator: Vec<u8>,
     /// Number of lines that were taken.
     pub(super) number: u64,
     lines: VecDeque<Vec<u8>>,
@@ -39,6 +41,7 @@ impl<'a> InputRecords<'a> {
             topic,
             flags,
             text: TextInput::new(),
+            separator: flags.key_separator.as_deref().map(separator).unwrap_or_default(),
             number: 0,
             lines: VecDeque::new(),
             read: None,
@@ -73,11 +76,15 @@ impl<'a> InputRecords<'a> {
         loop {
             let line = self.lines.pop_front()?;
             self.number += 1;
-            if self.flags.input == Input::Jsonl && line.trim_ascii().is_empty() {
+            let is_blank = match self.flags.input {
+                Input::Jsonl => line.trim_ascii().is_empty(),
+                Input::Text => line.is_empty() && !self.separator.is_empty(),
+            };
+            if is_blank {
                 continue;
             }
             let number = self.number;
-            let record = record(&line, self.topic, self.flags);
+            let record = record(&line, &self.separator, self.topic, self.flags);
             return Some(
                 record.map_err(|problem| Failure::Input(format!("line {number}: {problem}"))),
             );
@@ -91,7 +98,17 @@ fn split(line: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     line.split(|byte| *byte == b'\r').map(<[u8]>::to_vec)
 }
 
-fn record(line: &[u8], topic: &Str, flags: &Produce) -> Result<ProducerRecord, String> {
+/// A backslash that begins no escape stands for itself.
+fn separator(text: &str) -> Vec<u8> {
+    crate::template::unescaped(text).unwrap_or_else(|_| text.into())
+}
+
+fn record(
+    line: &[u8],
+    separator: &[u8],
+    topic: &Str,
+    flags: &Produce,
+) -> Result<ProducerRecord, String> {
     let mut record = match flags.input {
         Input::Jsonl => {
             let line = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
@@ -99,8 +116,9 @@ fn record(line: &[u8], topic: &Str, flags: &Produce) -> Result<ProducerRecord, S
                 KeptFields { partition: flags.keep_partition, timestamp: flags.keep_timestamp };
             record_json::from_json(line, topic, keep)?
         }
-        Input::Text => text_record(line, topic, flags)?,
+        Input::Text => text_record(line, separator, topic)?,
     };
+    record.value.take_if(|value| flags.null && value.is_empty());
     if let Some(key) = &flags.key {
         record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
     }
@@ -112,21 +130,20 @@ fn record(line: &[u8], topic: &Str, flags: &Produce) -> Result<ProducerRecord, S
     Ok(record)
 }
 
-fn text_record(line: &[u8], topic: &Str, flags: &Produce) -> Result<ProducerRecord, String> {
-    let (key, value) = match flags.key_separator.as_deref().filter(|text| !text.is_empty()) {
-        None => (None, line),
-        Some(separator) => {
-            let at = line.windows(separator.len()).position(|part| part == separator.as_bytes());
-            let at =
-                at.ok_or_else(|| format!("there is no \"{separator}\" between key and value"))?;
-            (Some(&line[..at]), &line[at + separator.len()..])
-        }
-    };
-    let value = (!(flags.null && value.is_empty())).then(|| Bytes::copy_from_slice(value));
+fn text_record(line: &[u8], separator: &[u8], topic: &Str) -> Result<ProducerRecord, String> {
+    let (mut key, mut value) = (None, line);
+    if !separator.is_empty() {
+        let at = line.windows(separator.len()).position(|part| part == separator);
+        let missing = || {
+            format!("there is no {:?} between key and value", String::from_utf8_lossy(separator))
+        };
+        let at = at.ok_or_else(missing)?;
+        (key, value) = (Some(&line[..at]), &line[at + separator.len()..]);
+    }
     Ok(ProducerRecord {
         topic: topic.clone(),
         key: key.map(Bytes::copy_from_slice),
-        value,
+        value: Some(Bytes::copy_from_slice(value)),
         ..ProducerRecord::default()
     })
 }

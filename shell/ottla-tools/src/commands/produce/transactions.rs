@@ -26,15 +26,10 @@ pub(super) enum CommitEvery {
 impl CommitEvery {
     /// Reads "1000", "500ms", "10s" or "5m".
     pub(super) fn parse(text: &str) -> Result<CommitEvery, String> {
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let count = digits.parse::<u64>().ok().filter(|count| *count > 0);
-        let every = count.and_then(|count| match &text[digits.len()..] {
-            "" => Some(CommitEvery::Records(count)),
-            "ms" => Some(CommitEvery::Time(Duration::from_millis(count))),
-            "s" => Some(CommitEvery::Time(Duration::from_secs(count))),
-            "m" => Some(CommitEvery::Time(Duration::from_secs(count.checked_mul(60)?))),
-            _ => None,
-        });
+        let every = match text.ends_with(char::is_alphabetic) {
+            true => crate::units::millis(text).ok().filter(|time| !time.is_zero()).map(Self::Time),
+            false => text.parse().ok().filter(|count| *count > 0).map(Self::Records),
+        };
         every.ok_or_else(|| {
             format!("\"{text}\" is neither a number of records nor a time such as 500ms or 10s")
         })
@@ -62,7 +57,7 @@ pub(super) async fn produce(
     let mut signals = shutdown_signal()?;
     let env = client.env().clone();
     let options = TransactionOptions {
-        timeout: Duration::from_secs(flags.transaction_timeout),
+        timeout: flags.transaction_timeout,
         producer,
         ..TransactionOptions::new(Str::copy_from(id))
     };
@@ -188,7 +183,7 @@ mod tests {
         assert_eq!(CommitEvery::parse("1000"), Ok(CommitEvery::Records(1000)));
         assert_eq!(CommitEvery::parse("1000ms"), Ok(CommitEvery::Time(second)));
         assert_eq!(CommitEvery::parse("2m"), Ok(CommitEvery::Time(120 * second)));
-        for bad in ["", "0", "0s", "s", "-1", "1h", "1.5s"] {
+        for bad in ["", "0", "0s", "s", "-1", "1y", "1.5"] {
             assert!(CommitEvery::parse(bad).is_err(), "{bad}");
         }
     }

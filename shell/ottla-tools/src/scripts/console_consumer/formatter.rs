@@ -130,6 +130,7 @@ fn deserializer(class: Option<&str>) -> ScriptOutcome<Deserialize> {
             .trim_end_matches("Deserializer")
         {
             "ByteArray" => |bytes| Some(bytes.to_vec()),
+            "Bytes" => |bytes| Some(bytes.iter().flat_map(|byte| java::printable(*byte)).collect()),
             "String" | "UUID" => |bytes| Some(String::from_utf8_lossy(bytes).into_owned().into()),
             "Boolean" => {
                 |bytes| Some((u8::from_be_bytes(bytes.try_into().ok()?) != 0).to_string().into())

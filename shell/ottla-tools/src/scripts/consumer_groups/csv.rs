@@ -28,6 +28,8 @@ pub(super) fn parse(path: &str, text: &str) -> ScriptOutcome<Vec<PlannedOffset>>
 }
 
 fn planned(line: &str) -> Option<PlannedOffset> {
+    // Spreadsheets end a line with a comma, and Kafka takes that.
+    let line = line.trim_end().strip_suffix(',').unwrap_or(line);
     // Only the name of a group can contain a comma.
     let mut cells = line.rsplitn(4, ',').map(str::trim).map(|cell| {
         let inner = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
@@ -45,7 +47,7 @@ mod tests {
     #[test]
     fn an_export_is_read_back_and_a_bad_line_is_named() {
         let (group, partition) = ("a, \"b\"", TopicPartition::new("t", 1));
-        let text = line(&[group, "t", "1", "7"].map(str::to_owned)) + "t,1,8\r\n\r\n";
+        let text = line(&[group, "t", "1", "7"].map(str::to_owned)) + "t,1,8,\r\n\r\n";
         assert_eq!(
             parse("f", &text),
             Ok(vec![(Some(group.to_owned()), partition.clone(), 7), (None, partition, 8)])

@@ -2,28 +2,66 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{GroupDescription, GroupMember};
-use ottla_client::{OffsetSpec, Target};
+use ottla_client::Target;
+use ottla_client::admin::{GroupDescription, PartitionLag};
 use ottla_protocol::Str;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 
+use crate::output;
 use crate::scripts::call::{OsAdmin, ScriptCall, note, say};
 use crate::scripts::error::ScriptOutcome;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::scripts::layout::{joined, or, row, shown, table};
 use crate::scripts::requests;
 
-pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, name: &Str) -> ScriptOutcome {
-    let (kind, group) = admin.describe_typed_group(name).await?;
+pub(super) async fn run(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+    names: &BTreeSet<Str>,
+) -> ScriptOutcome {
+    // The groups before one that fails are still printed.
+    let (mut kinds, mut groups, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
+    for name in names {
+        match admin.describe_typed_group(name).await {
+            Ok((kind, group)) => {
+                kinds.push(kind);
+                groups.push(group);
+            }
+            Err(error) => {
+                outcome = Err(error.into());
+                break;
+            }
+        }
+    }
+    let lags = match call.flags.any(&["members", "state"]) {
+        true => vec![Vec::new(); groups.len()],
+        false => admin.group_lags(&groups).await?,
+    };
+    for ((kind, group), lags) in kinds.into_iter().zip(&groups).zip(&lags) {
+        print(call, admin, kind, group, lags).await?;
+    }
+    outcome
+}
+
+async fn print(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+    kind: &str,
+    group: &GroupDescription,
+    lags: &[PartitionLag],
+) -> ScriptOutcome {
+    let name = &group.group;
     match &*group.state {
         "Stable" => {}
-        "Empty" => note(&format!("\nConsumer group '{}' has no active members.", shown(name))),
+        "Empty" => {
+            note(&format!("\nConsumer group '{}' has no active members.", output::shown(name)))
+        }
         "Dead" => {
             say!(call, "\nError: Consumer group '{}' does not exist.", shown(name));
             return Ok(());
         }
-        _ => note(&format!("\nWarning: Consumer group '{}' is rebalancing.", shown(name))),
+        _ => note(&format!("\nWarning: Consumer group '{}' is rebalancing.", output::shown(name))),
     }
     let is_verbose = call.flags.has("verbose");
     // Only groups of KIP-848 have epochs and target assignments.
@@ -38,40 +76,32 @@ pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, name: &Str) -> Scr
         epochs = answered.await?.groups.pop();
     }
     if call.flags.has("members") {
-        say!(call, "\n{}", members(&group, epochs.as_ref(), is_verbose));
+        say!(call, "\n{}", members(group, epochs.as_ref(), is_verbose));
     } else if call.flags.has("state") {
-        say!(call, "\n{}", state(admin, &group, epochs.as_ref(), is_verbose));
-    } else if let Some(text) = offsets(admin, &group, is_verbose).await? {
-        say!(call, "\n{text}");
+        say!(call, "\n{}", state(admin, group, epochs.as_ref(), is_verbose));
+    } else if !lags.is_empty() {
+        say!(call, "\n{}", offsets(group, lags, is_verbose));
     }
     Ok(())
 }
 
-async fn offsets(
-    admin: &OsAdmin,
-    group: &GroupDescription,
-    is_verbose: bool,
-) -> ScriptOutcome<Option<String>> {
-    let committed = admin.group_offsets(&group.group).await?;
-    let mut owners: BTreeMap<_, Option<&GroupMember>> =
-        committed.keys().map(|one| (one.clone(), None)).collect();
-    for member in &group.members {
-        owners.extend(member.assignment.iter().map(|one| (one.clone(), Some(member))));
-    }
-    let ends =
-        requests::offsets(admin, &Vec::from_iter(owners.keys().cloned()), OffsetSpec::Latest)
-            .await?;
-    let rows = owners.iter().map(|(partition, owner)| {
-        let (committed, end) = (committed.get(partition), ends.get(partition));
-        let offset = committed.map(|one| one.offset).filter(|offset| *offset >= 0);
+fn offsets(group: &GroupDescription, lags: &[PartitionLag], is_verbose: bool) -> String {
+    let rows = lags.iter().map(|lag| {
+        let PartitionLag { partition, committed, end, .. } = lag;
+        if end.is_none() {
+            note(&format!(
+                "warning: {partition} has no leader that answers, so its end is unknown"
+            ));
+        }
+        let (committed, owner) = (committed.as_ref(), lag.member.map(|at| &group.members[at]));
         row![
             group.group,
             partition.topic,
             partition.partition,
             or(committed.map(|one| one.leader_epoch).filter(|epoch| *epoch >= 0), "-"),
-            or(offset, "-"),
-            or(end, "-"),
-            or(end.zip(offset).map(|(end, offset)| end.saturating_sub(offset)), "-"),
+            or(committed.map(|one| one.offset), "-"),
+            or(*end, "-"),
+            or(lag.lag(), "-"),
             or(owner.map(|one| &one.member_id), "-"),
             or(owner.map(|one| &one.host), "-"),
             or(owner.map(|one| &one.client_id), "-"),
@@ -89,13 +119,14 @@ async fn offsets(
         ("HOST", AtLeast(15)),
         ("CLIENT-ID", Fixed(0)),
     ];
-    Ok((!owners.is_empty()).then(|| table(&columns, &Vec::from_iter(rows))))
+    table(&columns, &Vec::from_iter(rows))
 }
 
 fn members(group: &GroupDescription, epochs: Option<&DescribedGroup>, is_verbose: bool) -> String {
     let details = epochs.map_or(&[][..], |epochs| &epochs.members);
+    let by_id: BTreeMap<_, _> = details.iter().map(|one| (&one.member_id, one)).collect();
     let rows = group.members.iter().map(|member| {
-        let more = details.iter().find(|one| one.member_id == member.member_id);
+        let more = by_id.get(&member.member_id);
         let target = more.iter().flat_map(|one| &one.target_assignment.topic_partitions);
         row![
             group.group,

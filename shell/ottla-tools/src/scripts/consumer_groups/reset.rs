@@ -2,27 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{OffsetSpec, TopicPartition};
+use ottla_client::admin::OffsetGoal;
+use ottla_client::{Error, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::csv::{self, PlannedOffset};
+use super::csv;
 use crate::position;
 use crate::scripts::call::{OsAdmin, ScriptCall, note, say};
-use crate::scripts::error::{ScriptOutcome, usage};
+use crate::scripts::error::{ScriptOutcome, fail, usage};
 use crate::scripts::files;
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::scripts::layout::{joined, row, shown, table};
-use crate::scripts::requests;
 
-/// The place to move to. An offset outside a partition becomes its first or its end offset.
+/// The place to move to.
 enum ResetGoal {
-    Offset(i64),
-    Shift(i64),
-    Time(i64),
-    Current,
-    File(Vec<PlannedOffset>),
+    Everywhere(OffsetGoal),
+    /// The offsets of a file by their group. Those without one apply to all groups.
+    File(BTreeMap<Option<String>, Vec<(TopicPartition, OffsetGoal)>>),
 }
 
 pub(super) async fn run(
@@ -37,6 +35,8 @@ pub(super) async fn run(
     if !flags.any(&["execute", "dry-run"]) {
         note("warning: nothing is changed without --execute.");
     }
+    // One request tells the leaders for all plans.
+    admin.list_topics().await?;
     // All groups are planned first, so that a mistake in the flags changes none of them.
     let mut plans = Vec::new();
     for group in groups {
@@ -92,16 +92,26 @@ fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
     let flag = call.flags.one_of(&goals)?;
     let text = call.flags.text(flag)?.unwrap_or_default();
     let goal = match flag {
-        "to-earliest" => Some(ResetGoal::Offset(0)),
-        "to-latest" => Some(ResetGoal::Offset(i64::MAX)),
-        "to-current" => Some(ResetGoal::Current),
-        "to-offset" => text.parse().ok().map(ResetGoal::Offset),
-        "shift-by" => text.parse().ok().map(ResetGoal::Shift),
-        "to-datetime" => position::timestamp_ms(text).map(ResetGoal::Time),
-        "by-duration" => java::duration_ms(text).map(|ms| ResetGoal::Time(call.env.wall_ms() - ms)),
-        _ => Some(ResetGoal::File(csv::parse(text, &files::text(text)?)?)),
+        "to-earliest" => Some(OffsetGoal::Beginning),
+        "to-latest" => Some(OffsetGoal::End),
+        "to-current" => Some(OffsetGoal::Current),
+        "to-offset" => text.parse().ok().map(OffsetGoal::Offset),
+        "shift-by" => text.parse().ok().map(OffsetGoal::Shift),
+        "to-datetime" => position::timestamp_ms(text).map(OffsetGoal::Time),
+        "by-duration" => {
+            java::duration_ms(text).map(|ms| OffsetGoal::Time(call.env.wall_ms() - ms))
+        }
+        _ => {
+            let mut lines: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for (group, partition, offset) in csv::parse(text, &files::text(text)?)? {
+                lines.entry(group).or_default().push((partition, OffsetGoal::Offset(offset)));
+            }
+            return Ok(ResetGoal::File(lines));
+        }
     };
-    Ok(goal.ok_or_else(|| format!("Cannot parse argument '{text}' of option {flag}"))?)
+    Ok(ResetGoal::Everywhere(
+        goal.ok_or_else(|| format!("Cannot parse argument '{text}' of option {flag}"))?,
+    ))
 }
 
 async fn plan(
@@ -110,63 +120,42 @@ async fn plan(
     group: &Str,
     goal: &ResetGoal,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
-    let committed = admin.group_offsets(group).await?;
-    let mut wanted = BTreeMap::new();
-    let partitions = match goal {
+    let goals: BTreeMap<TopicPartition, OffsetGoal> = match goal {
         ResetGoal::File(lines) => {
-            let own = lines.iter().filter(|(of, ..)| of.as_ref().is_none_or(|of| group == of));
-            wanted.extend(own.map(|(_, partition, offset)| (partition.clone(), *offset)));
-            if wanted.is_empty() {
+            let own = [None, Some(group.to_string())].map(|of| lines.get(&of));
+            if own == [None, None] {
                 say!(call, "\nError: No reset plan for {} found", shown(group));
             }
-            wanted.keys().cloned().collect()
+            own.into_iter().flatten().flatten().cloned().collect()
         }
-        _ if call.flags.has("all-topics") => committed.keys().cloned().collect(),
-        _ => super::named_partitions(&call.flags, admin).await?,
+        ResetGoal::Everywhere(goal) => {
+            let partitions = match call.flags.has("all-topics") {
+                true => admin.group_offsets(group).await?.into_keys().collect(),
+                false => super::named_partitions(&call.flags, admin).await?,
+            };
+            partitions.into_iter().map(|one| (one, *goal)).collect()
+        }
     };
-    let starts = requests::offsets(admin, &partitions, OffsetSpec::Earliest).await?;
-    let ends = requests::offsets(admin, &partitions, OffsetSpec::Latest).await?;
-    if let ResetGoal::Time(ms) = goal {
-        wanted = requests::offsets(admin, &partitions, OffsetSpec::Timestamp(0.max(*ms))).await?;
+    let cluster = admin.client().cluster();
+    if let Some(one) = goals.keys().find(|one| cluster.leader(&one.topic, one.partition).is_none())
+    {
+        let found = cluster.topic(&one.topic).and_then(|topic| topic.partition(one.partition));
+        let fault = if found.is_some() { "have no leader" } else { "do not exist" };
+        return fail(format!("The partitions \"{one}\" {fault}"));
     }
-    let offset = |one: &TopicPartition| {
-        let unknown = || {
-            let exists = admin
-                .client()
-                .cluster()
-                .topic(&one.topic)
-                .is_some_and(|topic| topic.partition(one.partition).is_some());
-            format!(
-                "The partitions \"{one}\" {}",
-                if exists { "have no leader" } else { "do not exist" }
-            )
-        };
-        let (start, end) = starts.get(one).zip(ends.get(one)).ok_or_else(unknown)?;
-        let offset = match (goal, committed.get(one).map(|committed| committed.offset)) {
-            (ResetGoal::Current, current) => return Ok(current.unwrap_or(*end)),
-            (ResetGoal::Offset(offset), _) => *offset,
-            (ResetGoal::Shift(by), Some(current)) => current.saturating_add(*by),
-            (ResetGoal::Shift(_), None) => {
-                return usage(format!(
-                    "Cannot shift the offset of {one}: the group has committed none"
-                ));
-            }
-            (ResetGoal::Time(_), _) if wanted.get(one) == Some(&-1) => {
-                let TopicPartition { topic, partition } = one;
-                let text = format!(
-                    "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
-                );
-                // An export must stay a file that --from-file can read.
-                if call.flags.has("export") {
-                    note(&text)
-                } else {
-                    call.line(&text)
-                }
-                *end
-            }
-            _ => *wanted.get(one).ok_or_else(unknown)?,
-        };
-        Ok(offset.max(*start).min(*end))
+    let moves = match admin.plan_reset(group, &Vec::from_iter(goals)).await {
+        Err(Error::Invalid(text)) => return usage(text),
+        moves => moves?,
     };
-    partitions.iter().map(|one| Ok((one.clone(), offset(one)?))).collect()
+    let is_time = matches!(goal, ResetGoal::Everywhere(OffsetGoal::Time(_)));
+    for (TopicPartition { topic, partition }, _) in
+        moves.iter().filter(|(_, one)| is_time && one.is_clamped)
+    {
+        let text = format!(
+            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
+        );
+        // An export must stay a file that --from-file can read.
+        if call.flags.has("export") { note(&text) } else { call.line(&text) }
+    }
+    Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect())
 }

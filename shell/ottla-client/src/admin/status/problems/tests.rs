@@ -1,14 +1,15 @@
-//! The problems that `health` reports in typical failures. The tests make up the nodes' answers and run no cluster.
+//! The problems that are reported in typical failures. The tests make up the nodes' answers and run no cluster.
 
 use std::collections::BTreeMap;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
-use ottla_client::cluster::{Cluster, Partition, Topic};
 use ottla_protocol::{Str, Uuid};
 
 use super::super::ask::{ClusterAnswers, NodeAnswers};
+use super::super::view;
 use super::*;
+use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
+use crate::cluster::{Cluster, Partition, Topic};
+use crate::topic_partition::TopicPartition;
 
 /// Three voters, each leading one of three partitions; `min.insync.replicas` is 2.
 fn answers() -> ClusterAnswers {
@@ -48,7 +49,7 @@ fn answers() -> ClusterAnswers {
         error_code: 0,
         partitions: (0..).zip([[1, 2, 3], [2, 3, 1], [3, 1, 2]]).map(partition).collect(),
     };
-    let contact = Some(Contact::Answers);
+    let contact = Some(NodeContact::Answers);
     ClusterAnswers {
         cluster_id: "c".to_owned(),
         brokers: ids.map(broker).to_vec(),
@@ -77,14 +78,15 @@ fn fence(answers: &mut ClusterAnswers, id: i32) {
     }
 }
 
-fn contact(answers: &mut ClusterAnswers, id: i32, contact: Contact) {
+fn contact(answers: &mut ClusterAnswers, id: i32, contact: NodeContact) {
     answers.nodes.get_mut(&id).unwrap().contact = Some(contact);
 }
 
 /// The problems as "problem: places", and the notes.
 fn report(answers: ClusterAnswers) -> (Vec<String>, Vec<String>) {
     let view = view::view(answers);
-    let problem = |problem: Problem| format!("{}: {}", problem.problem, problem.places.join(","));
+    let problem =
+        |problem: ClusterProblem| format!("{}: {}", problem.problem, problem.places.join(","));
     (problems(&view).into_iter().map(problem).collect(), notes(&view))
 }
 
@@ -99,7 +101,7 @@ fn all_is_well() {
 fn one_node_is_killed_or_stopped() {
     // The controller has not noticed: in the metadata, the node is still alive.
     let mut killed = answers();
-    contact(&mut killed, 2, Contact::Gone);
+    contact(&mut killed, 2, NodeContact::Gone);
     let at_once = [
         "partitions are led by a node that does not answer: t-1",
         "partitions are under-replicated: t-0,t-1,t-2",
@@ -122,8 +124,8 @@ fn one_node_is_killed_or_stopped() {
 #[test]
 fn two_of_three_are_gone() {
     let mut answers = answers();
-    contact(&mut answers, 1, Contact::Gone);
-    contact(&mut answers, 2, Contact::Gone);
+    contact(&mut answers, 1, NodeContact::Gone);
+    contact(&mut answers, 2, NodeContact::Gone);
     answers.quorum = None;
     assert_eq!(
         report(answers).0,
@@ -209,7 +211,8 @@ fn a_planned_move_is_no_problem() {
 #[test]
 fn disks_are_full_or_gone() {
     let mut answers = answers();
-    let dir = |path: &str, is_offline, space| LogDir { path: path.to_owned(), is_offline, space };
+    let dir =
+        |path: &str, is_offline, space| LogDirStatus { path: path.to_owned(), is_offline, space };
     answers.nodes.get_mut(&1).unwrap().log_dirs = vec![
         dir("/much", false, Some((11 << 30, 1 << 40))),
         dir("/little", false, Some((12 << 20, 400 << 20))),
@@ -233,4 +236,20 @@ fn no_advertised_address_is_reachable() {
     let mut answers = answers();
     answers.nodes.clear();
     assert_eq!(report(answers).0, ["nodes do not answer: stopped, hanging or cut off: 1,2,3"]);
+}
+
+/// Goal: the leader of the quorum lists a removed broker as an observer for minutes, but it is no node of the cluster.
+#[test]
+fn a_removed_broker_is_no_controller() {
+    let fourth = |age_ms: i64, replicas: &[i32]| {
+        let mut answers = answers();
+        partitions(&mut answers)[0].replicas.extend(replicas);
+        let quorum = answers.quorum.as_mut().unwrap();
+        quorum.observers.push(QuorumReplica { id: 4, ..quorum.voters[0].clone() });
+        quorum.voters.iter_mut().for_each(|voter| voter.last_caught_up_ms = age_ms);
+        view::view(answers).nodes.get(3).map(|node| format!("{} {}", node.role(), node.state()))
+    };
+    assert_eq!(fourth(3_000, &[]), None);
+    assert_eq!(fourth(500, &[]).unwrap(), "observer -");
+    assert_eq!([500, 3_000].map(|age_ms| fourth(age_ms, &[4]).unwrap()), ["broker down"; 2]);
 }

@@ -1,71 +1,79 @@
-//! The state of a cluster for `status` and `health`: its nodes, and its partitions by problem. Nodes that do not answer
+//! The state of a cluster: its nodes, and its partitions by problem. Nodes that do not answer
 //! count as down, even if the controller has not noticed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
-use ottla_client::cluster::Partition;
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
-use serde_json::{Value, json};
 
-use super::ask::{ClusterAnswers, Contact, LogDir, NodeAnswers};
+use super::ask::{ClusterAnswers, NodeAnswers, NodeContact};
+use super::questions::LogDirStatus;
+use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
+use crate::cluster::Partition;
+use crate::topic_partition::TopicPartition;
+
+/// A running observer fetches twice a second. The leader lists one that has gone for minutes.
+const OBSERVER_AGE_MAX_MS: i64 = 2_000;
 
 /// A node of a cluster.
 #[derive(Debug, Default)]
-pub(super) struct NodeStatus {
-    pub(super) id: i32,
-    pub(super) address: Option<String>,
-    pub(super) rack: Option<String>,
-    /// `None` for a node that is only a controller.
-    pub(super) broker: Option<BrokerStatus>,
-    pub(super) is_voter: bool,
-    pub(super) is_quorum_leader: bool,
-    pub(super) leaders: usize,
-    pub(super) replicas: usize,
+#[non_exhaustive]
+pub struct NodeStatus {
+    pub id: i32,
+    pub address: Option<String>,
+    pub rack: Option<String>,
+    /// `None` for a node that is no broker.
+    pub broker: Option<BrokerStatus>,
+    pub is_voter: bool,
+    pub is_quorum_leader: bool,
+    pub leaders: usize,
+    pub replicas: usize,
     /// Metadata records that the node has not read yet; `None` if unknown.
-    pub(super) metadata_lag: Option<i64>,
+    pub metadata_lag: Option<i64>,
     /// Time since the node last had the whole metadata log; `None` if unknown.
-    pub(super) metadata_age_ms: Option<i64>,
+    pub metadata_age_ms: Option<i64>,
     /// The quorum counts a voter with this id, but the node runs on another disk and has no vote (KIP-853).
-    pub(super) has_lost_vote: bool,
+    pub has_lost_vote: bool,
 }
 
 /// State of a node as a broker.
 #[derive(Debug)]
-pub(super) struct BrokerStatus {
+#[non_exhaustive]
+pub struct BrokerStatus {
     /// The controller lets the broker lead partitions and serve clients.
-    pub(super) is_unfenced: bool,
-    pub(super) contact: Contact,
+    pub is_unfenced: bool,
+    pub contact: NodeContact,
     /// The broker was decommissioned and takes no new replicas.
-    pub(super) is_closed: bool,
-    pub(super) log_dirs: Vec<LogDir>,
-    pub(super) findings: Vec<NodeFinding>,
+    pub is_closed: bool,
+    pub log_dirs: Vec<LogDirStatus>,
+    pub findings: Vec<NodeFinding>,
 }
 
 /// Partitions by problem.
 #[derive(Debug, Default)]
-pub(super) struct Partitions {
-    pub(super) total: usize,
+#[non_exhaustive]
+pub struct PartitionStates {
+    pub total: usize,
     /// Fewer replicas are in sync than `min.insync.replicas`, so produce requests with acks=all fail.
-    pub(super) below_min_insync: Vec<String>,
-    pub(super) without_leader: Vec<String>,
+    pub below_min_insync: Vec<String>,
+    pub without_leader: Vec<String>,
     /// The leader does not answer, and no other has been elected yet.
-    pub(super) leader_away: Vec<String>,
-    pub(super) under_replicated: Vec<String>,
+    pub leader_away: Vec<String>,
+    pub under_replicated: Vec<String>,
     /// Somebody asked for other replicas, and the move is in progress.
-    pub(super) moving: Vec<String>,
+    pub moving: Vec<String>,
     /// Partitions whose leader is not the first of their replicas.
-    pub(super) not_preferred: usize,
+    pub not_preferred: usize,
 }
 
+/// A cluster at one moment.
 #[derive(Debug)]
-pub(super) struct ClusterStatus {
-    pub(super) cluster_id: String,
-    pub(super) quorum: Option<Quorum>,
-    pub(super) nodes: Vec<NodeStatus>,
-    pub(super) partitions: Partitions,
+#[non_exhaustive]
+pub struct ClusterStatus {
+    pub cluster_id: String,
+    pub quorum: Option<Quorum>,
+    pub nodes: Vec<NodeStatus>,
+    pub partitions: PartitionStates,
 }
 
 /// Combines the answers of all nodes.
@@ -78,7 +86,7 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
         add_quorum(&mut nodes, quorum);
     }
     let away = away(&nodes);
-    let mut partitions = Partitions::default();
+    let mut partitions = PartitionStates::default();
     for topic in answers.topics.topics.values() {
         let min_insync = answers.min_insync.get(&topic.name).copied().unwrap_or(1);
         for partition in &topic.partitions {
@@ -86,7 +94,10 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
             let moving = answers.moving.get(&key);
             partitions.count(&topic.name, partition, moving, min_insync, &away);
             for replica in &partition.replicas {
-                let node = nodes.entry(*replica).or_insert_with(|| unregistered(*replica));
+                let id = *replica;
+                let node =
+                    nodes.entry(id).or_insert_with(|| NodeStatus { id, ..NodeStatus::default() });
+                node.broker.get_or_insert_with(unregistered);
                 node.replicas += 1;
             }
             if let Some(leader) = nodes.get_mut(&partition.leader) {
@@ -106,19 +117,11 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
 /// and the brokers may be fine.
 fn away(nodes: &BTreeMap<i32, NodeStatus>) -> BTreeSet<i32> {
     let brokers = || nodes.values().filter_map(|node| Some((node.id, node.broker.as_ref()?)));
-    let answers = |broker: &BrokerStatus| broker.contact == Contact::Answers;
+    let answers = |broker: &BrokerStatus| broker.contact == NodeContact::Answers;
     if !brokers().any(|(_, broker)| answers(broker)) {
         return BTreeSet::new();
     }
     brokers().filter(|(_, broker)| !answers(broker)).map(|(id, _)| id).collect()
-}
-
-/// "host:port" of a broker.
-pub(super) fn address(broker: &BrokerListing) -> String {
-    match broker.host.contains(':') {
-        true => format!("[{}]:{}", broker.host, broker.port),
-        false => format!("{}:{}", broker.host, broker.port),
-    }
 }
 
 fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
@@ -126,14 +129,14 @@ fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
     let status = BrokerStatus {
         is_unfenced: !broker.fenced,
         // No answer came in time.
-        contact: own.contact.unwrap_or(Contact::Silent),
+        contact: own.contact.unwrap_or(NodeContact::Silent),
         is_closed: own.is_closed,
         log_dirs: own.log_dirs,
         findings: own.findings,
     };
     NodeStatus {
         id: broker.id,
-        address: Some(address(broker)),
+        address: Some(broker.address()),
         rack: broker.rack.as_ref().map(ToString::to_string),
         broker: Some(status),
         ..NodeStatus::default()
@@ -141,15 +144,14 @@ fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
 }
 
 /// A node that is listed as a replica and is not registered.
-fn unregistered(id: i32) -> NodeStatus {
-    let gone = BrokerStatus {
+fn unregistered() -> BrokerStatus {
+    BrokerStatus {
         is_unfenced: false,
-        contact: Contact::Gone,
+        contact: NodeContact::Gone,
         is_closed: false,
         log_dirs: Vec::new(),
         findings: Vec::new(),
-    };
-    NodeStatus { id, broker: Some(gone), ..NodeStatus::default() }
+    }
 }
 
 fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
@@ -162,7 +164,13 @@ fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
         replicas.chain(quorum.voters.iter().map(|voter| (true, voter))).collect();
     replicas.sort_by_key(|(_, replica)| replica.last_caught_up_ms);
     for (is_voter, replica) in replicas {
-        // An observer that is no broker is a controller that has not joined the voters.
+        let caught_up_ms = Some(replica.last_caught_up_ms).filter(|ms| *ms >= 0);
+        let age_ms = now_ms.zip(caught_up_ms).map(|(now, then)| now - then);
+        // An observer that is no broker is a controller that has not joined the voters, or a broker that was removed.
+        let has_gone = !is_voter && age_ms.is_some_and(|age_ms| age_ms > OBSERVER_AGE_MAX_MS);
+        if has_gone && !nodes.contains_key(&replica.id) {
+            continue;
+        }
         let node = nodes.entry(replica.id).or_insert_with(|| {
             let addresses = quorum.addresses.get(&replica.id);
             let address = addresses.and_then(|all| all.first().cloned());
@@ -170,15 +178,14 @@ fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
         });
         node.is_voter = is_voter;
         node.has_lost_vote = !is_voter && quorum.voters.iter().any(|voter| voter.id == replica.id);
-        let caught_up_ms = Some(replica.last_caught_up_ms).filter(|ms| *ms >= 0);
-        node.metadata_age_ms = now_ms.zip(caught_up_ms).map(|(now, then)| now - then);
+        node.metadata_age_ms = age_ms;
         node.is_quorum_leader = replica.id == quorum.leader_id;
         let known = Some(replica.log_end_offset).filter(|offset| *offset >= 0);
         node.metadata_lag = log_end.zip(known).map(|(end, own)| (end - own).max(0));
     }
 }
 
-impl Partitions {
+impl PartitionStates {
     fn count(
         &mut self,
         topic: &Str,
@@ -219,8 +226,8 @@ impl Partitions {
 }
 
 impl NodeStatus {
-    /// "broker", "voter" or "broker,voter"; an asterisk marks the leader of the quorum.
-    pub(super) fn role(&self) -> String {
+    /// "broker", "voter", "broker,voter" or "observer"; an asterisk marks the leader of the quorum.
+    pub fn role(&self) -> String {
         let mut words = Vec::new();
         if self.broker.is_some() {
             words.push("broker");
@@ -228,38 +235,19 @@ impl NodeStatus {
         if self.is_voter {
             words.push(if self.is_quorum_leader { "voter*" } else { "voter" });
         }
-        if words.is_empty() { "controller".to_owned() } else { words.join(",") }
+        if words.is_empty() { "observer".to_owned() } else { words.join(",") }
     }
 
     /// One word for the node's state. "up": the node answers and is unfenced.
-    pub(super) fn state(&self) -> &'static str {
+    pub fn state(&self) -> &'static str {
         let Some(broker) = &self.broker else { return "-" };
         match (&broker.contact, broker.is_unfenced) {
-            (Contact::Answers, true) if broker.is_closed && self.replicas > 0 => "leaving",
-            (Contact::Answers, true) if broker.is_closed => "emptied",
-            (Contact::Answers, true) => "up",
-            (Contact::Answers, false) => "fenced",
-            (Contact::Silent, true) => "silent",
-            (Contact::Gone, _) | (Contact::Silent, false) => "down",
+            (NodeContact::Answers, true) if broker.is_closed && self.replicas > 0 => "leaving",
+            (NodeContact::Answers, true) if broker.is_closed => "emptied",
+            (NodeContact::Answers, true) => "up",
+            (NodeContact::Answers, false) => "fenced",
+            (NodeContact::Silent, true) => "silent",
+            (NodeContact::Gone, _) | (NodeContact::Silent, false) => "down",
         }
-    }
-
-    pub(super) fn json(&self) -> Value {
-        let answers = self.broker.as_ref().map(|broker| broker.contact == Contact::Answers);
-        let serves = self.broker.as_ref().map(|broker| broker.is_unfenced);
-        json!({
-            "id": self.id,
-            "address": self.address,
-            "rack": self.rack,
-            "broker": self.broker.is_some(),
-            "up": answers.zip(serves).map(|(answers, serves)| answers && serves),
-            "state": self.state(),
-            "takes_replicas": self.broker.as_ref().map(|broker| !broker.is_closed),
-            "voter": self.is_voter,
-            "quorum_leader": self.is_quorum_leader,
-            "leaders": self.leaders,
-            "replicas": self.replicas,
-            "metadata_lag": self.metadata_lag,
-        })
     }
 }

@@ -6,19 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::{BrokerListing, Quorum, Reassignment};
-use ottla_client::cluster::Cluster;
-use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, TopicPartition};
-use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use tokio::sync::mpsc;
 
-use super::CommandResult;
-use super::Failure;
-
-mod questions;
+use super::questions::{self, LogDirStatus};
+use crate::admin::{BrokerListing, Quorum, Reassignment};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::connection::Connection;
+use crate::error::{Error, Result};
+use crate::options::ClientOptions;
+use crate::security::ClientSecurity;
+use crate::topic_partition::TopicPartition;
 
 /// Limit for all questions together, except that about `min.insync.replicas`.
 const ASK_MAX: Duration = Duration::from_millis(1300);
@@ -31,7 +32,7 @@ const REPORTS_MAX: usize = 64;
 
 /// Result of contacting a node at its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Contact {
+pub enum NodeContact {
     Answers,
     /// The machine or the network refused the connection.
     Gone,
@@ -39,20 +40,11 @@ pub(super) enum Contact {
     Silent,
 }
 
-/// A log directory of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct LogDir {
-    pub(super) path: String,
-    pub(super) is_offline: bool,
-    /// Free and total bytes, if the node reports them.
-    pub(super) space: Option<(u64, u64)>,
-}
-
 /// A node's answers about itself.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeAnswers {
-    pub(super) contact: Option<Contact>,
-    pub(super) log_dirs: Vec<LogDir>,
+    pub(super) contact: Option<NodeContact>,
+    pub(super) log_dirs: Vec<LogDirStatus>,
     pub(super) findings: Vec<NodeFinding>,
     /// The node was decommissioned and takes no new replicas.
     pub(super) is_closed: bool,
@@ -77,31 +69,24 @@ enum NodeReport {
     Topics(Arc<str>, Cluster),
     Quorum(Arc<str>, Quorum),
     /// The user may not describe the cluster. Every verdict on it would be wrong.
-    Denied(ottla_client::Error),
+    Denied(Error),
     Moving(BTreeMap<TopicPartition, Reassignment>),
 }
 
 /// State shared by the tasks of one round.
-struct AskRound {
-    env: OsEnv,
+struct AskRound<E> {
+    env: E,
     options: ClientOptions,
     security: ClientSecurity,
     cluster_reporters: AtomicUsize,
     reports: mpsc::Sender<NodeReport>,
 }
 
-/// Asks the cluster at these addresses.
-pub(super) async fn ask_cluster(
-    env: &OsEnv,
-    bootstrap: &str,
-    security: &ClientSecurity,
-) -> CommandResult<ClusterAnswers> {
+/// Asks the cluster at the client's bootstrap addresses.
+pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAnswers> {
+    let (env, security) = (client.env(), client.security());
     let deadline = env.now() + ASK_MAX;
-    let options = ClientOptions {
-        connect_timeout: ASK_MAX,
-        request_timeout: ASK_MAX,
-        ..ClientOptions::new(bootstrap)
-    };
+    let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(env, &options, security, deadline).await?;
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
@@ -115,7 +100,7 @@ pub(super) async fn ask_cluster(
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
     drop(env.spawn("ask", report_cluster(Arc::clone(&round), first)));
     for broker in &brokers {
-        let address = super::view::address(broker);
+        let address = broker.address();
         drop(env.spawn("ask", ask_node(Arc::clone(&round), broker.id, address)));
     }
     drop(round);
@@ -131,7 +116,7 @@ pub(super) async fn ask_cluster(
                 reporter.get_or_insert(address);
                 answers.quorum.get_or_insert(quorum);
             }
-            NodeReport::Denied(error) => return Err(error.into()),
+            NodeReport::Denied(error) => return Err(error),
             NodeReport::Moving(moving) => answers.moving = moving,
         }
     }
@@ -144,23 +129,26 @@ pub(super) async fn ask_cluster(
 }
 
 /// Returns the first node that answers, with the cluster's id and its brokers.
-async fn first_answer(
-    env: &OsEnv,
+async fn first_answer<E: Env>(
+    env: &E,
     options: &ClientOptions,
     security: &ClientSecurity,
     deadline: MonoTime,
-) -> CommandResult<(Connection<OsEnv>, String, Vec<BrokerListing>)> {
+) -> Result<(Connection<E>, String, Vec<BrokerListing>)> {
     let (answers, mut answered) = mpsc::channel(REPORTS_MAX);
     for address in &options.bootstrap {
         let (env, options, address) = (env.clone(), options.clone(), address.clone());
         let (answers, security) = (answers.clone(), security.clone());
         drop(env.clone().spawn("ask", async move {
             let answer = async {
-                let connection = Connection::open_with(&env, &address, &options, &security).await?;
-                let (cluster_id, brokers) = questions::cluster(&connection).await?;
-                Ok((connection, cluster_id, brokers))
+                let connection =
+                    Connection::open_untimed(&env, &address, &options, &security).await?;
+                match questions::cluster(&connection).await {
+                    Ok((cluster_id, brokers)) => Ok((connection, cluster_id, brokers)),
+                    Err(error) => Err(Connection::explain(&env, &options, &security, error).await),
+                }
             };
-            let answer = answer.await;
+            let Ok(answer) = env.timeout(ASK_MAX, answer).await else { return };
             // Sending fails if another address answered first.
             let _late = answers.send((address, answer)).await;
         }));
@@ -191,13 +179,13 @@ async fn first_answer(
     }
     // A node that refuses, or an address that is none, says more than those that cannot be reached.
     if let Some(error) = failure {
-        return Err(Failure::Client(error));
+        return Err(error);
     }
     reasons.extend(silent.iter().map(|address| no_answer(address)));
     let (address, reason) = (options.bootstrap.join(","), reasons.join("; "));
     // The error names the address itself. Only several addresses need it in front of each reason.
     let reason = reason.strip_prefix(&format!("{address}: ")).unwrap_or(&reason).to_owned();
-    Err(Failure::Client(Error::Connect { address, reason }))
+    Err(Error::Connect { address, reason })
 }
 
 fn no_answer(address: &str) -> String {
@@ -208,36 +196,30 @@ fn no_answer(address: &str) -> String {
 }
 
 fn reason(address: &str, error: &Error) -> String {
-    match (error, contact(error)) {
-        (Error::Connect { .. }, Contact::Silent) => no_answer(address),
-        (Error::Connect { reason, .. }, _) => format!("{address}: {reason}"),
+    match error {
+        Error::Connect { reason, .. } => format!("{address}: {reason}"),
         _ => error.to_string(),
     }
 }
 
-/// Tells a refused connection from one that timed out, by the text of the client's error.
-fn contact(error: &Error) -> Contact {
-    match error {
-        Error::Connect { reason, .. } if !reason.starts_with("no answer within") => Contact::Gone,
-        _ => Contact::Silent,
-    }
-}
-
 /// Asks a node about itself, and the first few nodes also about the whole cluster.
-async fn ask_node(round: Arc<AskRound>, id: i32, address: String) {
-    let opened = Connection::open_with(&round.env, &address, &round.options, &round.security);
-    let connection = match opened.await {
-        Ok(connection) => connection,
-        Err(error) => {
-            let own = NodeAnswers { contact: Some(contact(&error)), ..NodeAnswers::default() };
+async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
+    let AskRound { env, options, security, .. } = &*round;
+    let opened = Connection::open_untimed(env, &address, options, security);
+    let connection = match env.timeout(ASK_MAX, opened).await {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(Error::Connect { .. })) => {
+            let own = NodeAnswers { contact: Some(NodeContact::Gone), ..NodeAnswers::default() };
             // Sending fails if the round has ended.
             let _late = round.reports.send(NodeReport::Node(id, own)).await;
             return;
         }
+        // A node without a report counts as silent.
+        _ => return,
     };
     let (log_dirs, is_closed) =
         tokio::join!(questions::log_dirs(&connection), questions::is_closed(&connection, id));
-    let contact = Some(Contact::Answers);
+    let contact = Some(NodeContact::Answers);
     let (log_dirs, findings) = log_dirs.unwrap_or_default();
     let own = NodeAnswers { contact, log_dirs, findings, is_closed: is_closed.unwrap_or_default() };
     let _late = round.reports.send(NodeReport::Node(id, own)).await;
@@ -245,7 +227,7 @@ async fn ask_node(round: Arc<AskRound>, id: i32, address: String) {
 }
 
 /// Answers arrive in the order of the questions. The one that needs the controller comes last, because it may wait.
-async fn report_cluster(round: Arc<AskRound>, connection: Connection<OsEnv>) {
+async fn report_cluster<E: Env>(round: Arc<AskRound<E>>, connection: Connection<E>) {
     if round.cluster_reporters.fetch_add(1, Ordering::Relaxed) >= CLUSTER_REPORTERS_MAX {
         return;
     }
@@ -274,15 +256,15 @@ async fn report_cluster(round: Arc<AskRound>, connection: Connection<OsEnv>) {
 
 /// Asks only about topics that may have too few replicas in sync: those with a replica that is out of sync or on a node
 /// that does not answer. The result is empty if the question fails.
-async fn min_insync(
-    env: &OsEnv,
+async fn min_insync<E: Env>(
+    env: &E,
     security: &ClientSecurity,
     address: &str,
     answers: &ClusterAnswers,
 ) -> BTreeMap<Str, usize> {
     let is_away = |id: &i32| {
         let contact = answers.nodes.get(id).and_then(|own| own.contact.as_ref());
-        contact != Some(&Contact::Answers)
+        contact != Some(&NodeContact::Answers)
     };
     let lacking = answers.topics.topics.values().filter(|topic| {
         let mut partitions = topic.partitions.iter();

@@ -3,11 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::admin::{BrokerListing, Quorum, Reassignment};
-use ottla_client::cluster::Cluster;
-use ottla_client::{Connection, Error, TopicPartition};
-use ottla_env::os::OsEnv;
-use ottla_metadata::image::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
+use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -16,18 +12,30 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
 
-use super::LogDir;
+use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
+use crate::admin::{BrokerListing, Quorum, Reassignment};
+use crate::cluster::Cluster;
+use crate::connection::Connection;
+use crate::error::{Error, Result};
+use crate::topic_partition::TopicPartition;
 
 /// Kinds of resources in configuration requests.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-type AskResult<T> = Result<T, Error>;
-type NodeConnection = Connection<OsEnv>;
+/// A log directory of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogDirStatus {
+    pub path: String,
+    pub is_offline: bool,
+    /// Free and total bytes, if the node reports them.
+    pub space: Option<(u64, u64)>,
+}
 
 /// The cluster's id and all of its brokers, fenced ones included.
-pub(super) async fn cluster(peer: &NodeConnection) -> AskResult<(String, Vec<BrokerListing>)> {
+pub(super) async fn cluster(peer: &Connection<impl Env>) -> Result<(String, Vec<BrokerListing>)> {
     // Before version 2, DescribeCluster lists only unfenced brokers (KIP-1073).
     let include_fenced_brokers = peer.version_of::<DescribeClusterRequest>()? >= 2;
     let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
@@ -44,18 +52,18 @@ pub(super) async fn cluster(peer: &NodeConnection) -> AskResult<(String, Vec<Bro
     Ok((answer.cluster_id.to_string(), brokers.collect()))
 }
 
-pub(super) async fn topics(peer: &NodeConnection) -> AskResult<Cluster> {
+pub(super) async fn topics(peer: &Connection<impl Env>) -> Result<Cluster> {
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
     Ok(Cluster::from_response(peer.call(&request, Duration::ZERO).await?))
 }
 
-pub(super) async fn quorum(peer: &NodeConnection) -> AskResult<Quorum> {
+pub(super) async fn quorum(peer: &Connection<impl Env>) -> Result<Quorum> {
     Quorum::from_response(peer.call(&Quorum::request(), Duration::ZERO).await?)
 }
 
 pub(super) async fn moving(
-    peer: &NodeConnection,
-) -> AskResult<BTreeMap<TopicPartition, Reassignment>> {
+    peer: &Connection<impl Env>,
+) -> Result<BTreeMap<TopicPartition, Reassignment>> {
     let request = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
     let answer = peer.call(&request, Duration::ZERO).await?;
     Error::check(answer.error_code, || "list moves of replicas".to_owned(), None)?;
@@ -71,14 +79,16 @@ pub(super) async fn moving(
 }
 
 /// The log directories, without the partitions in them, and the problems that the node itself has found.
-pub(super) async fn log_dirs(peer: &NodeConnection) -> AskResult<(Vec<LogDir>, Vec<NodeFinding>)> {
+pub(super) async fn log_dirs(
+    peer: &Connection<impl Env>,
+) -> Result<(Vec<LogDirStatus>, Vec<NodeFinding>)> {
     // Versions before 2 have no tagged fields.
     let has_tags = peer.version_of::<DescribeLogDirsRequest>()? >= 2;
     let unknown_tagged_fields = has_tags.then(|| NodeFinding::field(&[])).into_iter().collect();
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     let answer = peer.call(&request, Duration::ZERO).await?;
     let bytes = |count: i64| u64::try_from(count).ok();
-    let dirs = answer.results.into_iter().map(|dir| LogDir {
+    let dirs = answer.results.into_iter().map(|dir| LogDirStatus {
         path: dir.log_dir.to_string(),
         is_offline: dir.error_code != 0,
         space: bytes(dir.usable_bytes).zip(bytes(dir.total_bytes)),
@@ -87,16 +97,16 @@ pub(super) async fn log_dirs(peer: &NodeConnection) -> AskResult<(Vec<LogDir>, V
 }
 
 /// Whether the broker takes no new replicas.
-pub(super) async fn is_closed(peer: &NodeConnection, id: i32) -> AskResult<bool> {
+pub(super) async fn is_closed(peer: &Connection<impl Env>, id: i32) -> Result<bool> {
     let own = asked(BROKER, Str::from(id.to_string()), CORDONED_LOG_DIRS);
     let values = configs(peer, vec![own]).await?;
     Ok(values.values().any(|value| value == ALL_LOG_DIRS))
 }
 
 pub(super) async fn min_insync(
-    peer: &NodeConnection,
+    peer: &Connection<impl Env>,
     topics: &[Str],
-) -> AskResult<BTreeMap<Str, usize>> {
+) -> Result<BTreeMap<Str, usize>> {
     let all = topics.iter().map(|name| asked(TOPIC, name.clone(), MIN_INSYNC_REPLICAS));
     let values = configs(peer, all.collect()).await?;
     let numbers = values.into_iter().filter_map(|(name, value)| Some((name, value.parse().ok()?)));
@@ -115,9 +125,9 @@ fn asked(resource_type: i8, resource_name: Str, key: &'static str) -> DescribeCo
 
 /// The value of the one key that each resource is asked for.
 async fn configs(
-    peer: &NodeConnection,
+    peer: &Connection<impl Env>,
     resources: Vec<DescribeConfigsResource>,
-) -> AskResult<BTreeMap<Str, Str>> {
+) -> Result<BTreeMap<Str, Str>> {
     let request = DescribeConfigsRequest { resources, ..Default::default() };
     let answer = peer.call(&request, Duration::ZERO).await?;
     let mut values = BTreeMap::new();

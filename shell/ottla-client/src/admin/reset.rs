@@ -1,0 +1,109 @@
+//! Finds the offsets of places such as "the end" or "ten records back", and plans the reset of a group's offsets.
+
+use std::collections::BTreeMap;
+
+use ottla_env::Env;
+use ottla_protocol::Str;
+
+use super::Admin;
+use crate::error::{Error, Result};
+use crate::offsets::{Committed, Isolation, OffsetSpec};
+use crate::topic_partition::TopicPartition;
+
+/// A place in a partition. One that lies outside it stands for the nearer end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OffsetGoal {
+    Beginning,
+    End,
+    Offset(i64),
+    /// This many offsets before the end.
+    BeforeEnd(i64),
+    /// The first record at or after this time, in milliseconds since 1970.
+    Time(i64),
+    /// This many offsets after the committed one, or before it if negative.
+    Shift(i64),
+    /// The committed offset as it is, or the end if there is none.
+    Current,
+}
+
+/// The planned change of one committed offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OffsetMove {
+    pub before: Option<i64>,
+    pub after: i64,
+    /// The goal lies outside the partition, so `after` is its nearer end.
+    pub is_clamped: bool,
+}
+
+type OffsetGoals = [(TopicPartition, OffsetGoal)];
+
+impl<E: Env> Admin<E> {
+    /// Plans the reset of a group's offsets, and changes nothing. [`Admin::set_group_offsets`] commits the new offsets.
+    ///
+    /// # Errors
+    /// Those of [`Admin::group_offsets`] and [`Admin::find_offsets`].
+    pub async fn plan_reset(
+        &self,
+        group: &Str,
+        goals: &OffsetGoals,
+    ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
+        let committed = self.group_offsets(group).await?;
+        self.moves(goals, &committed, Isolation::ReadUncommitted).await
+    }
+
+    /// Finds the offsets of places, for a reader without committed offsets.
+    ///
+    /// # Errors
+    /// Those of [`Admin::list_offsets`], and [`Error::Invalid`] for a shift without a committed offset.
+    pub async fn find_offsets(
+        &self,
+        goals: &OffsetGoals,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let moves = self.moves(goals, &BTreeMap::new(), isolation).await?;
+        Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect())
+    }
+
+    async fn moves(
+        &self,
+        goals: &OffsetGoals,
+        committed: &BTreeMap<TopicPartition, Committed>,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
+        let all = |spec| Vec::from_iter(goals.iter().map(|(one, _)| (one.clone(), spec)));
+        let times = Vec::from_iter(goals.iter().filter_map(|(one, goal)| match goal {
+            // Negative times have other meanings in the request.
+            OffsetGoal::Time(ms) => Some((one.clone(), OffsetSpec::Timestamp(0.max(*ms)))),
+            _ => None,
+        }));
+        let starts = self.list_offsets(&all(OffsetSpec::Earliest), isolation).await?;
+        let timed = self.list_offsets(&times, isolation).await?;
+        let ends = self.list_offsets(&all(OffsetSpec::Latest), isolation).await?;
+        let mut moves = BTreeMap::new();
+        for (one, goal) in goals {
+            // `list_offsets` succeeds only with an offset for each partition.
+            let (start, end) = (starts[one].offset, ends[one].offset);
+            let before = committed.get(one).map(|committed| committed.offset);
+            let wanted = match *goal {
+                OffsetGoal::Beginning => start,
+                OffsetGoal::End => end,
+                OffsetGoal::Offset(offset) => offset,
+                OffsetGoal::BeforeEnd(count) => end.saturating_sub(count),
+                OffsetGoal::Time(_) if timed[one].offset < 0 => i64::MAX,
+                OffsetGoal::Time(_) => timed[one].offset,
+                OffsetGoal::Shift(by) => before.ok_or_else(|| unshiftable(one))?.saturating_add(by),
+                OffsetGoal::Current => before.unwrap_or(end),
+            };
+            let after =
+                if *goal == OffsetGoal::Current { wanted } else { wanted.max(start).min(end) };
+            moves.insert(one.clone(), OffsetMove { before, after, is_clamped: after != wanted });
+        }
+        Ok(moves)
+    }
+}
+
+fn unshiftable(partition: &TopicPartition) -> Error {
+    Error::Invalid(format!("cannot shift the offset of {partition}: the group has committed none"))
+}

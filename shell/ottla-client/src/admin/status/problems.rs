@@ -1,0 +1,149 @@
+//! Judges the state of a cluster: its problems, the worst first.
+
+use std::collections::BTreeMap;
+
+use super::ask::NodeContact;
+use super::questions::LogDirStatus;
+use super::view::{BrokerStatus, ClusterStatus, NodeStatus};
+
+/// A voter with more unread metadata records than this would delay the next election.
+const METADATA_LAG_MAX: i64 = 1_000;
+/// A live voter fetches twice a second. One that is gone falls behind by only two records a second.
+const METADATA_AGE_MAX_MS: i64 = 5_000;
+/// A disk is nearly full if less than a tenth of it and less than 10 GiB are free.
+const FREE_PARTS: u64 = 10;
+const FREE_BYTES_MIN: u64 = 10 << 30;
+
+/// One kind of problem, and the nodes, partitions or directories that have it.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterProblem {
+    pub problem: String,
+    pub places: Vec<String>,
+}
+
+impl ClusterStatus {
+    /// The problems, the worst first. A healthy cluster has none.
+    pub fn problems(&self) -> Vec<ClusterProblem> {
+        problems(self)
+    }
+
+    /// Work in progress that somebody asked for. These are not problems.
+    pub fn notes(&self) -> Vec<String> {
+        notes(self)
+    }
+}
+
+fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
+    let brokers = |wanted: &dyn Fn(&BrokerStatus) -> bool| -> Vec<String> {
+        let wanted = |node: &&NodeStatus| node.broker.as_ref().is_some_and(wanted);
+        view.nodes.iter().filter(wanted).map(|node| node.id.to_string()).collect()
+    };
+    let nodes = |wanted: fn(&NodeStatus) -> bool| -> Vec<String> {
+        view.nodes.iter().filter(|node| wanted(node)).map(|node| node.id.to_string()).collect()
+    };
+    let no_quorum =
+        if view.quorum.is_none() { vec!["__cluster_metadata-0".to_owned()] } else { vec![] };
+    let partitions = &view.partitions;
+    let all = [
+        (
+            "partitions refuse acks=all: too few replicas in sync",
+            partitions.below_min_insync.clone(),
+        ),
+        ("log directories reject records", log_dirs(view, rejects_records)),
+        ("partitions have no leader", partitions.without_leader.clone()),
+        ("partitions are led by a node that does not answer", partitions.leader_away.clone()),
+        ("partitions are under-replicated", partitions.under_replicated.clone()),
+        ("the metadata quorum has no leader that answers", no_quorum),
+        (
+            "nodes are down",
+            brokers(&|broker| match broker.contact {
+                NodeContact::Gone => true,
+                NodeContact::Silent => !broker.is_unfenced,
+                NodeContact::Answers => false,
+            }),
+        ),
+        (
+            "nodes do not answer: stopped, hanging or cut off",
+            brokers(&|broker| broker.contact == NodeContact::Silent && broker.is_unfenced),
+        ),
+        (
+            "nodes answer and are fenced: they start, or their disk or network is in trouble",
+            brokers(&|broker| broker.contact == NodeContact::Answers && !broker.is_unfenced),
+        ),
+        (
+            "voters cannot vote on a new disk: start them with controller.quorum.auto.join.enable=true",
+            nodes(|node| node.has_lost_vote),
+        ),
+        ("voters are behind or gone", nodes(is_lagging_voter)),
+        ("log directories are offline", log_dirs(view, |dir| dir.is_offline)),
+        ("disks are nearly full", log_dirs(view, is_nearly_full)),
+    ];
+    let all =
+        all.into_iter().map(|(problem, places)| ClusterProblem { problem: problem.into(), places });
+    all.chain(findings(view)).filter(|problem| !problem.places.is_empty()).collect()
+}
+
+/// The problems that the nodes have found themselves, such as missing records.
+fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
+    let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for node in &view.nodes {
+        for finding in node.broker.iter().flat_map(|broker| &broker.findings) {
+            let place = format!("{}:{}", node.id, finding.place);
+            kinds.entry(finding.problem.clone()).or_default().push(place);
+        }
+    }
+    kinds.into_iter().map(|(problem, places)| ClusterProblem { problem, places })
+}
+
+/// A broker that does not answer is reported as such, not as a slow voter.
+fn is_lagging_voter(node: &NodeStatus) -> bool {
+    let is_there = node.broker.as_ref().is_none_or(|broker| broker.contact == NodeContact::Answers);
+    let lags = node.metadata_lag.is_none_or(|lag| lag > METADATA_LAG_MAX)
+        || node.metadata_age_ms.is_some_and(|age_ms| age_ms > METADATA_AGE_MAX_MS);
+    node.is_voter && is_there && lags
+}
+
+/// A broker reports no free space if a directory rejects records.
+fn rejects_records(dir: &LogDirStatus) -> bool {
+    !dir.is_offline && dir.space.is_some_and(|(free, _)| free == 0)
+}
+
+fn is_nearly_full(dir: &LogDirStatus) -> bool {
+    let is_low = |(free, total)| free < FREE_BYTES_MIN && free < total / FREE_PARTS;
+    !dir.is_offline && !rejects_records(dir) && dir.space.is_some_and(is_low)
+}
+
+/// "2:/data (3% free)"
+fn log_dirs(view: &ClusterStatus, is_wanted: impl Fn(&LogDirStatus) -> bool) -> Vec<String> {
+    let dirs = view.nodes.iter().flat_map(|node| {
+        let dirs = node.broker.iter().flat_map(|broker| &broker.log_dirs);
+        dirs.map(|dir| (node.id, dir))
+    });
+    let named = dirs.filter(|(_, dir)| is_wanted(dir)).map(|(id, dir)| match dir.space {
+        Some((free, total)) if !dir.is_offline => {
+            format!("{id}:{} ({}% free)", dir.path, free * 100 / total.max(1))
+        }
+        _ => format!("{id}:{}", dir.path),
+    });
+    named.collect()
+}
+
+fn notes(view: &ClusterStatus) -> Vec<String> {
+    let mut notes = Vec::new();
+    let moving = view.partitions.moving.len();
+    if moving > 0 {
+        let partitions = if moving == 1 { "1 partition" } else { &format!("{moving} partitions") };
+        notes.push(format!("replicas of {partitions} are being moved, as requested"));
+    }
+    for node in view.nodes.iter().filter(|node| node.state() == "leaving") {
+        notes.push(format!(
+            "node {} is decommissioned and still holds {} replicas",
+            node.id, node.replicas
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests;

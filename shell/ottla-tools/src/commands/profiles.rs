@@ -1,0 +1,112 @@
+//! The file with the user's named connections. It holds no secrets: a profile only names the file with its login.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read};
+use std::path::PathBuf;
+
+use ottla_config::parse::text::{Unmarked, decode};
+use ottla_env::Disk as _;
+use ottla_env::os::{OsDisk, open_input};
+use serde::{Deserialize, Serialize};
+
+use super::{CommandResult, Failure};
+use crate::output;
+
+/// Largest file that is read.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ProfileFile {
+    /// The profile of commands that name no cluster.
+    pub(super) current: Option<String>,
+    pub(super) profiles: BTreeMap<String, ConnectionProfile>,
+}
+
+/// The way to one cluster.
+#[derive(Debug, Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ConnectionProfile {
+    pub(super) bootstrap: String,
+    pub(super) command_config: Option<PathBuf>,
+}
+
+impl Default for ConnectionProfile {
+    fn default() -> Self {
+        ConnectionProfile { bootstrap: "localhost:9092".to_owned(), command_config: None }
+    }
+}
+
+impl ProfileFile {
+    /// Reads the file. A missing one has no profiles.
+    pub(super) fn read() -> CommandResult<ProfileFile> {
+        let Some(path) = path() else { return Ok(ProfileFile::default()) };
+        let (name, mut bytes) = (path.display().to_string(), Vec::new());
+        let bad =
+            |fault: String| Failure::Input(format!("cannot read the profiles in {name}: {fault}"));
+        match open_input(&path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        {
+            Ok(count) if count as u64 > FILE_BYTES_MAX => {
+                return Err(bad(format!("the file is larger than {} MiB", FILE_BYTES_MAX >> 20)));
+            }
+            Ok(_) => {}
+            // Services have homes such as /dev/null.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            // After `su`, HOME may still be that of another user.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && is_shut_out(&path) => {
+                output::complain(&format!(
+                    "warning: no profile is used, because {name} is out of reach"
+                ));
+            }
+            Err(error) => return Err(bad(error.to_string())),
+        }
+        let text =
+            decode(&name, &bytes, Unmarked::Latin1).map_err(|error| bad(error.to_string()))?;
+        toml::from_str(&text).map_err(|error| bad(error.to_string().trim_end().to_owned()))
+    }
+
+    pub(super) fn write(&self) -> CommandResult<()> {
+        let homeless =
+            || Failure::Input("set HOME or XDG_CONFIG_HOME: profiles are kept there".to_owned());
+        let path = path().ok_or_else(homeless)?;
+        // A link, as into a folder of dotfiles, must stay a link.
+        let path = path.canonicalize().unwrap_or(path);
+        let written = toml::to_string(self).map_err(io::Error::other).and_then(|text| {
+            path.parent().map_or(Ok(()), |folder| OsDisk.create_dir_all(folder))?;
+            OsDisk.replace_file(&path, text.as_bytes())
+        });
+        written.map_err(|error| Failure::Other(format!("cannot write {}: {error}", path.display())))
+    }
+
+    /// The named profile, or else the current one, or else the default connection.
+    pub(super) fn chosen(&self, name: Option<&String>) -> CommandResult<ConnectionProfile> {
+        let Some(name) = name.or(self.current.as_ref()) else {
+            return Ok(ConnectionProfile::default());
+        };
+        let missing = || format!("there is no profile {name:?}; `ottla profile list` shows all");
+        let mut profile =
+            self.profiles.get(name).cloned().ok_or_else(|| Failure::Input(missing()))?;
+        // A path that was written by hand must not depend on the folder in which a command runs.
+        profile.command_config = profile.command_config.map(|file| match file.strip_prefix("~") {
+            Ok(rest) => folder("HOME").unwrap_or_default().join(rest),
+            Err(_) => path().unwrap_or_default().with_file_name("").join(file),
+        });
+        Ok(profile)
+    }
+}
+
+fn path() -> Option<PathBuf> {
+    let base = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;
+    Some(base.join("ottla/config.toml"))
+}
+
+fn folder(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute())
+}
+
+/// Whether the folders above the file are closed to this user, and not only the file itself.
+fn is_shut_out(path: &std::path::Path) -> bool {
+    OsDisk.metadata(path).is_err()
+}

@@ -1,0 +1,122 @@
+//! The commands never guess wrong in silence: names from clients, units, lists, profiles, a forgotten login.
+
+use crate::scripts::{Linked, PLAINTEXT};
+
+#[test]
+fn a_name_forges_no_row_and_programs_get_it_exactly() {
+    let here = Linked::new(PLAINTEXT);
+    let seek = r"$O topic create t $S; $O group seek $'g\e[31m\nFAKE' -t t --to 7 $S -o jsonl";
+    let moved = "t created\n{\"after\":0,\"before\":null,\"partition\":0,\"topic\":\"t\"}\n";
+    here.check(seek, 0, moved, "lack this offset");
+    let table =
+        "GROUP              TYPE     STATE  COORDINATOR\ng\\u001b[31m\\nFAKE  classic  Empty  1\n";
+    here.check("$O group list $S", 0, table, "");
+    here.check("kafka-consumer-groups $S --list", 0, "g\u{1b}[31m\nFAKE\n", "");
+    here.check(r"$O group describe $'h\e\n' $S", 5, "", r#""h\u001b\n""#);
+}
+
+#[test]
+fn input_is_taken_whole_or_refused() {
+    let here = Linked::new(PLAINTEXT);
+    here.check(r"printf 'k\tv\n\n' | $O produce t -K '\t' -H a=b $S", 0, "", "");
+    here.check("$O cat -b $B -CeqJ -t t | $O produce u -i jsonl $S", 0, "", "");
+    here.check(
+        r#"printf '{"value":1.10}\n{"id":1}\n' | $O produce u -i jsonl $S"#,
+        2,
+        "",
+        "line 2: ",
+    );
+    here.check("$O consume u -e -f '%k=%v %h;' $S", 0, "k=v a=b;=1.10 ;", "");
+    here.check("$O group seek g -t u --to @1798270000 $S", 2, "", "@1798270000s");
+    here.check("$O consume u -e -g g --from 1 $S", 2, "", "ottla group seek");
+    let file = r#"<(echo '{"partitions":[{"topic":"t","partition":0,"offset":1}]},')"#;
+    let deleted = "Executing records delete operation\nRecords delete operation completed:\n\
+                   partition: t-0\tlow_watermark: 1\n";
+    here.check(&format!("kafka-delete-records $S --offset-json-file {file}"), 0, deleted, "");
+    let class = "kafka-run-class.sh -name x kafka.tools.GetOffsetShell --broker-list $B --topic u";
+    here.check(class, 0, "u:0:2\n", "");
+    here.check("kafka-run-class.sh kafka.tools.JmxTool", 1, "", "cannot load");
+    let bytes = r"printf 'a\\\xc3' | $O produce b $S; kafka-console-consumer $S --topic b --from-beginning \
+        --max-messages 1 --value-deserializer org.apache.kafka.common.serialization.BytesDeserializer";
+    here.check(bytes, 0, "a\\x5C\\xC3\n", "");
+}
+
+#[test]
+fn a_list_of_topics_gives_an_acl_for_each() {
+    let authorizer =
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let here =
+        Linked::new(&[PLAINTEXT, &[authorizer, "--set=super.users=User:ANONYMOUS"]].concat());
+    let both = "PRINCIPAL  PERMISSION  OPERATION  RESOURCE  NAME  PATTERN  HOST\n\
+                User:ann   ALLOW       READ       TOPIC     a     LITERAL  *\n\
+                User:ann   ALLOW       READ       TOPIC     b     LITERAL  *\n";
+    here.check("$O acl allow ann --operation read --topic a,b $S", 0, both, "");
+    here.check("$O acl delete --topic a,b $S", 0, both, "");
+    here.check("$O acl allow ann --operation read --topic 'a b' $S", 2, "", "no topic matches");
+}
+
+#[test]
+fn settings_of_a_running_cluster_change() {
+    let here = Linked::new(PLAINTEXT);
+    let get = |key: &str, row: &str| {
+        here.check(
+            &format!("$O config get {key} $S | {{ read _; read row; echo $row; }}"),
+            0,
+            row,
+            "",
+        );
+    };
+    here.check("$O config set log.retention.ms=7d $S", 0, "log.retention.ms set\n", "");
+    get("log.retention.ms", "log.retention.ms 604800000 DynamicDefaultBroker 1\n");
+    here.check("$O config set log.retention.ms=1h --broker 1 $S", 0, "log.retention.ms set\n", "");
+    here.check(
+        "$O config unset log.retention.ms $S",
+        0,
+        "log.retention.ms unset\n",
+        "broker 1 keeps",
+    );
+    get("log.retention.ms", "log.retention.ms 3600000 DynamicBroker 1\n");
+    here.check("$O topic create t -c max.message.bytes=2MB $S", 0, "t created\n", "");
+    get("max.message.bytes -t t", "max.message.bytes 2000000 Topic\n");
+    here.check("$O config set retention.ms=1 $S", 5, "", "need --topic");
+    here.check("$O config get nothing $S", 5, "", "no key");
+    here.check("$O config get --broker 9 $S", 5, "", "no broker 9");
+    here.check("$O config set retention.ms=1 -t missing $S", 5, "", "missing");
+}
+
+#[test]
+fn a_profile_names_the_cluster_and_keeps_its_login_to_itself() {
+    let here = Linked::new(PLAINTEXT);
+    let check = |line: &str, code, out, err| {
+        here.check(&format!("export HOME=$PWD; {line}"), code, out, err)
+    };
+    let none = "NAME  PARTITIONS  REPLICAS\n";
+    check("$O profile set a -b $B; $O profile use a", 0, "a set\na is in use\n", "");
+    check("$O topic list", 0, none, "");
+    check(
+        "echo security.protocol=X > login; $O profile set b -b $B --command-config login",
+        0,
+        "b set\n",
+        "",
+    );
+    check("$O profile use b; cd /; $O topic list", 2, "b is in use\n", "security.protocol=X");
+    check("$O topic list -b $B", 0, none, "");
+    check("OTTLA_PROFILE=a $O topic list", 0, none, "");
+    check("OTTLA_BOOTSTRAP=: OTTLA_COMMAND_CONFIG=login $O topic list --profile a", 0, none, "");
+    check("OTTLA_PROFILE=a OTTLA_BOOTSTRAP=$B $O topic list", 2, "", "unset one");
+    check("$O profile set c -b $B --command-config <(echo)", 2, "", "pipe");
+    check("$O profile delete b; $O topic list --profile b", 2, "b deleted\n", "no profile \"b\"");
+    check("echo 'bootstrp = 1' >> .config/ottla/config.toml; $O profile use a", 2, "", "bootstrp");
+}
+
+#[test]
+fn a_forgotten_login_is_named() {
+    let here = Linked::new(&[
+        "--set=listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+        "--set=sasl.enabled.mechanisms=SCRAM-SHA-512",
+    ]);
+    let advice = "security.protocol=SASL_PLAINTEXT, sasl.mechanism=SCRAM-SHA-512";
+    here.check("$O topic list $S", 4, "", advice);
+    here.check("$O cluster status $S", 4, "", advice);
+    here.check("kafka-get-offsets $S", 1, "", advice);
+}
