@@ -38,6 +38,32 @@ pub fn listen_address(text: &str) -> Option<(String, u16)> {
     is_name.then_some((host.to_owned(), port.parse().ok()?))
 }
 
+/// One entry of `ottla.http.listen`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HttpAddress {
+    pub host: String,
+    pub port: u16,
+    pub has_tls: bool,
+}
+
+/// The entries of `ottla.http.listen`: none for `off`. `None` if one is not `[http://|https://]host:port`.
+pub fn http_addresses(text: &str) -> Option<Vec<HttpAddress>> {
+    if text.trim().eq_ignore_ascii_case("off") {
+        return Some(Vec::new());
+    }
+    let entry = |entry: &str| {
+        let (scheme, rest) = entry.trim().split_once("://").unwrap_or(("http", entry.trim()));
+        let has_tls = scheme.eq_ignore_ascii_case("https");
+        let (host, port) = listen_address(rest.trim_end_matches('/'))?;
+        (has_tls || scheme.eq_ignore_ascii_case("http")).then_some(HttpAddress {
+            host,
+            port,
+            has_tls,
+        })
+    };
+    text.split(',').map(entry).collect()
+}
+
 pub(crate) const fn at_least(least: i64) -> Check {
     Check::AtLeast(least)
 }
@@ -104,14 +130,10 @@ impl Check {
             Check::GzipLevel if text == "-1" || out_of_range(text, 1, 9).is_none() => Ok(()),
             Check::GzipLevel => rejected("Value must be between 1 and 9 or equal to -1".into()),
             Check::ThrottledReplicas => throttled_replicas(key, text),
-            Check::ListenAddress
-                if text.eq_ignore_ascii_case("off") || listen_address(text).is_some() =>
-            {
-                Ok(())
-            }
+            Check::ListenAddress if http_addresses(text).is_some() => Ok(()),
             Check::ListenAddress => rejected(format!(
                 "Invalid value `{text}` for configuration {key}. Write host:port, for example \
-                 0.0.0.0:9404, or off."
+                 0.0.0.0:9404 or https://[::]:9443, several with commas, or off."
             )),
             Check::AutoOffsetReset if is_offset_reset(text) => Ok(()),
             Check::AutoOffsetReset => rejected(format!(

@@ -50,7 +50,7 @@ pub mod implied;
 pub mod reference;
 
 pub use address::{HostPort, VoterAddress, is_loopback, is_wildcard};
-pub use check::{Check, listen_address};
+pub use check::{Check, HttpAddress, http_addresses, listen_address};
 pub use definition::{
     ConfigSourceCode, ConfigType, Importance, KeyDef, KeyEffect, Scope, Synonym, UpdateMode,
 };

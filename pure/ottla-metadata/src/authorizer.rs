@@ -22,6 +22,9 @@ use crate::image::{AclSubject, MetadataImage};
 pub const NO_AUTHORIZER: &str =
     "No Authorizer is configured; set authorizer.class.name on every node.";
 
+/// Kind and name of the principal as which a node calls itself. It is a super user. Every login gives the kind `User`.
+pub const NODE_PRINCIPAL: (&str, &str) = ("Ottla", "node");
+
 /// The settings of a node that enforces ACLs.
 #[derive(Debug, Clone)]
 pub struct Authorizer {
@@ -50,7 +53,8 @@ impl Authorizer {
         principal.push(b':');
         principal.extend_from_slice(name.as_bytes());
         Requester {
-            is_super_user: self.super_users.contains(&principal[..]),
+            is_super_user: self.super_users.contains(&principal[..])
+                || (kind, name) == NODE_PRINCIPAL,
             allows_without_acl: self.allows_without_acl,
             principal,
             host: host.to_canonical(),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
 use ottla_env::{Disk, Env};
 
+use crate::callers::CallerGateway;
 use crate::drivers::audit;
 use crate::drivers::cleaner;
 use crate::drivers::disk::{watch_calls, watch_directories};
@@ -53,8 +54,8 @@ const CONTROLLER_REQUESTS: usize = 64 << 20;
 /// A running node.
 pub struct Broker<E: Env> {
     node: Arc<Node<E>>,
-    gate: Arc<Gate>,
-    budget: Arc<Budget>,
+    /// The limits of the listeners for clients and brokers.
+    listening: Arc<ListenerContext<E>>,
     phase: PhaseSender,
     /// The phase of the controller listeners. They stay open until this node has left the quorum.
     controller_phase: PhaseSender,
@@ -117,7 +118,7 @@ impl<E: Env> Broker<E> {
         let (node, mut tasks) = tasks.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let listening = ListenerContext::new(&node, Arc::clone(&gate), Arc::clone(&budget), &phase);
+        let listening = ListenerContext::new(&node, gate, budget, &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
         let controller_listening = ListenerContext::new(
             &node,
@@ -156,7 +157,7 @@ impl<E: Env> Broker<E> {
         tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
-        Ok(Broker { node, gate, budget, phase, controller_phase, bound, tasks })
+        Ok(Broker { node, listening, phase, controller_phase, bound, tasks })
     }
 
     /// The name and address of each listener, with its real port. If it has several addresses, the first.
@@ -166,7 +167,12 @@ impl<E: Env> Broker<E> {
 
     /// Gives access to this node's metrics and health. The node measures times only after the first call.
     pub fn monitor(&self) -> Monitor<E> {
-        Monitor::new(Arc::clone(&self.node), Arc::clone(&self.budget))
+        Monitor::new(Arc::clone(&self.node), Arc::clone(&self.listening.budget))
+    }
+
+    /// Lets the HTTP server check logins, and call Kafka's APIs for its callers.
+    pub fn callers(&self) -> CallerGateway<E> {
+        CallerGateway::new(Arc::clone(&self.listening), &self.bound)
     }
 
     /// Lets clients read and change the levels of this log. Only the first call has an effect.
@@ -206,12 +212,12 @@ impl<E: Env> Broker<E> {
         self.phase.send_replace(NodePhase::Draining);
         self.node.coordinators.groups.stop().await;
         self.node.coordinators.transactions.stop().await;
-        if env.timeout(DRAIN_MAX, self.gate.empty()).await.is_err() {
+        if env.timeout(DRAIN_MAX, self.listening.gate.empty()).await.is_err() {
             self.phase.send_replace(NodePhase::Closing);
-            let closed = env.timeout(CLOSE_MAX, self.gate.empty()).await;
+            let closed = env.timeout(CLOSE_MAX, self.listening.gate.empty()).await;
             if closed.is_err() {
                 tracing::warn!(
-                    connections = self.gate.count(),
+                    connections = self.listening.gate.count(),
                     "closed connections before their requests were complete, because these took \
                      too long after the node began to stop"
                 );

@@ -36,6 +36,8 @@ mod net;
 
 mod metrics;
 
+pub mod callers;
+
 mod node_tasks;
 
 mod broker;
@@ -51,4 +53,5 @@ pub use founding::FormatError;
 pub use home::find_metadata;
 pub use loggers::Loggers;
 pub use metrics::{Dialects, Monitor, PageOptions, metrics_reference};
-pub use security::sources::security_towards_brokers;
+pub use net::gate::LentPlace;
+pub use security::sources::{https_settings, security_towards_brokers};

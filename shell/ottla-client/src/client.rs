@@ -3,6 +3,7 @@
 //! Producer, consumer and admin are built on this module. It knows nothing of them.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,9 +33,18 @@ struct ClientInner<E: Env> {
     env: E,
     options: ClientOptions,
     security: ClientSecurity,
+    dialer: Option<Dialer<E>>,
     cluster: Mutex<KnownCluster>,
     connections: Mutex<ConnectionSlots<E>>,
 }
+
+/// Opens the connections of a client inside a node. It gets the id and the address of a broker, or `None` for any.
+#[doc(hidden)]
+pub type Dialer<E> = Box<
+    dyn Fn(Option<(i32, String)>) -> Pin<Box<dyn Future<Output = Result<Connection<E>>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// The known metadata, and the time at which each topic was last refreshed.
 #[derive(Default)]
@@ -93,11 +103,27 @@ impl<E: Env> Client<E> {
 
     /// Like [`Client::new`], for brokers that want TLS, a login or both.
     pub fn with_security(env: E, options: ClientOptions, security: ClientSecurity) -> Client<E> {
+        Self::assemble(env, options, security, None)
+    }
+
+    /// Like [`Client::new`], for a client inside a node.
+    #[doc(hidden)]
+    pub fn with_dialer(env: E, options: ClientOptions, dialer: Dialer<E>) -> Client<E> {
+        Self::assemble(env, options, ClientSecurity::default(), Some(dialer))
+    }
+
+    fn assemble(
+        env: E,
+        options: ClientOptions,
+        security: ClientSecurity,
+        dialer: Option<Dialer<E>>,
+    ) -> Client<E> {
         Client {
             inner: Arc::new(ClientInner {
                 env,
                 options,
                 security,
+                dialer,
                 cluster: Mutex::new(KnownCluster::default()),
                 connections: Mutex::new(BTreeMap::new()),
             }),
@@ -413,7 +439,10 @@ impl<E: Env> Client<E> {
     /// connections but never answers must not delay the others. So all of them are tried with a short time limit first,
     /// and with the full one after that.
     async fn any_connection(&self, cluster: &Cluster, lane: Lane) -> Result<Arc<Connection<E>>> {
-        let ClientInner { env, options, .. } = &*self.inner;
+        let ClientInner { env, options, dialer, .. } = &*self.inner;
+        if dialer.is_some() {
+            return self.to_peer(ConnectionPeer::Bootstrap(0), "", lane).await;
+        }
         let brokers: Vec<&Broker> = cluster.brokers.values().collect();
         let start = env.random_u64() as usize % brokers.len().max(1);
         let (before, after) = brokers.split_at(start);
@@ -462,6 +491,10 @@ impl<E: Env> Client<E> {
         address: &str,
         lane: Lane,
     ) -> Result<Arc<Connection<E>>> {
+        let broker = match peer {
+            ConnectionPeer::Broker { id, .. } => Some(id),
+            ConnectionPeer::Bootstrap(_) => None,
+        };
         let slot = {
             let mut connections = self.inner.connections.lock();
             let empty = || Arc::new(ConnectionSlot { connection: tokio::sync::Mutex::new(None) });
@@ -471,8 +504,11 @@ impl<E: Env> Client<E> {
         if let Some(connection) = held.as_ref().filter(|connection| !connection.is_failed()) {
             return Ok(connection.clone());
         }
-        let ClientInner { env, options, security, .. } = &*self.inner;
-        let opened = Connection::open_with(env, address, options, security).await?;
+        let ClientInner { env, options, security, dialer, .. } = &*self.inner;
+        let opened = match dialer {
+            Some(dial) => dial(broker.map(|id| (id, address.to_owned()))).await?,
+            None => Connection::open_with(env, address, options, security).await?,
+        };
         Ok(held.insert(Arc::new(opened)).clone())
     }
 

@@ -136,6 +136,13 @@ impl<E: Env> Connection<E> {
         Err(last)
     }
 
+    /// Like [`Connection::open`], on a stream that is connected already.
+    #[doc(hidden)]
+    pub async fn open_on(env: &E, stream: E::Stream, options: &ClientOptions) -> Result<Self> {
+        let connection = Self::over(env, "this node", stream.split(), options);
+        connection.negotiate(&ClientSecurity::default()).await
+    }
+
     async fn encrypted(
         env: &E,
         (address, host): (&str, &str),
@@ -248,6 +255,16 @@ impl<E: Env> Connection<E> {
     /// If there is no common version, the connection fails, or the time limit passes. A timeout closes the connection.
     pub async fn call<R: Request>(&self, request: &R, patience: Duration) -> Result<R::Response> {
         self.call_in_turn(request, self.version_of::<R>()?, patience, None).await
+    }
+
+    /// Like [`Connection::call`], for a request that the peer does not advertise.
+    #[doc(hidden)]
+    pub async fn call_unlisted<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response> {
+        self.call_in_turn(request, version, Duration::ZERO, None).await
     }
 
     /// Like [`Connection::call`], in this version. Drops `turn` as soon as the request is queued on the connection, so

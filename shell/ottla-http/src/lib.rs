@@ -1,12 +1,45 @@
-//! A node's HTTP listener: metrics for Prometheus, and health checks. It only reads. Begin to read in `server`.
+//! A node's HTTP server: metrics, health checks, schemas and records. `table` lists the routes, and `dispatch` leads
+//! each request to one of them. Handlers act as their caller (ADR 39).
 //!
 //! A module uses only modules that stand before it in this file.
 
-mod exchange;
+mod error;
+
+mod memory;
+
+mod answer;
 
 mod scrapes;
 
-mod routes;
+mod idle;
+
+mod started;
+
+mod places;
+
+mod peer;
+
+mod request_body;
+
+mod call;
+
+mod route;
+
+mod sites;
+
+mod admission;
+
+mod monitoring;
+
+mod openapi;
+
+mod table;
+
+mod dispatch;
+
+mod tls;
+
+mod connection;
 
 mod server;
 

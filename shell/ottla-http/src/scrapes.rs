@@ -1,9 +1,13 @@
 //! Writes pages of metrics on threads of their own, so that the network threads only pass the pieces on.
 
+use std::io::Write as _;
 use std::sync::Arc;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use ottla_broker::{Monitor, PageOptions};
 use ottla_env::Env;
+use ottla_env::os::OsEnv;
 use tokio::sync::mpsc;
 
 /// Limits for the scrapes that wait for a thread, and for the pieces that wait for a client.
@@ -17,18 +21,19 @@ pub(crate) enum PageKind {
     Clients,
 }
 
-type ScrapeOrder = (PageKind, PageOptions, mpsc::Sender<Vec<u8>>);
+/// The flag asks for gzip.
+type ScrapeOrder = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
 
 /// The threads end when this is dropped.
-pub(crate) struct Scrapes<E: Env> {
-    pub(crate) monitor: Arc<Monitor<E>>,
+pub(crate) struct Scrapes {
+    pub(crate) monitor: Arc<Monitor<OsEnv>>,
     own: mpsc::Sender<ScrapeOrder>,
     /// This page may wait for other brokers, which must not hold up the node's own.
     cluster: mpsc::Sender<ScrapeOrder>,
 }
 
-impl<E: Env> Scrapes<E> {
-    pub(crate) fn start(env: &E, monitor: Monitor<E>) -> Self {
+impl Scrapes {
+    pub(crate) fn start(env: &OsEnv, monitor: Monitor<OsEnv>) -> Self {
         let monitor = Arc::new(monitor);
         let [own, cluster] = ["ottla-metrics", "ottla-survey"].map(|name| {
             let (orders, queue) = mpsc::channel(WAITING_MAX);
@@ -43,22 +48,36 @@ impl<E: Env> Scrapes<E> {
         &self,
         kind: PageKind,
         options: PageOptions,
+        gzip: bool,
     ) -> Option<mpsc::Receiver<Vec<u8>>> {
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
         let queue = if kind == PageKind::Cluster { &self.cluster } else { &self.own };
-        queue.try_send((kind, options, sender)).ok().map(|()| pieces)
+        queue.try_send((kind, options, gzip, sender)).ok().map(|()| pieces)
     }
 }
 
-async fn work<E: Env>(monitor: Arc<Monitor<E>>, mut queue: mpsc::Receiver<ScrapeOrder>) {
-    while let Some((kind, options, pieces)) = queue.recv().await {
-        let sink = &mut |piece| drop(pieces.blocking_send(piece));
+async fn work(monitor: Arc<Monitor<OsEnv>>, mut queue: mpsc::Receiver<ScrapeOrder>) {
+    while let Some((kind, options, gzip, pieces)) = queue.recv().await {
+        let send = |piece: Vec<u8>| {
+            if !piece.is_empty() {
+                drop(pieces.blocking_send(piece));
+            }
+        };
+        let mut packer = gzip.then(|| GzEncoder::new(Vec::new(), Compression::fast()));
+        let sink = &mut |piece: Vec<u8>| match &mut packer {
+            None => send(piece),
+            Some(packer) => {
+                let _memory_takes_all = packer.write_all(&piece);
+                send(std::mem::take(packer.get_mut()));
+            }
+        };
         match kind {
             _ if pieces.is_closed() => {}
             PageKind::Node => monitor.node_page(options, sink).await,
             PageKind::Cluster => monitor.cluster_page(options, sink).await,
             PageKind::Clients => monitor.clients_page(sink),
         }
-        sink(Vec::new());
+        send(packer.and_then(|packer| packer.finish().ok()).unwrap_or_default());
+        drop(pieces.blocking_send(Vec::new()));
     }
 }

@@ -1,36 +1,34 @@
-//! Binds `ottla.http.listen` and serves its connections. It starts before the node, so that health checks get an answer
+//! Binds `ottla.http.listen` and accepts its connections. It starts before the node, so that health checks get an answer
 //! during a long recovery.
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::Broker;
-use ottla_config::{BrokerConfig, listen_address};
-use ottla_env::os::{OsEnv, OsListener, OsStream};
+use ottla_broker::callers::login_listener;
+use ottla_config::{BrokerConfig, HttpAddress, http_addresses};
+use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
 
-use crate::exchange::HttpExchange;
-use crate::routes;
-use crate::scrapes::Scrapes;
+use crate::admission::AdmissionRules;
+use crate::connection::{self, AcceptedPeer};
+use crate::dispatch::HttpDispatcher;
+use crate::places::Strangers;
+use crate::sites::SiteRules;
+use crate::table::RouteTable;
+use crate::tls::HttpsKeys;
 
 const KEY: &str = "ottla.http.listen";
-/// More than the scrapes that can wait, so that health checks always find a place.
-const CONNECTIONS_MAX: usize = 24;
-/// Time limit for a whole connection.
-const EXCHANGE_MAX: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
+/// Time between two looks at the keystore, and at all that callers have left behind.
+const UPKEEP_EVERY: Duration = Duration::from_secs(2);
 
-/// Empty while the node starts.
-type StartedScrapes = Arc<OnceLock<Scrapes<OsEnv>>>;
-
-/// The listener. It closes when this is dropped.
+/// The listeners. They close when this is dropped.
 pub struct HttpServer {
-    env: OsEnv,
-    scrapes: StartedScrapes,
-    accepting: Task,
+    dispatcher: Arc<HttpDispatcher>,
+    tasks: Vec<Task>,
 }
 
 impl HttpServer {
@@ -39,43 +37,62 @@ impl HttpServer {
     /// # Errors
     /// The reason why a configured address cannot be used.
     pub async fn start(env: &OsEnv, config: &BrokerConfig) -> Result<Option<Self>, String> {
-        let wanted = &config.ottla.http_listen;
-        let Some((host, port)) = listen_address(wanted) else { return Ok(None) };
-        let is_set = config.layers.is_set(KEY);
-        let bound = match !is_set && config.listeners.iter().any(|listener| listener.port == port) {
-            true => Err(io::ErrorKind::AddrInUse.into()),
-            false => bind(env, &host, port).await,
-        };
-        match bound {
-            Ok((address, listener)) => {
-                tracing::info!("metrics and health checks are at http://{address}");
-                let scrapes = StartedScrapes::default();
-                let accepting =
-                    env.spawn_lasting("http", accept(env.clone(), listener, Arc::clone(&scrapes)));
-                Ok(Some(Self { env: env.clone(), scrapes, accepting }))
+        let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
+        let listeners = match bind_all(env, config, &wanted).await {
+            Ok(listeners) if listeners.is_empty() => return Ok(None),
+            Ok(listeners) => listeners,
+            Err(fault) if config.layers.is_set(KEY) => {
+                return Err(format!("{fault}; set {KEY} to another address, or to off"));
             }
-            Err(error) if is_set => Err(format!(
-                "cannot listen on {wanted}: {error}; set {KEY} to another address, or to off"
-            )),
-            Err(error) => {
+            Err(fault) => {
                 tracing::info!(
-                    "this node runs without metrics and health checks, because it cannot listen \
-                     on {wanted}: {error}; set {KEY} to another address"
+                    "this node runs without metrics and health checks, because it {fault}; set {KEY} to another address"
                 );
-                Ok(None)
+                return Ok(None);
             }
+        };
+        if let (Some(name), None) = (&config.ottla.http_login_listener, login_listener(config)) {
+            return Err(format!(
+                "ottla.http.login.listener is {name}; name a listener of this node that has SASL"
+            ));
         }
+        let keys =
+            wanted.iter().any(|one| one.has_tls).then(|| HttpsKeys::open(env, &config.layers));
+        let keys =
+            keys.transpose().map_err(|fault| format!("{KEY} has https://: {fault}"))?.map(Arc::new);
+        let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
+        let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
+        let dispatcher =
+            Arc::new(HttpDispatcher { env: env.clone(), table: RouteTable::new(), rules });
+        let strangers = Arc::new(Strangers::default());
+        let mut tasks =
+            vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
+        for (one, (address, listener)) in wanted.iter().zip(listeners) {
+            let scheme = if one.has_tls { "https" } else { "http" };
+            tracing::info!("metrics and health checks are at {scheme}://{address}");
+            let keys = keys.clone().filter(|_| one.has_tls);
+            let accepting =
+                accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&strangers));
+            tasks.push(env.spawn_lasting("http", accepting));
+        }
+        if config.has_authorizer() && !config.ottla.http_metrics_login {
+            tracing::warn!(
+                "/metrics tells everybody who reaches {KEY} the names of all topics and groups, whatever the ACLs \
+                 say; set ottla.http.metrics.login.enable=true to ask for a login"
+            );
+        }
+        Ok(Some(Self { dispatcher, tasks }))
     }
 
-    /// Begins to serve the metrics and the readiness of a node that has started.
+    /// Begins to serve the routes that need a node that has started.
     pub fn attach(&self, broker: &Broker<OsEnv>) {
-        self.scrapes.get_or_init(|| Scrapes::start(&self.env, broker.monitor()));
+        self.dispatcher.table.attach(&self.dispatcher.env, broker);
     }
 }
 
 impl Drop for HttpServer {
     fn drop(&mut self) {
-        self.accepting.abort();
+        self.tasks.iter().for_each(Task::abort);
     }
 }
 
@@ -85,61 +102,75 @@ pub(crate) async fn resolve(env: &OsEnv, host: &str, port: u16) -> io::Result<So
     found.ok_or(io::ErrorKind::AddrNotAvailable.into())
 }
 
-async fn bind(env: &OsEnv, host: &str, port: u16) -> io::Result<(SocketAddr, OsListener)> {
-    let listener = env.listen(resolve(env, host, port).await?).await?;
-    Ok((listener.local_addr()?, listener))
+type HttpSocket = (SocketAddr, OsListener);
+
+async fn bind_all(
+    env: &OsEnv,
+    config: &BrokerConfig,
+    wanted: &[HttpAddress],
+) -> Result<Vec<HttpSocket>, String> {
+    let mut bound = Vec::new();
+    for HttpAddress { host, port, .. } in wanted {
+        let binding = async {
+            if !config.layers.is_set(KEY)
+                && config.listeners.iter().any(|listener| listener.port == *port)
+            {
+                return Err(io::ErrorKind::AddrInUse.into());
+            }
+            let address = resolve(env, host, *port).await?;
+            // `[::]` serves IPv4 too, unless another entry has the same port.
+            let listener = match address.is_ipv6()
+                && wanted.iter().filter(|one| one.port == *port).count() > 1
+            {
+                true => env.listen_beside_ipv4(address).await?,
+                false => env.listen(address).await?,
+            };
+            Ok::<_, io::Error>((listener.local_addr()?, listener))
+        };
+        let shown = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+        bound.push(
+            binding.await.map_err(|error| format!("cannot listen on {shown}:{port}: {error}"))?,
+        );
+    }
+    Ok(bound)
 }
 
-async fn accept(env: OsEnv, listener: OsListener, scrapes: StartedScrapes) {
-    // Oldest first, each with whether it gets a page. Its task holds the other reference until it ends.
-    let mut open: Vec<(Task, Arc<AtomicBool>)> = Vec::new();
+async fn accept(
+    dispatcher: Arc<HttpDispatcher>,
+    (bound, listener): HttpSocket,
+    keys: Option<Arc<HttpsKeys>>,
+    strangers: Arc<Strangers>,
+) {
+    let (env, is_private) = (&dispatcher.env, bound.ip().to_canonical().is_loopback());
     loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+        match listener.accept().await {
+            Ok((stream, address)) => {
+                let place = strangers.enter(dispatcher.table.started.get().map(|node| &**node));
+                let tls = keys.as_deref().map(HttpsKeys::get);
+                let accepted = AcceptedPeer { stream, address, is_private, tls, place };
+                drop(env.spawn(
+                    "http connection",
+                    connection::serve(Arc::clone(&dispatcher), accepted),
+                ));
+                // The new connection reads its request, and a displaced one closes its socket, before the next comes.
+                tokio::task::yield_now().await;
+            }
             Err(error) => {
                 tracing::debug!(%error, "the HTTP listener cannot accept; it tries again");
                 env.sleep(ACCEPT_PAUSE).await;
-                continue;
             }
-        };
-        open.retain(|(_, gets_page)| Arc::strong_count(gets_page) > 1);
-        if open.len() >= CONNECTIONS_MAX {
-            // Silent clients must not lock out a health check: the node would be restarted.
-            let idle = open.iter().position(|(_, gets_page)| !gets_page.load(Relaxed));
-            let (oldest, _) = open.remove(idle.unwrap_or(0));
-            oldest.abort();
-            let _stopped = oldest.await;
         }
-        let gets_page = Arc::new(AtomicBool::new(false));
-        let (clock, serving) =
-            (env.clone(), serve(env.clone(), stream, Arc::clone(&scrapes), Arc::clone(&gets_page)));
-        let task = env.spawn("http connection", async move {
-            let _client_is_gone = clock.timeout(EXCHANGE_MAX, serving).await;
-        });
-        open.push((task, gets_page));
     }
 }
 
-async fn serve(
-    env: OsEnv,
-    stream: OsStream,
-    scrapes: StartedScrapes,
-    gets_page: Arc<AtomicBool>,
-) -> io::Result<()> {
-    let mut exchange = HttpExchange::new(env.clone(), stream);
-    match exchange.receive().await.and_then(|target| routes::answer(&env, scrapes.get(), &target)) {
-        Err(reply) => exchange.reply(reply).await?,
-        Ok(mut pieces) => {
-            gets_page.store(true, Relaxed);
-            exchange.begin_page().await?;
-            while exchange.wants_body
-                && let Some(piece) = pieces.recv().await
-            {
-                exchange.send_piece(&piece).await?;
-            }
-            gets_page.store(false, Relaxed);
+async fn upkeep(dispatcher: Arc<HttpDispatcher>, keys: Option<Arc<HttpsKeys>>) {
+    let HttpDispatcher { env, table, .. } = &*dispatcher;
+    loop {
+        env.sleep(UPKEEP_EVERY).await;
+        table.sweep();
+        if let (Some(keys), Some(node)) = (keys.clone(), table.started.get()) {
+            let (reading, config) = (env.clone(), node.gateway.config());
+            let _stopped = env.run_blocking(move || keys.refresh(&reading, &config.layers)).await;
         }
     }
-    exchange.close().await;
-    Ok(())
 }

@@ -3,11 +3,14 @@
 //! The broker is generic over its environment, so each crate that calls `Broker::start` would compile all of it again.
 //! The functions here are not generic and box their futures: their callers only link (ADR 31).
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 
+use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
 use ottla_broker::{Broker, Claim, StartError};
+use ottla_client::Client;
 use ottla_config::Layers;
-use ottla_env::os::OsEnv;
+use ottla_env::os::{OsEnv, OsStream};
 
 /// A node that starts.
 pub type StartingOsNode = Pin<Box<dyn Future<Output = Result<Broker<OsEnv>, StartError>> + Send>>;
@@ -27,4 +30,24 @@ pub fn start_as(claim: Claim, env: OsEnv, layers: Layers) -> StartingOsNode {
 #[inline(never)]
 pub fn shutdown(broker: Broker<OsEnv>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(broker.shutdown())
+}
+
+/// A login that is being checked.
+pub type CheckedLogin<'a> =
+    Pin<Box<dyn Future<Output = Result<CallerLogin, CallerRefusal>> + Send + 'a>>;
+
+/// Checks the login of an HTTP caller: see [`CallerGateway::log_in`].
+#[inline(never)]
+pub fn log_in<'a>(
+    gateway: &'a CallerGateway<OsEnv>,
+    peer: SocketAddr,
+    credentials: Credentials<'a>,
+) -> CheckedLogin<'a> {
+    Box::pin(gateway.log_in(peer, credentials))
+}
+
+/// A client that acts as `caller`: see [`CallerGateway::client`].
+#[inline(never)]
+pub fn client_of(gateway: &CallerGateway<OsEnv>, caller: &HttpCaller) -> Client<OsEnv> {
+    gateway.client(caller, OsStream::pair)
 }

@@ -1,6 +1,6 @@
 //! `ottla health`: asks a node's HTTP listener. It needs no login, so it suits the health check of any container.
 
-use ottla_config::{listen_address, resolve};
+use ottla_config::{HttpAddress, http_addresses, resolve};
 use ottla_env::{Env, os};
 use ottla_tools::exit::Exit;
 use ottla_tools::output;
@@ -25,10 +25,14 @@ pub(crate) fn run(flags: &HealthFlags) -> Exit {
 
 fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
     let address = flags.address.clone().map_or_else(|| configured(flags), Ok)?;
-    let address = address.trim_start_matches("http://").trim_end_matches('/');
-    let (host, port) = listen_address(address).ok_or_else(|| {
-        (Exit::Usage, format!("{address:?} is not HOST:PORT; the node needs an address in {KEY}"))
+    let plain = http_addresses(&address).into_iter().flatten().find(|one| !one.has_tls);
+    let HttpAddress { host, port, .. } = plain.ok_or_else(|| {
+        (
+            Exit::Usage,
+            format!("{address:?} is not HOST:PORT; the node needs an address without TLS in {KEY}"),
+        )
     })?;
+    let address = address.trim_start_matches("http://").trim_end_matches('/');
     let (path, healthy) = if flags.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
     let limit = flags.timeout;
     let asked = os::run(Some(1), async |env| {

@@ -75,10 +75,24 @@ keys! {
         /// Ports that the container's host publishes under another number, each as `HOST_PORT:CONTAINER_PORT`. Clients
         /// from ottla.gateway.addresses are told the host's port.
         gateway_ports: Vec<PublishedPort> = "", Check::Any, "ottla.gateway.ports", ReadOnly, Low;
-        /// Address for metrics and health checks over HTTP, or `off`. If the key is not set and the port is taken, the
+        /// Addresses for HTTP, separated by commas, or `off`. Each serves metrics, health checks, schemas and records.
+        /// One that begins with `https://` uses the node's keystore. If the key is not set and the port is taken, the
         /// node runs without HTTP.
         http_listen: String = "127.0.0.1:9404", Check::ListenAddress, "ottla.http.listen",
             ReadOnly, Medium;
+        /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
+        /// on a loopback address of a node that has neither logins nor ACLs.
+        http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium;
+        /// Whether the pages of metrics need a login, and the right to describe the cluster.
+        http_metrics_login: bool = "false", Check::Any, "ottla.http.metrics.login.enable", ReadOnly, Low;
+        /// Listener whose users and tokens HTTP accepts. By default the first one with SASL, and that of the brokers
+        /// only if there is no other.
+        http_login_listener: Option<String> = null, Check::NonEmpty, "ottla.http.login.listener", ReadOnly, Low;
+        /// Other sites whose pages may call this node over HTTP, such as `https://shop.example`. `*` stands for all.
+        http_allowed_origins: Vec<String> = "", Check::Any, "ottla.http.allowed.origins", ReadOnly, Low;
+        /// Public host names by which HTTP callers without a login may reach this node. `*` stands for all. Addresses,
+        /// local names and advertised hosts need no entry.
+        http_allowed_hosts: Vec<String> = "", Check::Any, "ottla.http.allowed.hosts", ReadOnly, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

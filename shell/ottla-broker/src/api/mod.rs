@@ -30,5 +30,7 @@ pub(crate) mod table;
 
 pub(crate) mod dispatch;
 
+pub(crate) mod delegate;
+
 mod local_configs;
 pub(crate) mod forward;

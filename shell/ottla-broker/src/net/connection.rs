@@ -28,7 +28,7 @@ use crate::api::handlers::fetch;
 use crate::api::handlers::produce::{self, AppendStep, Unacknowledged};
 use crate::api::table::{CallFuture, Route};
 use crate::api::throttle::RequestThrottle;
-use crate::api::{dispatch, forward};
+use crate::api::{delegate, dispatch, forward};
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
@@ -228,6 +228,9 @@ impl<E: Env> ClientConnection<E> {
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
         let RequestFrame { bytes, reservation } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
+        if delegate::is_asked(&bytes) && !self.context.is_controller {
+            return Box::pin(self.serve_delegation(bytes)).await;
+        }
         let length = bytes.len();
         let request =
             dispatch::request::<E>(bytes, &mut self.context).map_err(ConnectionEnd::Refused)?;
@@ -237,6 +240,16 @@ impl<E: Env> ClientConnection<E> {
         };
         drop(reservation);
         served
+    }
+
+    /// Lets another broker name the HTTP caller for whom it uses this connection.
+    async fn serve_delegation(&mut self, frame: Bytes) -> Result<(), ConnectionEnd> {
+        self.settle().await?;
+        let answer = delegate::serve(&self.node, &mut self.context, frame);
+        let answer = answer.map_err(ConnectionEnd::Refused)?;
+        self.quotas = None;
+        self.socket.outgoing.push(answer.chunks, answer.length);
+        Ok(())
     }
 
     /// Passes a request to its handler. `throttle` is `None` in a cluster without quotas.

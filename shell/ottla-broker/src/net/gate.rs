@@ -71,6 +71,8 @@ pub(crate) struct Gate {
 struct ConnectionCounts {
     limits: GateLimits,
     total: usize,
+    /// File descriptors of other sockets than those of Kafka's protocol.
+    lent: usize,
     per_ip: BTreeMap<IpAddr, usize>,
     per_listener: BTreeMap<Arc<str>, usize>,
     /// A connection was rejected for lack of file descriptors, and at least half of them are still in use.
@@ -82,6 +84,7 @@ impl Gate {
         let counts = ConnectionCounts {
             limits,
             total: 0,
+            lent: 0,
             per_ip: BTreeMap::new(),
             per_listener: BTreeMap::new(),
             was_full: false,
@@ -121,7 +124,7 @@ impl Gate {
     ) -> Result<ConnectionPermit, ConnectionRefusal> {
         let ip = ip.to_canonical();
         let mut state = self.state.lock();
-        if state.total >= self.places {
+        if state.total + state.lent >= self.places {
             let is_first = !std::mem::replace(&mut state.was_full, true);
             return Err(ConnectionRefusal::Process { is_first });
         }
@@ -135,6 +138,20 @@ impl Gate {
         state.total += 1;
         *state.per_listener.entry(Arc::clone(listener)).or_default() += 1;
         Ok(ConnectionPermit { gate: Arc::clone(self), listener: Arc::clone(listener), ip })
+    }
+
+    /// The most file descriptors that [`Gate::lend`] gives. Kafka's clients keep the other half.
+    pub(crate) fn lent_max(&self) -> usize {
+        self.places / 2
+    }
+
+    /// Counts the file descriptor of another socket, if one is free.
+    pub(crate) fn lend(self: &Arc<Self>) -> Option<LentPlace> {
+        let mut state = self.state.lock();
+        (state.lent < self.lent_max() && state.total + state.lent < self.places).then(|| {
+            state.lent += 1;
+            LentPlace(Arc::clone(self))
+        })
     }
 
     /// Waits until all connections have ended.
@@ -159,6 +176,15 @@ impl Gate {
     /// Number of open connections.
     pub(crate) fn count(&self) -> usize {
         self.state.lock().total
+    }
+}
+
+/// Counts one file descriptor against the node's limit until it is dropped.
+pub struct LentPlace(Arc<Gate>);
+
+impl Drop for LentPlace {
+    fn drop(&mut self) {
+        self.0.state.lock().lent -= 1;
     }
 }
 

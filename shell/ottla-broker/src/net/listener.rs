@@ -226,6 +226,17 @@ fn admit<E: Env>(
     }
 }
 
+/// Serves a connection from inside this process. `context` names its client, who needs no login.
+pub(crate) fn serve_inner<E: Env>(
+    listening: &Arc<ListenerContext<E>>,
+    stream: E::Stream,
+    context: RequestContext,
+) -> Result<(), ConnectionRefusal> {
+    let permit = listening.gate.enter(&Arc::from("HTTP"), context.peer.ip())?;
+    start(listening, AcceptedClient { stream, context, wants_login: false, permit }, None, None);
+    Ok(())
+}
+
 /// A connection before its first request.
 struct AcceptedClient<E: Env> {
     stream: E::Stream,

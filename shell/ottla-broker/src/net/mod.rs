@@ -6,8 +6,8 @@ pub(crate) mod gate;
 pub(crate) mod hello;
 pub(crate) mod pool;
 mod pending_logins;
-mod pace;
-mod report;
+pub(crate) mod pace;
+pub(crate) mod report;
 
 pub(crate) mod intake;
 mod outgoing;

@@ -46,6 +46,11 @@ pub(super) fn of_address<E: Env>(
     Some(("connection_creation_rate", held))
 }
 
+/// Whether an address is beyond `ottla.login.failures.per.ip`.
+pub(crate) fn has_failed_too_often<E: Env>(node: &Node<E>, ip: IpAddr) -> bool {
+    failures(node, ip).wait_ms(node.env.now()) > 0
+}
+
 pub(super) fn count_failed_login<E: Env>(node: &Node<E>, ip: IpAddr) {
     failures(node, ip).spend(node.env.now(), 1.0);
 }

@@ -7,7 +7,7 @@ use crate::api::context::RequestContext;
 use crate::node::Node;
 use crate::security::audit::AuditEvent;
 
-pub(super) fn login<E: Env>(node: &Node<E>, context: &RequestContext) {
+pub(crate) fn login<E: Env>(node: &Node<E>, context: &RequestContext) {
     if node.security.audit.is_on() {
         let detail = if context.principal.token_authenticated { "delegation token" } else { "" };
         node.security.audit.record(
@@ -18,7 +18,7 @@ pub(super) fn login<E: Env>(node: &Node<E>, context: &RequestContext) {
     }
 }
 
-pub(super) fn failed_login<E: Env>(node: &Node<E>, context: &RequestContext, reason: &str) {
+pub(crate) fn failed_login<E: Env>(node: &Node<E>, context: &RequestContext, reason: &str) {
     pace::count_failed_login(node, context.peer.ip());
     if node.security.audit.is_on() {
         node.security.audit.record(

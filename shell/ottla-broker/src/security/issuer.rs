@@ -108,7 +108,7 @@ impl TokenIssuer {
     }
 
     /// Checks a token. If no known key fits, the issuer may have a new one: the login then waits for a fetch.
-    pub(super) async fn check<E: Env>(
+    pub(crate) async fn check<E: Env>(
         &self,
         env: &E,
         token: &str,

@@ -148,7 +148,7 @@ impl Keyring {
         }
     }
 
-    pub(super) fn issuer(&self, listener: &str) -> Option<&TokenIssuer> {
+    pub(crate) fn issuer(&self, listener: &str) -> Option<&TokenIssuer> {
         self.issuers.get(listener)?.as_ref().ok()
     }
 

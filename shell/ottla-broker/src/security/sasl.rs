@@ -71,7 +71,12 @@ impl<E: Env> LoginRealm<'_, E> {
     }
 
     /// An unknown user gets keys that no password fits, so that nobody can find out who exists.
-    fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
+    pub(crate) fn scram_keys(
+        &self,
+        listener: &str,
+        mechanism: ScramMechanism,
+        user: &str,
+    ) -> ScramKeys {
         let stored = self.image.and_then(|image| users::scram_credential(image, mechanism, user));
         match (self.keyring.own_user(listener, mechanism, user), stored) {
             // Controllers must elect a leader whatever their metadata says: it may be missing or old.

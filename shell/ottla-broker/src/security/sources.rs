@@ -21,6 +21,14 @@ pub fn security_towards_brokers(
     PeerSource::read(disk, layers, &PeerListener::of_brokers(layers))?.open()
 }
 
+/// The TLS settings of HTTP: the keys `listener.name.https.ssl.*`, or else the node's.
+///
+/// # Errors
+/// If a store cannot be read.
+pub fn https_settings(disk: &impl Disk, layers: &Layers) -> Result<TlsSettings, String> {
+    tls_settings(disk, layers, "HTTPS", SecurityProtocol::Ssl)
+}
+
 /// The settings for connections to one listener of other nodes.
 #[derive(Clone, PartialEq)]
 pub(super) struct PeerSource {

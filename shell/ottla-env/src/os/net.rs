@@ -139,6 +139,20 @@ impl OsStream {
         stream.set_nodelay(true)?;
         Ok(OsStream(stream))
     }
+
+    /// The two ends of a connection that no other process can reach. They have no addresses.
+    ///
+    /// # Errors
+    /// Those of socketpair(2).
+    pub fn pair() -> io::Result<(OsStream, OsStream)> {
+        // Reads, writes and sendfile are the same calls for a Unix socket, so one type serves both.
+        let end = |socket: std::os::unix::net::UnixStream| {
+            socket.set_nonblocking(true)?;
+            TcpStream::from_std(std::os::fd::OwnedFd::from(socket).into()).map(OsStream)
+        };
+        let (one, other) = std::os::unix::net::UnixStream::pair()?;
+        Ok((end(one)?, end(other)?))
+    }
 }
 
 impl Stream for OsStream {

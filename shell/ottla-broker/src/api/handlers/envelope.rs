@@ -71,7 +71,7 @@ async fn serve_inner<E: Env>(
 }
 
 /// The bytes of an IPv4 or IPv6 address.
-fn address(bytes: &Bytes) -> Option<IpAddr> {
+pub(in crate::api) fn address(bytes: &Bytes) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(&bytes[..]).ok().map(IpAddr::from),
         16 => <[u8; 16]>::try_from(&bytes[..]).ok().map(IpAddr::from),

@@ -1,0 +1,64 @@
+//! A broker names the HTTP caller for whom it uses its connection to this broker (ADR 39). It sends an Envelope (key
+//! 58) with a principal and without a request, on the listener of the brokers. All later requests of the connection
+//! have that principal and that address. Every other Envelope closes the connection, as in Kafka.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use ottla_env::{Env, contained};
+use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestHeader};
+use ottla_protocol::{ApiKey, Decoder, ErrorCode, Message};
+
+use super::access::RequestAccess;
+use super::answer::{self, EncodedResponse, RequestError};
+use super::body;
+use super::context::RequestContext;
+use super::handlers::envelope;
+use super::principal::Principal;
+use crate::node::Node;
+use crate::security::audit::AuditEvent;
+
+const KEY: ApiKey = ApiKey::Envelope;
+
+#[inline]
+pub(crate) fn is_asked(frame: &[u8]) -> bool {
+    frame.first_chunk() == Some(&KEY.code().to_be_bytes())
+}
+
+pub(crate) fn serve<E: Env>(
+    node: &Node<E>,
+    context: &mut RequestContext,
+    frame: Bytes,
+) -> Result<EncodedResponse, RequestError> {
+    let unknown = || RequestError::UnknownApi(KEY.code());
+    let mut decoder = Decoder::new(frame);
+    let header = contained(|| RequestHeader::decode(&mut decoder, KEY.request_header_version(0)));
+    let header = header.map_err(RequestError::Panicked)?.map_err(|_| unknown())?;
+    let request: EnvelopeRequest = body::read(decoder.into_rest(), 0).map_err(|_| unknown())?;
+    let config = node.config.get();
+    let is_for_brokers =
+        config.inter_broker_listener().is_some_and(|own| own.name == *context.listener);
+    let is_known =
+        is_for_brokers && header.request_api_version == 0 && request.request_data.is_empty();
+    let principal = request.request_principal.and_then(Principal::from_bytes);
+    let host = envelope::address(&request.client_host_address);
+    let (principal, host) = principal.zip(host).filter(|_| is_known).ok_or_else(unknown)?;
+    (context.version, context.correlation_id) = (0, header.correlation_id);
+    let allowed = match RequestAccess::of(node, context, KEY) {
+        // The holder of a delegation token must not get rid of that mark.
+        _ if context.principal.token_authenticated => Err(ErrorCode::ClusterAuthorizationFailed),
+        Some(access) => access.check_cluster(),
+        None => Ok(()),
+    };
+    if allowed.is_ok() {
+        let detail =
+            format!("over HTTP, through {} at {}", context.principal.text(), context.peer.ip());
+        (context.principal, context.peer) = (principal, SocketAddr::new(host, 0));
+        if node.security.audit.is_on() {
+            let source = context.audit_source(&node.env);
+            node.security.audit.record(AuditEvent::Login, &source, &[("detail", &detail)]);
+        }
+    }
+    let error_code = allowed.err().unwrap_or(ErrorCode::None).code();
+    answer::encode(KEY, context, &EnvelopeResponse { error_code, ..Default::default() })
+}

@@ -1,0 +1,313 @@
+//! Logins of HTTP callers, with the users and tokens of one listener.
+//!
+//! Every request carries the password, and a SCRAM key takes milliseconds. So the node remembers a keyed hash of each
+//! password that was right, and checks only that the user's keys are still the same.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_config::{BrokerConfig, NodeListener, secured};
+use ottla_env::Env;
+use ottla_sasl::LoginRefusal;
+use ottla_sasl::oauth::OAUTHBEARER;
+use ottla_sasl::plain::{self, PlainLogin};
+use ottla_sasl::scram::{ScramKeys, ScramMechanism, SecretBytes};
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+
+use super::{CallerGateway, HttpCaller};
+use crate::api::context::RequestContext;
+use crate::net::{pace, report};
+use crate::security::sasl::LoginRealm;
+use crate::security::users::{self, PLAIN};
+
+/// Most logins that are remembered. Beyond it, a new one replaces a random one.
+const REMEMBERED_MAX: usize = 4096;
+
+/// The proof that a request brings. `has_certificate` says that its connection has shown a trusted certificate.
+#[derive(Clone, Copy)]
+pub enum Credentials<'a> {
+    Password {
+        user: &'a str,
+        password: &'a str,
+        has_certificate: bool,
+    },
+    Token {
+        token: &'a str,
+        has_certificate: bool,
+    },
+    /// The user that a trusted certificate names.
+    Certificate(&'a str),
+    /// A header or a TLS handshake that is wrong in itself, with the reason.
+    Invalid(&'a str),
+}
+
+/// The reason for a refused login, as far as the caller may know it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallerRefusal {
+    Wrong,
+    /// The address is beyond `ottla.login.failures.per.ip`.
+    TooOften,
+}
+
+/// A caller who has logged in. [`CallerGateway::holds`] tells whether the login is still good.
+#[derive(Clone)]
+pub struct CallerLogin {
+    pub caller: HttpCaller,
+    proof: LoginProof,
+}
+
+#[derive(Clone)]
+enum LoginProof {
+    /// The configuration that had the user, and the hash of the password.
+    Plain(Weak<BrokerConfig>, [u8; 32]),
+    /// The stored key that the password gave.
+    Scram(ScramMechanism, SecretBytes),
+    Token {
+        until_ms: i64,
+    },
+    Certificate,
+}
+
+pub(super) struct KnownLogins {
+    secret: [u8; 32],
+    remembered: Mutex<BTreeMap<[u8; 32], CallerLogin>>,
+    /// One check at a time, so that guessing takes one thread at most.
+    checking: tokio::sync::Mutex<()>,
+}
+
+impl KnownLogins {
+    pub(super) fn new(env: &impl Env) -> KnownLogins {
+        let mut secret = [0; 32];
+        env.fill_random(&mut secret);
+        KnownLogins { secret, remembered: Mutex::default(), checking: Default::default() }
+    }
+
+    fn hash(&self, parts: &[&str]) -> [u8; 32] {
+        let add = |hash: Sha256, part: &&str| {
+            hash.chain_update(part.len().to_be_bytes()).chain_update(part)
+        };
+        parts.iter().fold(Sha256::new_with_prefix(self.secret), add).finalize().into()
+    }
+}
+
+/// The listener whose users and tokens HTTP accepts.
+pub fn login_listener(config: &BrokerConfig) -> Option<&NodeListener> {
+    let mut with_login = config.served_listeners().filter(|one| one.protocol.has_login());
+    if let Some(name) = &config.ottla.http_login_listener {
+        return with_login.find(|one| one.name.eq_ignore_ascii_case(name));
+    }
+    let of_brokers = config.inter_broker_listener();
+    with_login.min_by_key(|one| (one.is_controller, Some(*one) == of_brokers)).filter(|one| {
+        // The users of a controller listener are other nodes, unless the node has no clients.
+        !one.is_controller || !config.is_broker()
+    })
+}
+
+/// Counts as a failed login unless it is ended as a success. A caller who hangs up has still learned from the delay
+/// that its guess was not remembered.
+struct LoginAttempt<'a, E: Env> {
+    gateway: &'a CallerGateway<E>,
+    host: IpAddr,
+    failure: Option<String>,
+}
+
+impl<E: Env> Drop for LoginAttempt<'_, E> {
+    fn drop(&mut self) {
+        let Some(failure) = &self.failure else { return };
+        let node = self.gateway.node();
+        let context = self.gateway.login_context(&HttpCaller::anonymous(self.host));
+        report::failed_login(node, &context, &format!("HTTP: {failure}"));
+        if node.security.audit.may_complain(node.env.now()) {
+            tracing::info!(peer = %self.host, failure, "login over HTTP failed");
+        }
+    }
+}
+
+impl<E: Env> CallerGateway<E> {
+    /// Checks a login, and writes the outcome to the audit log.
+    ///
+    /// # Errors
+    /// If the credentials are wrong, or the address has failed too often.
+    pub async fn log_in(
+        &self,
+        peer: SocketAddr,
+        credentials: Credentials<'_>,
+    ) -> Result<CallerLogin, CallerRefusal> {
+        let (node, host) = (self.node(), peer.ip().to_canonical());
+        let found = self.find(host, credentials).await;
+        match &found {
+            Ok(login) => report::login(node, &self.login_context(&login.caller)),
+            Err(_) => {
+                let delay = node.config.get().sasl.failed_delay_ms.unsigned_abs();
+                node.env.sleep(Duration::from_millis(delay.into())).await;
+            }
+        }
+        found
+    }
+
+    /// False once the password has changed, the user is gone or the token has expired.
+    pub fn holds(&self, login: &CallerLogin) -> bool {
+        let (config, user) = (self.config(), login.caller.name());
+        let listener = || login_listener(&config).map_or("", |listener| &listener.name);
+        match &login.proof {
+            LoginProof::Plain(known, _) if known.as_ptr() == Arc::as_ptr(&config) => true,
+            LoginProof::Plain(_, hash) => {
+                users::plain_users(&config, listener()).is_ok_and(|users| {
+                    users
+                        .password(user)
+                        .is_some_and(|password| self.logins.hash(&[password]) == *hash)
+                })
+            }
+            LoginProof::Scram(mechanism, key) => {
+                let stored = users::scram_credential(&self.image(), *mechanism, user);
+                stored.is_some_and(|keys| keys.stored_key == *key)
+                    || self.scram_keys(listener(), *mechanism, user).stored_key == *key
+            }
+            LoginProof::Token { until_ms } => self.node().env.wall_ms() < *until_ms,
+            LoginProof::Certificate => true,
+        }
+    }
+
+    /// Whether an address is beyond `ottla.login.failures.per.ip`.
+    pub fn has_failed_too_often(&self, host: IpAddr) -> bool {
+        pace::has_failed_too_often(self.node(), host)
+    }
+
+    async fn find(
+        &self,
+        host: IpAddr,
+        credentials: Credentials<'_>,
+    ) -> Result<CallerLogin, CallerRefusal> {
+        // Before the remembered logins: otherwise the answer would still tell a right guess from a wrong one.
+        if self.has_failed_too_often(host) {
+            return Err(CallerRefusal::TooOften);
+        }
+        let mut attempt = LoginAttempt { gateway: self, host, failure: None };
+        let (hash, has_certificate) = match credentials {
+            Credentials::Password { user, password, has_certificate } => {
+                (self.logins.hash(&[user, password]), has_certificate)
+            }
+            Credentials::Token { token, has_certificate } => {
+                (self.logins.hash(&[token]), has_certificate)
+            }
+            Credentials::Certificate(user) => {
+                return Ok(CallerLogin {
+                    caller: HttpCaller::user(user, host),
+                    proof: LoginProof::Certificate,
+                });
+            }
+            Credentials::Invalid(reason) => {
+                attempt.failure = Some(reason.to_owned());
+                return Err(CallerRefusal::Wrong);
+            }
+        };
+        if !has_certificate && self.needs_certificate() {
+            attempt.failure =
+                Some("the listener of the users also requires a certificate".to_owned());
+            return Err(CallerRefusal::Wrong);
+        }
+        if let Some(login) = self.remembered(&hash, host) {
+            return Ok(login);
+        }
+        attempt.failure = Some("the login ended before its check".to_owned());
+        let _alone = self.logins.checking.lock().await;
+        if self.has_failed_too_often(host) {
+            return Err(CallerRefusal::TooOften);
+        }
+        let checked = match self.remembered(&hash, host) {
+            Some(login) => Ok(login),
+            None => self.check(host, credentials).await,
+        };
+        attempt.failure = checked.as_ref().err().map(ToString::to_string);
+        let login = checked.map_err(|_| CallerRefusal::Wrong)?;
+        let mut remembered = self.logins.remembered.lock();
+        if remembered.len() >= REMEMBERED_MAX {
+            let next = remembered.range(hash..).chain(&*remembered).next().map(|(next, _)| *next);
+            remembered.remove(&next.unwrap_or(hash));
+        }
+        remembered.insert(hash, login.clone());
+        Ok(login)
+    }
+
+    fn remembered(&self, hash: &[u8; 32], host: IpAddr) -> Option<CallerLogin> {
+        let mut login = self.logins.remembered.lock().get(hash).cloned()?;
+        login.caller.host = host;
+        self.holds(&login).then_some(login)
+    }
+
+    fn needs_certificate(&self) -> bool {
+        let config = self.config();
+        let text = login_listener(&config).filter(|one| one.protocol.has_tls()).and_then(|one| {
+            secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth")
+        });
+        text.is_some_and(|text| text.trim().eq_ignore_ascii_case("required"))
+    }
+
+    async fn check(
+        &self,
+        host: IpAddr,
+        credentials: Credentials<'_>,
+    ) -> Result<CallerLogin, LoginRefusal> {
+        let (node, config) = (self.node(), self.config());
+        let listener = login_listener(&config);
+        let listener = &listener
+            .ok_or(LoginRefusal::Malformed("no listener has SASL, so there are no users"))?
+            .name;
+        let offered = config.sasl_mechanisms(listener);
+        let offers = |name: &str| offered.iter().any(|one| one == name);
+        let (user, password) = match credentials {
+            Credentials::Password { user, password, .. } => (user, password),
+            Credentials::Token { token, .. } if offers(OAUTHBEARER) => {
+                let issuer = node.config.keyring().issuer(listener);
+                let issuer = issuer
+                    .ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
+                let holder = issuer.check(&node.env, token).await?;
+                let proof = LoginProof::Token { until_ms: holder.session_end_ms };
+                let login = CallerLogin { caller: HttpCaller::user(&holder.user, host), proof };
+                return self
+                    .holds(&login)
+                    .then_some(login)
+                    .ok_or(LoginRefusal::Token("has expired"));
+            }
+            _ => return Err(LoginRefusal::Token("cannot be checked: OAUTHBEARER is not enabled")),
+        };
+        let (message, caller) = (plain::message(user, password), HttpCaller::user(user, host));
+        let asked = PlainLogin::parse(&message)?;
+        let users = offers(PLAIN).then(|| users::plain_users(&config, listener).ok()).flatten();
+        if asked.check(users.as_ref().and_then(|users| users.password(user))).is_ok() {
+            let proof = LoginProof::Plain(Arc::downgrade(&config), self.logins.hash(&[password]));
+            return Ok(CallerLogin { caller, proof });
+        }
+        for mechanism in ScramMechanism::ALL.into_iter().filter(|one| offers(one.name())) {
+            let (known, password) =
+                (self.scram_keys(listener, mechanism, user), password.to_owned());
+            let (salt, iterations) = (known.salt, known.iterations);
+            let derive = move || ScramKeys::of_password(mechanism, &password, &salt, iterations);
+            let derived =
+                node.env.run_blocking(derive).await.map_err(|_| LoginRefusal::WrongPassword)?;
+            // Both are hashes, so the time of the comparison tells nothing about the password.
+            if derived.stored_key == known.stored_key {
+                return Ok(CallerLogin {
+                    caller,
+                    proof: LoginProof::Scram(mechanism, known.stored_key),
+                });
+            }
+        }
+        Err(LoginRefusal::WrongPassword)
+    }
+
+    fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
+        let (node, config, image) = (self.node(), self.config(), self.image());
+        let (keyring, secret) = (node.config.keyring(), SecretBytes(self.logins.secret.to_vec()));
+        let realm =
+            LoginRealm { env: &node.env, config: &config, keyring, image: Some(&image), secret };
+        realm.scram_keys(listener, mechanism, user)
+    }
+
+    fn login_context(&self, caller: &HttpCaller) -> RequestContext {
+        RequestContext { listener: "HTTP".into(), ..self.context(caller) }
+    }
+}

@@ -1,0 +1,152 @@
+//! Finds the caller of a request, and enforces the right of its route.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use ottla_broker::callers::{CallerLogin, CallerRefusal, Credentials, login_listener};
+use ottla_config::{BrokerConfig, secured};
+use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::peer::HttpPeer;
+use crate::route::RouteRight;
+use crate::sites::{self, SiteRules};
+use crate::started::StartedNode;
+
+/// The settings that decide who gets in. None of them changes while the node runs.
+pub(crate) struct AdmissionRules {
+    pub(crate) sites: SiteRules,
+    /// The node has neither logins nor ACLs.
+    is_unguarded: bool,
+    /// A listener has users.
+    has_users: bool,
+    allows_anonymous: bool,
+    metrics_need_login: bool,
+}
+
+impl AdmissionRules {
+    pub(crate) fn new(config: &BrokerConfig, sites: SiteRules) -> AdmissionRules {
+        let has_logins = config.served_listeners().filter(|one| !one.is_controller).any(|one| {
+            let asks =
+                secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth");
+            one.protocol.has_login()
+                || one.protocol.has_tls()
+                    && asks.is_some_and(|text| !text.trim().eq_ignore_ascii_case("none"))
+        });
+        AdmissionRules {
+            sites,
+            is_unguarded: !has_logins && !config.has_authorizer(),
+            has_users: login_listener(config).is_some(),
+            allows_anonymous: config.ottla.http_anonymous,
+            metrics_need_login: config.ottla.http_metrics_login,
+        }
+    }
+
+    /// Sets the caller of `call`.
+    pub(crate) async fn admit(&self, right: RouteRight, call: &mut HttpCall) -> HttpResult<()> {
+        if right == RouteRight::Open || right == RouteRight::Metrics && !self.metrics_need_login {
+            // Prometheus and probes may use any name for this node.
+            let headers = &call.head.headers;
+            return if sites::is_from_browser(headers) {
+                self.sites.check_host(headers)
+            } else {
+                Ok(())
+            };
+        }
+        let node = call.node()?.clone();
+        let is_open = right != RouteRight::Metrics
+            && (self.allows_anonymous || self.is_unguarded && call.peer.is_private);
+        // Clients that are set up for another server send a password even to a node without users.
+        let header = call.head.headers.get(AUTHORIZATION).filter(|_| self.has_users);
+        call.login = log_in(&node, &call.peer, header).await?;
+        match &call.login {
+            Some(login) => call.caller = login.caller.clone(),
+            None if is_open => self.sites.check_host(&call.head.headers)?,
+            None => return Err(self.needs_login(right)),
+        }
+        if right != RouteRight::Metrics && !node.scrapes.monitor.is_broker() {
+            return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
+        }
+        check_right(right, call)?;
+        if right == RouteRight::Metrics { Ok(()) } else { call.peer.place.settle(&node) }
+    }
+
+    fn needs_login(&self, right: RouteRight) -> HttpError {
+        let or_else = match right {
+            RouteRight::Metrics => "ottla.http.metrics.login.enable=false",
+            _ => "ottla.http.anonymous.enable=true",
+        };
+        let how = match self.has_users {
+            true => "send a user and a password (Basic) or a token (Bearer)",
+            false => "no listener of this node has SASL, so show a client certificate",
+        };
+        HttpError::new(
+            40101,
+            format!("this route needs a login: {how}, or start the node with {or_else}"),
+        )
+    }
+}
+
+fn check_right(right: RouteRight, call: &HttpCall) -> HttpResult<()> {
+    use AclResourceType::{Cluster, Group, Topic};
+    match right {
+        RouteRight::Open | RouteRight::Each(_) => Ok(()),
+        RouteRight::Metrics => call.require(AclOperation::Describe, Cluster, CLUSTER_NAME),
+        RouteRight::Cluster(operation) => call.require(operation, Cluster, CLUSTER_NAME),
+        RouteRight::Topic(operation) => call.require(operation, Topic, call.parameter("topic")),
+        RouteRight::Group(operation) => call.require(operation, Group, call.parameter("group")),
+    }
+}
+
+/// `None` if the request brings no proof. A connection logs in once, as long as it repeats its header.
+async fn log_in(
+    node: &StartedNode,
+    peer: &HttpPeer,
+    header: Option<&HeaderValue>,
+) -> HttpResult<Option<CallerLogin>> {
+    // Taken out, so that a wrong guess ends the exemption from the limit on failures.
+    let last = peer.login.lock().take();
+    let last = last.filter(|(last, login)| last.as_ref() == header && node.gateway.holds(login));
+    if let Some((_, login)) = &last {
+        let login = login.clone();
+        *peer.login.lock() = last;
+        return Ok(Some(login));
+    }
+    let has_certificate = peer.certified.is_some();
+    let words = header
+        .map(|header| header.to_str().unwrap_or_default().split_once(' ').unwrap_or_default());
+    let basic = words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
+    let basic =
+        basic.and_then(|(_, text)| String::from_utf8(STANDARD.decode(text.trim()).ok()?).ok());
+    let credentials =
+        match (basic.as_deref().and_then(|pair| pair.split_once(':')), words, &peer.certified) {
+            (Some((user, password)), ..) => {
+                Credentials::Password { user, password, has_certificate }
+            }
+            (_, Some((scheme, token)), _) if scheme.eq_ignore_ascii_case("bearer") => {
+                Credentials::Token { token: token.trim(), has_certificate }
+            }
+            (_, Some(_), _) => {
+                Credentials::Invalid("the header Authorization is neither Basic nor Bearer")
+            }
+            (_, None, Some(user)) => Credentials::Certificate(user),
+            (_, None, None) => return Ok(None),
+        };
+    let login =
+        ottla_on_os::log_in(&node.gateway, peer.address, credentials).await.map_err(|refusal| {
+            match refusal {
+                CallerRefusal::Wrong => {
+                    HttpError::new(40101, "the login has failed; the node's log has the reason")
+                }
+                CallerRefusal::TooOften => HttpError::new(
+                    429,
+                    "too many logins from this address have failed; try again later",
+                ),
+            }
+        })?;
+    // A copy: the header itself would keep the connection's buffer.
+    let header = header.and_then(|header| HeaderValue::from_bytes(header.as_bytes()).ok());
+    *peer.login.lock() = Some((header, login.clone()));
+    Ok(Some(login))
+}

@@ -1,0 +1,122 @@
+//! Responses: whole ones, and streams.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, SizeHint};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+use serde::Serialize;
+use tokio::sync::mpsc;
+
+use crate::error::{HttpError, HttpResult};
+
+pub(crate) type HttpResponse = Response<HttpBody>;
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+
+pub(crate) enum HttpBody {
+    Whole(Bytes),
+    /// The connection polls the writer only when it wants a piece, and drops it when the client is gone.
+    Stream {
+        writer: Option<StreamWriter>,
+        pieces: mpsc::Receiver<Bytes>,
+        end: Option<io::Error>,
+    },
+}
+
+type StreamWriter = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
+
+/// Takes the pieces of a stream.
+pub(crate) struct PieceSender(mpsc::Sender<Bytes>);
+
+impl PieceSender {
+    /// Waits while the client has not taken the earlier pieces.
+    pub(crate) async fn send(&self, piece: impl Into<Bytes>) {
+        let _dropped_together = self.0.send(piece.into()).await;
+    }
+}
+
+/// Status 200 with these bytes.
+pub(crate) fn whole(media_type: &'static str, bytes: impl Into<Bytes>) -> HttpResponse {
+    typed(media_type, HttpBody::Whole(bytes.into()))
+}
+
+/// Status 200 with a value as JSON.
+pub(crate) fn json(media_type: &'static str, value: &impl Serialize) -> HttpResult<HttpResponse> {
+    let bytes =
+        serde_json::to_vec(value).map_err(|error| HttpError::new(500, error.to_string()))?;
+    Ok(whole(media_type, bytes))
+}
+
+/// Status 204.
+pub(crate) fn empty() -> HttpResponse {
+    with_status(StatusCode::NO_CONTENT, Response::new(HttpBody::Whole(Bytes::new())))
+}
+
+pub(crate) fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpResponse {
+    *response.status_mut() = status;
+    response
+}
+
+/// Status 200 with the pieces that `write` sends. After an error the connection breaks off, so that the client can tell.
+pub(crate) fn stream<F>(
+    media_type: &'static str,
+    write: impl FnOnce(PieceSender) -> F,
+) -> HttpResponse
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let (sender, pieces) = mpsc::channel(1);
+    let writer: StreamWriter = Box::pin(write(PieceSender(sender)));
+    typed(media_type, HttpBody::Stream { writer: Some(writer), pieces, end: None })
+}
+
+fn typed(media_type: &'static str, body: HttpBody) -> HttpResponse {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+}
+
+impl Body for HttpBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let piece = |bytes| Poll::Ready(Some(Ok(Frame::data(bytes))));
+        match self.get_mut() {
+            HttpBody::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
+            HttpBody::Whole(bytes) => piece(std::mem::take(bytes)),
+            HttpBody::Stream { writer, pieces, end } => {
+                if pieces.is_empty()
+                    && let Some(running) = writer
+                    && let Poll::Ready(outcome) = running.as_mut().poll(cx)
+                {
+                    (*writer, *end) = (None, outcome.err());
+                }
+                match pieces.try_recv() {
+                    Ok(bytes) => piece(bytes),
+                    Err(_) if writer.is_some() => Poll::Pending,
+                    Err(_) => Poll::Ready(end.take().map(Err)),
+                }
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self, HttpBody::Whole(bytes) if bytes.is_empty())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            HttpBody::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            HttpBody::Stream { .. } => SizeHint::default(),
+        }
+    }
+}

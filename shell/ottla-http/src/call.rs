@@ -1,0 +1,124 @@
+//! A request as its handler gets it: admitted, and with its caller.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT_ENCODING, AsHeaderName};
+use hyper::http::request::Parts;
+use ottla_broker::callers::{CallerLogin, HttpCaller};
+use ottla_client::Client;
+use ottla_env::os::OsEnv;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+
+use crate::error::{HttpError, HttpResult};
+use crate::peer::HttpPeer;
+use crate::started::StartedNode;
+
+pub(crate) struct HttpCall {
+    pub(crate) env: OsEnv,
+    /// `None` while the node starts. Only open routes are called then.
+    pub(crate) started: Option<Arc<StartedNode>>,
+    pub(crate) peer: Arc<HttpPeer>,
+    pub(crate) head: Parts,
+    /// The route's pattern: `/topics/{topic}`.
+    pub(crate) pattern: &'static str,
+    /// The values for the pattern's names, decoded.
+    pub(crate) parameters: Vec<(&'static str, String)>,
+    pub(crate) caller: HttpCaller,
+    /// `None` for an anonymous caller.
+    pub(crate) login: Option<CallerLogin>,
+    /// Empty on a route that takes a stream.
+    pub(crate) body: Bytes,
+    /// The body on a route that takes a stream.
+    pub(crate) stream: Option<Incoming>,
+}
+
+impl HttpCall {
+    pub(crate) fn node(&self) -> HttpResult<&Arc<StartedNode>> {
+        self.started.as_ref().ok_or_else(|| HttpError::new(503, "the node is starting"))
+    }
+
+    /// A client that acts as the caller. The brokers apply the caller's ACLs and quotas to it.
+    pub(crate) fn client(&self) -> HttpResult<Client<OsEnv>> {
+        Ok(self.node()?.client(&self.caller))
+    }
+
+    /// The value for `{name}` in the route's pattern. Empty if the pattern has no such name.
+    pub(crate) fn parameter(&self, name: &str) -> &str {
+        self.parameters.iter().find(|(own, _)| *own == name).map_or("", |(_, value)| value)
+    }
+
+    /// All values of a parameter of the query, decoded.
+    pub(crate) fn queries(&self, name: &str) -> impl Iterator<Item = String> {
+        let pairs = self.head.uri.query().unwrap_or_default().split('&');
+        let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.filter(move |(own, _)| *own == name).map(|(_, value)| {
+            percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned()
+        })
+    }
+
+    /// The first value of a parameter of the query.
+    pub(crate) fn query<T: FromStr>(&self, name: &str) -> HttpResult<Option<T>> {
+        let wrong = |text: &str| {
+            HttpError::new(400, format!("{text:?} is not a value for the parameter {name}"))
+        };
+        self.queries(name).next().map(|text| text.parse().map_err(|_| wrong(&text))).transpose()
+    }
+
+    pub(crate) fn header(&self, name: impl AsHeaderName) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
+    }
+
+    pub(crate) fn accepts_gzip(&self) -> bool {
+        self.header(ACCEPT_ENCODING).unwrap_or_default().split(',').any(|entry| {
+            let (name, weight) = entry.split_once(';').unwrap_or((entry, ""));
+            let weight = weight.trim().strip_prefix("q=").and_then(|text| text.parse::<f32>().ok());
+            name.trim().eq_ignore_ascii_case("gzip") && weight.is_none_or(|weight| weight > 0.0)
+        })
+    }
+
+    /// The body as a value. Text that is not JSON gets status 400, and JSON of another shape 422.
+    pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self) -> HttpResult<T> {
+        serde_json::from_slice(&self.body).map_err(|error| match error.is_data() {
+            true => HttpError::new(422, format!("the body does not fit this route: {error}")),
+            false => HttpError::new(400, format!("the body is not JSON: {error}")),
+        })
+    }
+
+    /// Whether the ACLs allow the caller an operation. For lists, which leave out the rest.
+    pub(crate) fn may(
+        &self,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> bool {
+        self.started
+            .as_ref()
+            .is_some_and(|node| node.gateway.may(&self.caller, operation, (resource_type, name)))
+    }
+
+    /// Like [`Self::may`]. A denial gets status 403 and a line in the audit log.
+    pub(crate) fn require(
+        &self,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> HttpResult<()> {
+        if self.may(operation, resource_type, name) {
+            return Ok(());
+        }
+        let api = format!("{} {}", self.head.method, self.pattern);
+        self.node()?.gateway.report_denial(&self.caller, &api, operation, (resource_type, name));
+        let user = self.caller.name();
+        Err(HttpError::new(
+            40301,
+            format!(
+                "User:{user} may not {operation} {resource_type} {name:?}; an administrator must add an ACL that allows it"
+            ),
+        ))
+    }
+}

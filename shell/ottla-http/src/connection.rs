@@ -1,0 +1,210 @@
+//! One connection in one task: its TLS handshake, its requests, and its time limits.
+
+use std::convert::Infallible;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_broker::callers::Credentials;
+use ottla_env::os::{OsEnv, OsSleep, OsStream};
+use ottla_env::{Env, Stream as _};
+use ottla_tls::{ServerTls, handshake_failure};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+
+use crate::dispatch::HttpDispatcher;
+use crate::peer::HttpPeer;
+use crate::places::ConnectionPlace;
+
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// Time limit for the next request. Longer than that of most proxies, so that they close first.
+const IDLE_MAX: Duration = Duration::from_secs(75);
+/// Time limit for a client to take more of a response. It is short for a page of metrics, because a thread waits.
+const STALL_MAX: Duration = Duration::from_secs(60);
+const PAGE_STALL_MAX: Duration = Duration::from_secs(5);
+/// Limit of the buffers for reading and for writing.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// Limits for reading on after the last response.
+const LINGER_MAX: Duration = Duration::from_secs(2);
+const LINGER_BYTES_MAX: u64 = 64 << 20;
+const TLS_HANDSHAKE: u8 = 22;
+const NEEDS_TLS: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\nContent-Length: 28\r\nConnection: close\r\n\r\nthis port needs TLS (https)\n";
+
+/// A connection before its first byte.
+pub(crate) struct AcceptedPeer {
+    pub(crate) stream: OsStream,
+    pub(crate) address: SocketAddr,
+    pub(crate) is_private: bool,
+    pub(crate) tls: Option<Arc<ServerTls>>,
+    pub(crate) place: ConnectionPlace,
+}
+
+trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for S {}
+
+type SecuredStream<'a> = (Box<dyn PeerStream + 'a>, Option<String>);
+
+pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPeer) {
+    let AcceptedPeer { mut stream, address, is_private, tls, place } = accepted;
+    let (env, Ok(local)) = (&dispatcher.env, stream.local_addr()) else { return };
+    let secured: Option<SecuredStream<'_>> = match &tls {
+        None => Some((Box::new(&mut stream), None)),
+        Some(tls) => tokio::select! {
+            biased;
+            () = place.displaced() => return,
+            () = env.sleep(HANDSHAKE_MAX) => return,
+            secured = Box::pin(handshake(&dispatcher, tls, &mut stream, address)) => secured,
+        },
+    };
+    let (secured, certified) = secured.unzip();
+    let peer = Arc::new(HttpPeer {
+        address,
+        local,
+        is_private,
+        has_tls: tls.is_some(),
+        certified: certified.flatten(),
+        login: Default::default(),
+        page_until: Default::default(),
+        place,
+    });
+    tokio::select! {
+        biased;
+        () = peer.place.displaced() => return,
+        () = exchange(&dispatcher, &peer, secured) => {}
+    }
+    // Closing a socket with unread bytes resets it, and the client could lose the last response.
+    let linger = async {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
+    };
+    tokio::select! {
+        biased;
+        () = peer.place.displaced() => {}
+        _either = env.timeout(LINGER_MAX, Box::pin(linger)) => {}
+    }
+}
+
+async fn handshake<'a>(
+    dispatcher: &HttpDispatcher,
+    tls: &ServerTls,
+    stream: &'a mut OsStream,
+    address: SocketAddr,
+) -> Option<SecuredStream<'a>> {
+    let mut first = [0; 4];
+    stream.read_exact(&mut first).await.ok()?;
+    if first[0] != TLS_HANDSHAKE {
+        let _gone = stream.write_all(NEEDS_TLS).await;
+        return None;
+    }
+    let reason = match tls.accept(first, stream).await {
+        Ok(accepted) => match tls.user(&accepted) {
+            Ok(user) => return Some((Box::new(accepted.into_stream()), user)),
+            Err(reason) => reason,
+        },
+        Err(error) => handshake_failure(&error)?,
+    };
+    let (node, reason) = (dispatcher.table.started.get()?, format!("TLS: {reason}"));
+    let _counted = ottla_on_os::log_in(&node.gateway, address, Credentials::Invalid(&reason)).await;
+    None
+}
+
+async fn exchange(
+    dispatcher: &Arc<HttpDispatcher>,
+    peer: &Arc<HttpPeer>,
+    stream: Option<Box<dyn PeerStream + '_>>,
+) {
+    let Some(stream) = stream else { return };
+    let service = service_fn(|request| {
+        let (dispatcher, peer) = (Arc::clone(dispatcher), Arc::clone(peer));
+        async move { Ok::<_, Infallible>(dispatcher.answer(peer, request).await) }
+    });
+    let stream = ImpatientStream { stream, env: &dispatcher.env, peer, stalled: None };
+    // With `half_close` a handler runs to its end even if its client leaves, and a probe may close its side at once.
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_MAX)
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .half_close(true)
+        .title_case_headers(true)
+        .serve_connection(TokioIo::new(stream), service);
+    if let Err(error) = served.await {
+        tracing::debug!(peer = %peer.address, %error, "HTTP connection ended");
+    }
+}
+
+/// Fails a write that makes no progress.
+struct ImpatientStream<'a> {
+    stream: Box<dyn PeerStream + 'a>,
+    env: &'a OsEnv,
+    peer: &'a HttpPeer,
+    stalled: Option<OsSleep>,
+}
+
+impl ImpatientStream<'_> {
+    fn limited<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if polled.is_ready() {
+            self.stalled = None;
+            return polled;
+        }
+        let stalled = self.stalled.get_or_insert_with(|| match *self.peer.page_until.lock() {
+            Some(until) => self.env.sleep_until(until.min(self.env.now() + PAGE_STALL_MAX)),
+            None => self.env.sleep(STALL_MAX),
+        });
+        ready!(Pin::new(stalled).poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for ImpatientStream<'_> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for ImpatientStream<'_> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.limited(cx, polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_flush(cx);
+        self.limited(cx, polled)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.limited(cx, polled)
+    }
+}

@@ -1,0 +1,194 @@
+//! Leads a request to its route: checks its site, admits its caller, reads its body, and completes the response.
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, StatusCode};
+use ottla_broker::callers::HttpCaller;
+use ottla_env::os::OsEnv;
+
+use crate::admission::AdmissionRules;
+use crate::answer::{self, HttpBody, HttpResponse, JSON, TEXT};
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::peer::HttpPeer;
+use crate::route::{HttpRoute, RouteRight};
+use crate::table::RouteTable;
+use crate::{monitoring, request_body};
+
+/// Limit for the path and the headers of a request.
+const HEAD_BYTES_MAX: usize = 16 << 10;
+/// Smaller answers are not worth the time of gzip.
+const PACKED_BYTES_MIN: usize = 8 << 10;
+
+pub(crate) struct HttpDispatcher {
+    pub(crate) env: OsEnv,
+    pub(crate) table: Arc<RouteTable>,
+    pub(crate) rules: AdmissionRules,
+}
+
+impl HttpDispatcher {
+    pub(crate) async fn answer(
+        &self,
+        peer: Arc<HttpPeer>,
+        request: Request<Incoming>,
+    ) -> HttpResponse {
+        let (head, body) = request.into_parts();
+        let path = head.uri.path().trim_end_matches('/');
+        let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
+        let route =
+            self.table.routes.iter().find(|route| route.method == method && route.fits(path));
+        let is_open = route
+            .is_some_and(|route| matches!(route.right, RouteRight::Open | RouteRight::Metrics));
+        let granted =
+            check_size(&head).and_then(|()| self.rules.sites.check_origin(&head.headers, is_open));
+        let error_type =
+            route.map_or_else(|| wants_json(&head.headers).then_some(JSON), HttpRoute::error_type);
+        let (answered, granted) = match (granted, route) {
+            (Err(error), _) => (Err(error), HeaderMap::new()),
+            (Ok(granted), None) => (self.without_route(&head, error_type), granted),
+            (Ok(granted), Some(route)) => (self.call(route, peer, head, body).await, granted),
+        };
+        let mut response = answered.unwrap_or_else(|error| failure(&error, error_type));
+        let headers = response.headers_mut();
+        headers.extend(granted);
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+        response
+    }
+
+    async fn call(
+        &self,
+        route: &HttpRoute,
+        peer: Arc<HttpPeer>,
+        head: Parts,
+        body: Incoming,
+    ) -> HttpResult<HttpResponse> {
+        let parameters = route.parameters(head.uri.path());
+        let mut call = HttpCall {
+            env: self.env.clone(),
+            started: self.table.started.get().cloned(),
+            pattern: route.pattern,
+            parameters: parameters.ok_or_else(|| HttpError::new(400, "the path is not UTF-8"))?,
+            caller: HttpCaller::anonymous(peer.address.ip()),
+            login: None,
+            body: Bytes::new(),
+            stream: None,
+            peer,
+            head,
+        };
+        self.rules.admit(route.right, &mut call).await?;
+        let mut _held = None;
+        if route.takes_stream {
+            call.stream = Some(body);
+        } else if !matches!(route.right, RouteRight::Open | RouteRight::Metrics) {
+            let (bytes, memory) =
+                request_body::read(call.node()?, &call.head.headers, body).await?;
+            (call.body, _held) = (bytes, Some(memory));
+        }
+        let accepts_gzip = call.accepts_gzip();
+        let mut response = (route.handler)(call).await?;
+        if accepts_gzip {
+            pack(&mut response);
+        }
+        Ok(response)
+    }
+
+    /// Answers an unknown path, a wrong method, and the question of a browser before a call from another site.
+    fn without_route(
+        &self,
+        head: &Parts,
+        error_type: Option<&'static str>,
+    ) -> HttpResult<HttpResponse> {
+        let path = head.uri.path().trim_end_matches('/');
+        let routes = self.table.routes.iter().filter(|route| route.fits(path));
+        let methods: Vec<&str> = routes
+            .map(
+                |route| {
+                    if route.method == Method::GET { "GET, HEAD" } else { route.method.as_str() }
+                },
+            )
+            .collect();
+        if methods.is_empty() {
+            let text = if error_type.is_some() {
+                "no such route; /openapi.json lists them"
+            } else {
+                monitoring::PATHS
+            };
+            return Err(HttpError::new(404, text));
+        }
+        let methods = methods.join(", ");
+        let (mut response, name) = match head.method {
+            Method::OPTIONS => (answer::empty(), header::ACCESS_CONTROL_ALLOW_METHODS),
+            _ => (
+                failure(
+                    &HttpError::new(405, format!("use {}", methods.replace(", ", " or "))),
+                    error_type,
+                ),
+                header::ALLOW,
+            ),
+        };
+        let headers = response.headers_mut();
+        headers.extend(HeaderValue::from_str(&methods).map(|methods| (name, methods)));
+        if let Some(asked) = head.headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
+            headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
+        }
+        Ok(response)
+    }
+}
+
+fn check_size(head: &Parts) -> HttpResult<()> {
+    let headers = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    let bytes = headers.sum::<usize>()
+        + head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    if bytes > HEAD_BYTES_MAX {
+        Err(HttpError::new(431, "send fewer or shorter headers"))
+    } else {
+        Ok(())
+    }
+}
+
+fn wants_json(headers: &HeaderMap) -> bool {
+    let names = [header::ACCEPT, header::CONTENT_TYPE];
+    names
+        .iter()
+        .filter_map(|name| headers.get(name)?.to_str().ok())
+        .any(|text| text.contains("json"))
+}
+
+fn failure(error: &HttpError, media_type: Option<&'static str>) -> HttpResponse {
+    let mut response = match media_type {
+        Some(media_type) => answer::whole(media_type, error.to_json()),
+        None => answer::whole(TEXT, format!("{}\n", error.message)),
+    };
+    let extra = match error.status {
+        StatusCode::UNAUTHORIZED => {
+            Some((header::WWW_AUTHENTICATE, r#"Basic realm="Ottla", charset="UTF-8""#))
+        }
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+            Some((header::RETRY_AFTER, "1"))
+        }
+        _ => None,
+    };
+    response.headers_mut().extend(extra.map(|(name, text)| (name, HeaderValue::from_static(text))));
+    answer::with_status(error.status, response)
+}
+
+fn pack(response: &mut HttpResponse) {
+    let HttpBody::Whole(bytes) = response.body() else { return };
+    if bytes.len() < PACKED_BYTES_MIN || response.headers().contains_key(header::CONTENT_ENCODING) {
+        return;
+    }
+    let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
+    if let Ok(packed) = packer.write_all(bytes).and_then(|()| packer.finish()) {
+        *response.body_mut() = HttpBody::Whole(packed.into());
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+}

@@ -1,0 +1,127 @@
+//! The routes for metrics and health checks. They answer in plain text.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::header::{CONTENT_ENCODING, HeaderValue};
+use ottla_broker::{Dialects, PageOptions};
+use ottla_env::Env;
+
+use crate::answer::{self, HttpResponse, TEXT};
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::peer::HttpPeer;
+use crate::route::HttpRoute;
+use crate::route::RouteRight::{Metrics, Open};
+use crate::scrapes::PageKind;
+
+pub(crate) const PATHS: &str = "\
+/metrics          this node
+/metrics/cluster  offsets and consumer lag of the whole cluster
+/metrics/clients  metrics that clients push to this node
+/healthz          succeeds unless this node has failed
+/readyz           succeeds while this node serves clients
+/openapi.json     all routes, with those for schemas and records";
+const PAGE: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Time limit for a client to take a page. A thread waits for it.
+const PAGE_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) fn routes() -> Vec<HttpRoute> {
+    let pages = [
+        ("/metrics", PageKind::Node, "Metrics of this node"),
+        ("/metrics/cluster", PageKind::Cluster, "Offsets and consumer lag of the whole cluster"),
+        ("/metrics/clients", PageKind::Clients, "Metrics that clients push to this node"),
+    ];
+    let pages = pages.map(|(path, kind, summary)| {
+        HttpRoute::new((Method::GET, path), Metrics, summary, move |call| page(call, kind))
+            .answers(200, PAGE)
+            .query(&[
+                ("names", "string", "both, strimzi or confluent"),
+                ("partitions", "boolean", "false leaves out the series of single partitions"),
+            ])
+    });
+    let short = [
+        HttpRoute::new((Method::GET, "/"), Open, "The most important paths", async |_| line(PATHS)),
+        HttpRoute::new(
+            (Method::GET, "/healthz"),
+            Open,
+            "Succeeds unless this node has failed",
+            alive,
+        ),
+        HttpRoute::new(
+            (Method::GET, "/readyz"),
+            Open,
+            "Succeeds while this node serves clients",
+            ready,
+        ),
+    ];
+    short.map(|route| route.answers(200, TEXT)).into_iter().chain(pages).collect()
+}
+
+fn line(text: &str) -> HttpResult<HttpResponse> {
+    Ok(answer::whole(TEXT, format!("{text}\n")))
+}
+
+async fn alive(call: HttpCall) -> HttpResult<HttpResponse> {
+    if call.env.is_node_failed() {
+        Err(HttpError::new(503, "the node has failed"))
+    } else {
+        line("alive")
+    }
+}
+
+async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
+    call.node()?.scrapes.monitor.check_ready().map_err(|reason| HttpError::new(503, reason))?;
+    line("ready")
+}
+
+async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {
+    let (scrapes, gzip) = (&call.node()?.scrapes, call.accepts_gzip());
+    if kind == PageKind::Cluster && !scrapes.monitor.is_broker() {
+        return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
+    }
+    let ordered = scrapes.order(kind, options(call.head.uri.query().unwrap_or_default())?, gzip);
+    let mut pieces =
+        ordered.ok_or_else(|| HttpError::new(503, "too many scrapes at once; try again"))?;
+    call.peer.set_page(Some(call.env.now() + PAGE_MAX));
+    let in_progress = PageInProgress(Arc::clone(&call.peer));
+    let mut response = answer::stream(PAGE, async move |sender| {
+        let _in_progress = in_progress;
+        loop {
+            match pieces.recv().await {
+                Some(piece) if piece.is_empty() => return Ok(()),
+                Some(piece) => sender.send(piece).await,
+                None => return Err(io::Error::other("the node stops")),
+            }
+        }
+    });
+    if gzip {
+        response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+    Ok(response)
+}
+
+struct PageInProgress(Arc<HttpPeer>);
+
+impl Drop for PageInProgress {
+    fn drop(&mut self) {
+        self.0.set_page(None);
+    }
+}
+
+fn options(query: &str) -> HttpResult<PageOptions> {
+    const USAGE: &str = "the parameters are names=both|strimzi|confluent and partitions=true|false";
+    let mut options = PageOptions::default();
+    for parameter in query.to_ascii_lowercase().split('&') {
+        match parameter {
+            "" | "names=both" | "partitions=true" => {}
+            "names=strimzi" => options.dialects = Dialects::Strimzi,
+            "names=confluent" => options.dialects = Dialects::Confluent,
+            "partitions=false" => options.without_partitions = true,
+            _ => return Err(HttpError::new(400, USAGE)),
+        }
+    }
+    Ok(options)
+}

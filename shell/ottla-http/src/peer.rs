@@ -1,0 +1,35 @@
+//! The state of one connection that its requests share.
+
+use std::net::SocketAddr;
+
+use hyper::header::HeaderValue;
+use ottla_broker::callers::CallerLogin;
+use ottla_env::MonoTime;
+use parking_lot::Mutex;
+
+use crate::places::ConnectionPlace;
+
+pub(crate) struct HttpPeer {
+    pub(crate) address: SocketAddr,
+    /// The address that the client has reached.
+    pub(crate) local: SocketAddr,
+    /// The listener is bound to a loopback address. A connection from 127.0.0.1 to another listener does not count: a
+    /// proxy beside the node may have made it for anybody.
+    pub(crate) is_private: bool,
+    pub(crate) has_tls: bool,
+    /// The user that the client's certificate names.
+    pub(crate) certified: Option<String>,
+    /// The last login, with the header `Authorization` that it came from.
+    pub(crate) login: Mutex<Option<(Option<HeaderValue>, CallerLogin)>>,
+    /// The time by which the client must have taken the page of metrics that it gets.
+    pub(crate) page_until: Mutex<Option<MonoTime>>,
+    pub(crate) place: ConnectionPlace,
+}
+
+impl HttpPeer {
+    /// Marks the begin of a page of metrics, or with `None` its end.
+    pub(crate) fn set_page(&self, until: Option<MonoTime>) {
+        *self.page_until.lock() = until;
+        self.place.set_gets_page(until.is_some());
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads the body of a request, within limits of size, time and memory.
+
+use std::io::Read as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
+use http_body_util::BodyExt as _;
+use hyper::HeaderMap;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::CONTENT_ENCODING;
+use ottla_env::Env;
+
+use crate::error::{HttpError, HttpResult};
+use crate::memory::HeldMemory;
+use crate::started::StartedNode;
+
+/// Largest body, also after gzip is undone. A small memory budget lowers it.
+const BODY_BYTES_MAX: usize = 32 << 20;
+/// A body counts so many times: as text, as values and as records.
+pub(crate) const BODY_COPIES: usize = 3;
+/// Time limit for a whole body.
+const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+/// The length that a client announces is believed up to this size.
+const RESERVED_BYTES_MAX: usize = 256 << 10;
+
+pub(crate) fn bytes_max(node: &StartedNode) -> usize {
+    BODY_BYTES_MAX.min(node.memory.limit_bytes / (BODY_COPIES + 1))
+}
+
+pub(crate) fn too_large(limit: usize) -> HttpError {
+    HttpError::new(413, format!("the body is larger than {limit} bytes; send less at a time"))
+}
+
+pub(crate) async fn read(
+    node: &StartedNode,
+    headers: &HeaderMap,
+    body: Incoming,
+) -> HttpResult<(Bytes, HeldMemory)> {
+    let is_packed = match headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()) {
+        None | Some(b"identity") => false,
+        Some(name) if name.eq_ignore_ascii_case(b"gzip") => true,
+        Some(_) => {
+            return Err(HttpError::new(415, "Content-Encoding must be gzip, or be left out"));
+        }
+    };
+    let (limit, mut held) = (bytes_max(node), node.memory.hold(0)?);
+    if body.is_end_stream() {
+        return Ok((Bytes::new(), held));
+    }
+    let received = node.env.timeout(BODY_TIME_MAX, receive(body, limit, &mut held)).await;
+    let bytes = received.map_err(|_| HttpError::new(408, "the body did not arrive in time"))??;
+    let bytes = if is_packed { unpack(&bytes, limit, &mut held)? } else { bytes };
+    Ok((bytes.into(), held))
+}
+
+/// The next piece of a body; `None` at its end.
+pub(crate) async fn next_piece(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
+    let frame = body.frame().await.transpose();
+    let frame =
+        frame.map_err(|error| HttpError::new(400, format!("the body broke off: {error}")))?;
+    Ok(frame.and_then(|frame| frame.into_data().ok()))
+}
+
+async fn receive(mut body: Incoming, limit: usize, held: &mut HeldMemory) -> HttpResult<Vec<u8>> {
+    let announced = usize::try_from(body.size_hint().lower()).ok().filter(|bytes| *bytes <= limit);
+    let reserved = announced.ok_or_else(|| too_large(limit))?.min(RESERVED_BYTES_MAX);
+    held.resize(reserved)?;
+    let mut bytes = Vec::with_capacity(reserved);
+    while let Some(piece) = next_piece(&mut body).await? {
+        if bytes.len() + piece.len() > limit {
+            return Err(too_large(limit));
+        }
+        held.resize(reserved.max((bytes.len() + piece.len()) * BODY_COPIES))?;
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(bytes)
+}
+
+fn unpack(packed: &[u8], limit: usize, held: &mut HeldMemory) -> HttpResult<Vec<u8>> {
+    const STEP_BYTES: u64 = 256 << 10;
+    let (mut decoder, mut bytes) = (MultiGzDecoder::new(packed), Vec::new());
+    loop {
+        match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut bytes) {
+            Err(error) => {
+                return Err(HttpError::new(400, format!("the body is not gzip: {error}")));
+            }
+            Ok(_) if bytes.len() > limit => return Err(too_large(limit)),
+            Ok(0) => return Ok(bytes),
+            Ok(_) => held.resize(bytes.len().max(packed.len()) * BODY_COPIES)?,
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! One row of the table of routes. It cannot be made without its right and its description.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use hyper::Method;
+use ottla_protocol::acl::AclOperation;
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+
+use crate::answer::{HttpResponse, JSON};
+use crate::call::HttpCall;
+use crate::error::HttpResult;
+
+pub(crate) struct HttpRoute {
+    pub(crate) method: Method,
+    /// `{name}` stands for one segment of the path.
+    pub(crate) pattern: &'static str,
+    pub(crate) right: RouteRight,
+    pub(crate) summary: &'static str,
+    /// Name, JSON type and description of each parameter of the query.
+    pub(crate) query: &'static [(&'static str, &'static str, &'static str)],
+    /// The media types of the body, and its JSON Schema.
+    pub(crate) takes: Option<(&'static [&'static str], BodySchema)>,
+    /// The handler reads the body itself, from [`HttpCall::stream`].
+    pub(crate) takes_stream: bool,
+    /// Status and media type of a success.
+    pub(crate) answers: (u16, &'static str),
+    pub(crate) handler: RouteHandler,
+}
+
+pub(crate) type BodySchema = fn() -> Value;
+type RouteHandler = Box<dyn Fn(HttpCall) -> Answering + Send + Sync>;
+type Answering = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Send>>;
+
+/// The right that a route needs. `admission` enforces it before the handler runs. All but the first two need a broker,
+/// and a login unless the node is open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RouteRight {
+    /// Nothing: the answer tells nothing about the cluster.
+    Open,
+    /// Nothing, or with `ottla.http.metrics.login.enable` a login that may describe the cluster.
+    Metrics,
+    /// The resources are not in the path, so the brokers or the handler check them. The text names the rights.
+    Each(&'static str),
+    Cluster(AclOperation),
+    /// On `{topic}` of the path.
+    Topic(AclOperation),
+    /// On `{group}` of the path.
+    Group(AclOperation),
+}
+
+impl HttpRoute {
+    /// A route that answers 200 with `application/json`.
+    pub(crate) fn new<F>(
+        (method, pattern): (Method, &'static str),
+        right: RouteRight,
+        summary: &'static str,
+        handler: impl Fn(HttpCall) -> F + Send + Sync + 'static,
+    ) -> HttpRoute
+    where
+        F: Future<Output = HttpResult<HttpResponse>> + Send + 'static,
+    {
+        let handler: RouteHandler = Box::new(move |call| Box::pin(handler(call)));
+        let answers = (200, JSON);
+        HttpRoute {
+            method,
+            pattern,
+            right,
+            summary,
+            query: &[],
+            takes: None,
+            takes_stream: false,
+            answers,
+            handler,
+        }
+    }
+
+    pub(crate) fn query(
+        self,
+        query: &'static [(&'static str, &'static str, &'static str)],
+    ) -> HttpRoute {
+        HttpRoute { query, ..self }
+    }
+
+    pub(crate) fn takes(
+        self,
+        media_types: &'static [&'static str],
+        schema: BodySchema,
+    ) -> HttpRoute {
+        HttpRoute { takes: Some((media_types, schema)), ..self }
+    }
+
+    pub(crate) fn answers(self, status: u16, media_type: &'static str) -> HttpRoute {
+        HttpRoute { answers: (status, media_type), ..self }
+    }
+
+    /// The media type of errors. `None` if they are plain text.
+    pub(crate) fn error_type(&self) -> Option<&'static str> {
+        match self.answers.1 {
+            own if own.ends_with("json") => Some(own),
+            own if own.starts_with("text/plain") => None,
+            _ => Some(JSON),
+        }
+    }
+
+    /// Whether a path without a slash at its end fits the pattern.
+    pub(crate) fn fits(&self, path: &str) -> bool {
+        let mut segments = path.split('/');
+        let fits = |own: &str| {
+            segments.next().is_some_and(|one| own == one || own.starts_with('{') && !one.is_empty())
+        };
+        self.pattern.trim_end_matches('/').split('/').all(fits) && segments.next().is_none()
+    }
+
+    /// The names in the pattern, each with its value in a path that fits. `None` if one is not UTF-8.
+    pub(crate) fn parameters(&self, path: &str) -> Option<Vec<(&'static str, String)>> {
+        let pairs = self.pattern.split('/').zip(path.split('/'));
+        let named = pairs
+            .filter_map(|(own, value)| Some((own.strip_prefix('{')?.strip_suffix('}')?, value)));
+        named
+            .map(|(name, value)| {
+                Some((name, percent_decode_str(value).decode_utf8().ok()?.into_owned()))
+            })
+            .collect()
+    }
+}
+
+/// A handler that also gets a state of its own.
+pub(crate) fn with<S, F>(
+    state: &Arc<S>,
+    handler: fn(Arc<S>, HttpCall) -> F,
+) -> impl Fn(HttpCall) -> F + Send + Sync + use<S, F>
+where
+    S: Send + Sync,
+{
+    let state = Arc::clone(state);
+    move |call| handler(Arc::clone(&state), call)
+}

@@ -1,0 +1,47 @@
+//! The parts that routes get from a node that has started.
+
+use std::sync::Arc;
+
+use ottla_broker::Broker;
+use ottla_broker::callers::{CallerGateway, HttpCaller};
+use ottla_client::Client;
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+
+use crate::idle::IdleTable;
+use crate::memory::HttpMemory;
+use crate::scrapes::Scrapes;
+
+/// Most callers whose connections to the brokers stay open between their requests.
+const CLIENTS_MAX: usize = 256;
+
+pub(crate) struct StartedNode {
+    pub(crate) env: OsEnv,
+    pub(crate) gateway: CallerGateway<OsEnv>,
+    pub(crate) scrapes: Scrapes,
+    pub(crate) memory: Arc<HttpMemory>,
+    clients: IdleTable<HttpCaller, Client<OsEnv>>,
+}
+
+impl StartedNode {
+    pub(crate) fn new(env: &OsEnv, broker: &Broker<OsEnv>) -> StartedNode {
+        let gateway = broker.callers();
+        StartedNode {
+            env: env.clone(),
+            scrapes: Scrapes::start(env, broker.monitor()),
+            memory: HttpMemory::new(gateway.memory_bytes()),
+            clients: IdleTable::new(CLIENTS_MAX.min(gateway.places_max() / 8).max(1)),
+            gateway,
+        }
+    }
+
+    /// A client that acts as `caller` on every broker. With [`HttpCaller::node`] no ACL limits it.
+    pub(crate) fn client(&self, caller: &HttpCaller) -> Client<OsEnv> {
+        self.clients.get(caller, self.env.now(), || ottla_on_os::client_of(&self.gateway, caller))
+    }
+
+    /// Closes the connections of callers who have left.
+    pub(crate) fn sweep(&self) {
+        self.clients.sweep(self.env.now());
+    }
+}

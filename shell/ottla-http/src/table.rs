@@ -1,0 +1,48 @@
+//! The only list of routes, and the state that their handlers keep.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use hyper::Method;
+use ottla_broker::Broker;
+use ottla_env::os::OsEnv;
+
+use crate::answer::{self, JSON};
+use crate::route::{HttpRoute, RouteRight};
+use crate::started::StartedNode;
+use crate::{monitoring, openapi};
+
+pub(crate) struct RouteTable {
+    /// The first row that fits a request serves it.
+    pub(crate) routes: Vec<HttpRoute>,
+    /// Empty while the node starts.
+    pub(crate) started: OnceLock<Arc<StartedNode>>,
+}
+
+impl RouteTable {
+    pub(crate) fn new() -> Arc<RouteTable> {
+        Arc::new_cyclic(|table| {
+            let mut routes = monitoring::routes();
+            routes.push(document_route(table.clone()));
+            RouteTable { routes, started: OnceLock::new() }
+        })
+    }
+
+    /// Opens the routes that need the node.
+    pub(crate) fn attach(&self, env: &OsEnv, broker: &Broker<OsEnv>) {
+        self.started.get_or_init(|| Arc::new(StartedNode::new(env, broker)));
+    }
+
+    /// Drops all that callers have left behind.
+    pub(crate) fn sweep(&self) {
+        if let Some(node) = self.started.get() {
+            node.sweep();
+        }
+    }
+}
+
+fn document_route(table: Weak<RouteTable>) -> HttpRoute {
+    HttpRoute::new((Method::GET, "/openapi.json"), RouteRight::Open, "This document", move |_| {
+        let document = table.upgrade().map(|table| openapi::document(&table.routes));
+        std::future::ready(answer::json(JSON, &document))
+    })
+}

@@ -1,0 +1,50 @@
+//! The certificate of the addresses with `https://`. Changed files and settings hold for new connections.
+
+use std::sync::Arc;
+
+use ottla_broker::https_settings;
+use ottla_config::Layers;
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_tls::{ServerTls, TlsSettings};
+use parking_lot::Mutex;
+
+pub(crate) struct HttpsKeys {
+    current: Mutex<(TlsSettings, Arc<ServerTls>)>,
+    /// The fault of the last refresh. It is logged once.
+    fault: Mutex<Option<String>>,
+}
+
+impl HttpsKeys {
+    /// Waits for the disk.
+    pub(crate) fn open(env: &OsEnv, layers: &Layers) -> Result<HttpsKeys, String> {
+        let settings = https_settings(env.disk(), layers)?;
+        let tls = Arc::new(ServerTls::new(&settings)?);
+        Ok(HttpsKeys { current: Mutex::new((settings, tls)), fault: Mutex::default() })
+    }
+
+    pub(crate) fn get(&self) -> Arc<ServerTls> {
+        Arc::clone(&self.current.lock().1)
+    }
+
+    /// Waits for the disk.
+    pub(crate) fn refresh(&self, env: &OsEnv, layers: &Layers) {
+        let renewed = https_settings(env.disk(), layers).and_then(|settings| {
+            if settings != self.current.lock().0 {
+                let tls = Arc::new(self.get().renewed(&settings)?);
+                *self.current.lock() = (settings, tls);
+                tracing::info!(
+                    "HTTPS uses its changed certificates and TLS settings for new connections"
+                );
+            }
+            Ok(())
+        });
+        let (fault, mut last) = (renewed.err(), self.fault.lock());
+        if let Some(fault) = fault.as_ref().filter(|_| fault != *last) {
+            tracing::warn!(
+                "changed TLS settings of HTTPS are refused, and the old ones stay: {fault}"
+            );
+        }
+        *last = fault;
+    }
+}
