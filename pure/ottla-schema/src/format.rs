@@ -34,11 +34,13 @@ impl fmt::Display for SchemaFormat {
     }
 }
 
-/// How an Avro payload looks as JSON. Protobuf and JSON Schema look the same in both styles.
+/// How a payload looks as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JsonStyle {
     /// Avro's JSON encoding, which the REST proxy speaks: `{"string":"a"}` in a union, and one character for each byte.
+    /// Protobuf's JSON mapping.
     Standard,
     /// For people and `jq`: an optional value stands bare, a decimal is `"12.30"`, and bytes are base64.
+    /// Protobuf's fields keep the names of the schema.
     Plain,
 }

@@ -48,6 +48,31 @@ impl JsonText {
         }
     }
 
+    /// Appends the value with one member a line. An array of scalars stays in one line.
+    pub(crate) fn write_indented(&self, out: &mut String, level: usize) {
+        let (lines, [open, close]): (Vec<_>, _) = match self {
+            Self::Object(members) if !members.is_empty() => (
+                members.iter().map(|(key, value)| (format!("{}: ", Quoted(key)), value)).collect(),
+                ['{', '}'],
+            ),
+            Self::Array(items)
+                if items.iter().any(|item| matches!(item, Self::Array(_) | Self::Object(_))) =>
+            {
+                (items.iter().map(|item| (String::new(), item)).collect(), ['[', ']'])
+            }
+            flat => return out.push_str(&flat.to_string()),
+        };
+        for (index, (label, value)) in lines.into_iter().enumerate() {
+            out.push_str(&format!(
+                "{}\n{}{label}",
+                if index == 0 { open } else { ',' },
+                "  ".repeat(level + 1)
+            ));
+            value.write_indented(out, level + 1);
+        }
+        out.push_str(&format!("\n{}{close}", "  ".repeat(level)));
+    }
+
     /// The kind of value, for messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self {

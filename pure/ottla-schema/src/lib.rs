@@ -14,6 +14,8 @@ mod incompatibility;
 mod json_text;
 
 mod avro;
+mod json;
+mod protobuf;
 
 mod parsed;
 

@@ -9,6 +9,24 @@ pub const MAX_SCHEMA_BYTES_WITH_REFERENCES: usize = 16 << 20;
 /// Schemas that one schema refers to, directly or through others.
 pub const MAX_REFERENCES: usize = 1000;
 
+/// Bytes of a name with its namespace or package. Every type repeats those, so a long one would multiply the schema's size.
+pub const MAX_FULL_NAME_BYTES: usize = 1024;
+
+/// Fields, values or types directly inside one Protobuf file, message or enum.
+pub const MAX_PROTOBUF_MEMBERS: usize = 10_000;
+
+/// Levels of nesting in the value of a Protobuf option.
+pub const MAX_OPTION_DEPTH: usize = 32;
+
+/// Subschemas of a JSON Schema.
+pub const MAX_SUBSCHEMAS: usize = 100_000;
+
+/// Levels of `$ref`, `allOf` and the like that apply to one value.
+pub const MAX_IN_PLACE_DEPTH: usize = 40;
+
+/// Different regular expressions in a JSON Schema.
+pub const MAX_PATTERNS: usize = 1000;
+
 /// Levels of nesting in a payload. Protobuf's own libraries have the same limit.
 pub const MAX_PAYLOAD_DEPTH: usize = 100;
 

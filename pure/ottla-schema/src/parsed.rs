@@ -7,7 +7,10 @@ use crate::avro::AvroSchema;
 use crate::error::{PayloadError, SchemaError};
 use crate::format::{JsonStyle, SchemaFormat};
 use crate::incompatibility::{FORMAT_CHANGED, Incompatibility};
+use crate::json::JsonSchema;
+use crate::json_text::JsonText;
 use crate::limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES};
+use crate::protobuf::ProtobufSchema;
 
 /// A valid schema, with its references resolved.
 ///
@@ -19,6 +22,8 @@ pub struct ParsedSchema {
 
 enum SchemaModel {
     Avro(AvroSchema),
+    Protobuf(Box<ProtobufSchema>),
+    Json(Box<JsonSchema>),
 }
 
 impl ParsedSchema {
@@ -35,13 +40,25 @@ impl ParsedSchema {
                 let schema = AvroSchema::parse(text, references)?;
                 Ok(Self { canonical: schema.canonical(), model: SchemaModel::Avro(schema) })
             }
-            _ => Err(SchemaError::new("this format is not supported")),
+            SchemaFormat::Protobuf => {
+                let schema = ProtobufSchema::parse(text, references)?;
+                Ok(Self {
+                    canonical: schema.canonical(),
+                    model: SchemaModel::Protobuf(Box::new(schema)),
+                })
+            }
+            SchemaFormat::Json => {
+                let (schema, canonical) = JsonSchema::parse(text, references)?;
+                Ok(Self { canonical, model: SchemaModel::Json(Box::new(schema)) })
+            }
         })
     }
 
     pub fn format(&self) -> SchemaFormat {
         match self.model {
             SchemaModel::Avro(_) => SchemaFormat::Avro,
+            SchemaModel::Protobuf(_) => SchemaFormat::Protobuf,
+            SchemaModel::Json(_) => SchemaFormat::Json,
         }
     }
 
@@ -54,19 +71,42 @@ impl ParsedSchema {
     pub fn normalized(&self) -> String {
         match &self.model {
             SchemaModel::Avro(schema) => schema.normalized(),
+            SchemaModel::Protobuf(schema) => schema.normalized(),
+            SchemaModel::Json(_) => JsonText::parse(&self.canonical)
+                .map_or_else(|_| self.canonical.clone(), |json| json.sorted().to_string()),
         }
     }
 
     /// Protobuf's `format=serialized`: a `FileDescriptorProto` in base64. [`Self::parse`] takes that form too.
     pub fn serialized(&self) -> Option<String> {
-        None
+        if let SchemaModel::Protobuf(schema) = &self.model {
+            Some(schema.serialized())
+        } else {
+            None
+        }
+    }
+
+    /// The canonical text in lines, for people.
+    pub fn indented(&self) -> String {
+        let Ok(json) = JsonText::parse(&self.canonical) else { return self.canonical.clone() };
+        let mut text = String::new();
+        json.write_indented(&mut text, 0);
+        text + "\n"
+    }
+
+    /// The path of a Protobuf message, by its name with or without the package.
+    pub fn path_of_message(&self, name: &str) -> Option<Vec<i32>> {
+        if let SchemaModel::Protobuf(schema) = &self.model { schema.path_of(name) } else { None }
     }
 
     /// The reasons why this schema cannot read all data of `writer`. Empty means that it can.
     pub fn cannot_read(&self, writer: &Self) -> Vec<Incompatibility> {
         match (&self.model, &writer.model) {
             (SchemaModel::Avro(reader), SchemaModel::Avro(writer)) => reader.cannot_read(writer),
-            #[allow(unreachable_patterns)]
+            (SchemaModel::Protobuf(reader), SchemaModel::Protobuf(writer)) => {
+                reader.cannot_read(writer)
+            }
+            (SchemaModel::Json(reader), SchemaModel::Json(writer)) => reader.cannot_read(writer),
             _ => {
                 let problem = format_args!(
                     "the reader is {} and the writer is {}",
@@ -79,9 +119,11 @@ impl ParsedSchema {
     }
 
     /// Checks that the whole payload decodes.
-    pub fn validate(&self, _path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
+    pub fn validate(&self, path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
         contained(PayloadError::new, || match &self.model {
             SchemaModel::Avro(schema) => schema.validate(payload),
+            SchemaModel::Protobuf(schema) => schema.validate(path, payload),
+            SchemaModel::Json(schema) => schema.validate(payload),
         })
     }
 
@@ -93,11 +135,13 @@ impl ParsedSchema {
     pub fn to_json_in(
         &self,
         style: JsonStyle,
-        _path: &[i32],
+        path: &[i32],
         payload: &[u8],
     ) -> Result<String, PayloadError> {
         contained(PayloadError::new, || match &self.model {
             SchemaModel::Avro(schema) => schema.to_json(style, payload),
+            SchemaModel::Protobuf(schema) => schema.to_json(style, path, payload),
+            SchemaModel::Json(schema) => schema.compact(payload),
         })
     }
 
@@ -109,11 +153,13 @@ impl ParsedSchema {
     pub fn from_json_in(
         &self,
         style: JsonStyle,
-        _path: &[i32],
+        path: &[i32],
         json: &str,
     ) -> Result<Vec<u8>, PayloadError> {
         contained(PayloadError::new, || match &self.model {
             SchemaModel::Avro(schema) => schema.encode(style, json),
+            SchemaModel::Protobuf(schema) => schema.encode(path, json),
+            SchemaModel::Json(schema) => schema.compact(json.as_bytes()).map(String::into_bytes),
         })
     }
 }

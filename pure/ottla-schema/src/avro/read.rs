@@ -11,6 +11,7 @@ use super::model::{
 };
 use crate::error::SchemaError;
 use crate::json_text::{JsonMembers, JsonText, comment_length, string_length};
+use crate::limits::MAX_FULL_NAME_BYTES;
 
 impl AvroSchema {
     pub(crate) fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
@@ -27,9 +28,6 @@ impl AvroSchema {
         Ok(reader.schema)
     }
 }
-
-/// Every type in a namespace repeats it, so a long one would multiply the size of the schema.
-const MAX_FULL_NAME_BYTES: usize = 1024;
 
 struct TypeReader {
     schema: AvroSchema,

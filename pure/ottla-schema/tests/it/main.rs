@@ -1,3 +1,5 @@
 //! The three formats through the crate's public interface.
 
 mod avro;
+mod json;
+mod protobuf;

@@ -1,0 +1,160 @@
+//! The values that a writer's subschemas allow, as far as a comparison needs to know them.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Number, Value};
+
+use super::graph::SchemaGraph;
+use super::keywords::Subschema;
+
+/// Values that fit several subschemas at once.
+#[derive(Clone)]
+pub(super) struct WrittenValues<'a> {
+    graph: &'a SchemaGraph,
+    /// The subschemas, with `$ref` and `allOf` followed.
+    pub(super) parts: BTreeSet<usize>,
+    /// The branches of each `anyOf` and `oneOf` of the parts that is not yet decided.
+    pub(super) choices: Vec<Vec<usize>>,
+    /// Bits of [`KINDS`].
+    pub(super) kinds: u8,
+    /// The only possible values, if there is an `enum`.
+    pub(super) values: Option<Vec<&'a Value>>,
+}
+
+pub(super) const INTEGER: u8 = 1;
+pub(super) const NUMBER: u8 = 1 | 2;
+pub(super) const STRING: u8 = 4;
+pub(super) const ARRAY: u8 = 8;
+pub(super) const OBJECT: u8 = 16;
+const ANY_KIND: u8 = 127;
+pub(super) const KINDS: [(&str, u8); 7] = [
+    ("number", NUMBER),
+    ("integer", INTEGER),
+    ("string", STRING),
+    ("array", ARRAY),
+    ("object", OBJECT),
+    ("boolean", 32),
+    ("null", 64),
+];
+
+impl<'a> WrittenValues<'a> {
+    pub(super) fn of(graph: &'a SchemaGraph, subschemas: &[usize]) -> Self {
+        let any = Self {
+            graph,
+            parts: BTreeSet::new(),
+            choices: Vec::new(),
+            kinds: ANY_KIND,
+            values: None,
+        };
+        subschemas.iter().fold(any, |all, at| all.and(*at))
+    }
+
+    pub(super) fn and(mut self, at: usize) -> Self {
+        if !self.parts.insert(at) {
+            return self;
+        }
+        let node = &self.graph.nodes[at];
+        if let Some(Value::Array(listed)) = node.checks.get("enum") {
+            let allowed: BTreeSet<_> = listed.iter().map(identity).collect();
+            self.values
+                .get_or_insert_with(|| listed.iter().collect())
+                .retain(|value| allowed.contains(&identity(value)));
+        }
+        self = self.only_kinds(kinds_of(node));
+        let choices = ["anyOf", "oneOf"].map(|keyword| node.all(keyword).collect::<Vec<_>>());
+        self.choices.extend(choices.into_iter().filter(|branches| !branches.is_empty()));
+        node.all("$ref").chain(node.all("allOf")).fold(self, Self::and)
+    }
+
+    pub(super) fn only_kinds(mut self, kinds: u8) -> Self {
+        self.kinds &= kinds;
+        if let Some(values) = &mut self.values {
+            values.retain(|value| kind_of(value) & self.kinds != 0);
+            self.kinds = values.iter().fold(0, |kinds, value| kinds | kind_of(value));
+        }
+        self
+    }
+
+    /// The same values as several smaller sets, or nothing if they do not divide.
+    pub(super) fn divided(&self) -> Vec<Self> {
+        let kinds = KINDS.iter().filter(|(_, kind)| *kind != INTEGER && kind & self.kinds != 0);
+        let parts: Vec<_> = match &self.values {
+            Some(values) => {
+                let alone = |value| Self {
+                    values: Some(vec![value]),
+                    parts: self.parts.clone(),
+                    choices: Vec::new(),
+                    ..*self
+                };
+                values.iter().map(|value| alone(*value).only_kinds(ANY_KIND)).collect()
+            }
+            None => kinds.map(|(_, kind)| self.clone().only_kinds(*kind)).collect(),
+        };
+        if parts.len() > 1 { parts } else { Vec::new() }
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &'a Subschema> {
+        self.parts.iter().map(|at| &self.graph.nodes[*at])
+    }
+
+    pub(super) fn checks(&self, keyword: &str) -> impl Iterator<Item = &'a Value> {
+        self.nodes().filter_map(move |node| node.checks.get(keyword))
+    }
+
+    /// A measure of the work that one look at these values takes.
+    pub(super) fn weight(&self) -> usize {
+        1 + self.parts.len()
+            + self.choices.iter().map(Vec::len).sum::<usize>() / 16
+            + self.values.as_ref().map_or(0, Vec::len)
+    }
+}
+
+/// The kinds that a subschema's `type` allows.
+pub(super) fn kinds_of(node: &Subschema) -> u8 {
+    let bits =
+        |name: &Value| KINDS.iter().find(|(known, _)| name == known).map_or(0, |(_, kind)| *kind);
+    match node.checks.get("type") {
+        None => ANY_KIND,
+        Some(Value::Array(names)) => names.iter().map(bits).fold(0, |all, kind| all | kind),
+        Some(name) => bits(name),
+    }
+}
+
+pub(super) fn kind_names(mut kinds: u8) -> String {
+    // Fractions alone have no name.
+    kinds |= (kinds & NUMBER) >> 1;
+    let mut names = Vec::new();
+    for (name, kind) in KINDS {
+        if kinds & kind == kind {
+            names.push(name);
+            kinds &= !kind;
+        }
+    }
+    names.join(", ")
+}
+
+fn kind_of(value: &Value) -> u8 {
+    match value {
+        Value::Number(number) if whole(number).is_some() => INTEGER,
+        Value::Number(_) => NUMBER & !INTEGER,
+        Value::String(_) => STRING,
+        Value::Array(_) => ARRAY,
+        Value::Object(_) => OBJECT,
+        Value::Bool(_) => 32,
+        Value::Null => 64,
+    }
+}
+
+pub(super) fn whole(number: &Number) -> Option<i128> {
+    number.as_i128().or_else(|| {
+        number
+            .as_f64()
+            .filter(|real| real.fract() == 0.0 && real.abs() < 1e38)
+            .map(|real| real as i128)
+    })
+}
+
+/// A text that is the same for equal values, such as 1 and 1.0.
+pub(super) fn identity(value: &Value) -> String {
+    value.as_number().and_then(whole).map_or_else(|| value.to_string(), |number| number.to_string())
+}

@@ -1,0 +1,133 @@
+//! Turns the serialized form, a `FileDescriptorProto` in base64, into text. Python's serializer registers that form.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::uninterpreted_option::NamePart;
+use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
+
+use super::bounds::{check_bounds, each_option_list};
+use super::print::{print_file, quoted};
+use super::spelling::use_short_forms;
+use crate::error::SchemaError;
+
+/// Returns None for a text that is not base64. Every `.proto` text has a character outside that alphabet.
+pub(super) fn descriptor_bytes(
+    text: &str,
+) -> Result<Option<(Vec<u8>, FileDescriptorProto)>, SchemaError> {
+    let Ok(bytes) = BASE64_STANDARD.decode(text.trim()) else { return Ok(None) };
+    let mut file = FileDescriptorProto::decode(&*bytes).map_err(invalid)?;
+    if bytes.is_empty() {
+        return Err(SchemaError::new("the schema is empty"));
+    }
+    if !matches!(file.syntax(), "" | "proto2" | "proto3") {
+        return Err(SchemaError::new(
+            "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"",
+        ));
+    }
+    let mut compiled = true;
+    each_option_list(&mut file, &mut |options| compiled &= options.is_empty());
+    if !compiled {
+        return Err(invalid("it has uninterpreted options"));
+    }
+    check_bounds(&mut file)?;
+    Ok(Some((bytes, file)))
+}
+
+/// `imports` has the files that the descriptor imports.
+pub(super) fn text_of_descriptor(
+    imports: &DescriptorPool,
+    bytes: &[u8],
+) -> Result<String, SchemaError> {
+    let built_in = FileDescriptorProto::default().descriptor();
+    let mut bare = FileDescriptorProto::decode(bytes).map_err(invalid)?;
+    bare.source_code_info = None;
+    // The file can define options that it uses itself. If it is invalid, compiling its text will say why.
+    let mut pool = imports.clone();
+    if pool.get_message_by_name(built_in.full_name()).is_some()
+        && pool.add_file_descriptor_proto(bare).is_err()
+    {
+        pool = imports.clone();
+    }
+    let mut file = DynamicMessage::decode(
+        pool.get_message_by_name(built_in.full_name()).unwrap_or(built_in),
+        bytes,
+    )
+    .map_err(invalid)?;
+    spell_options(&mut file)?;
+    let mut file: FileDescriptorProto = file.transcode_to().map_err(invalid)?;
+    use_short_forms(&mut file);
+    Ok(print_file(&file, false))
+}
+
+/// Replaces the options of every declaration by their text, as the parser would have left them.
+fn spell_options(declaration: &mut DynamicMessage) -> Result<(), SchemaError> {
+    for (field, value) in declaration.fields_mut() {
+        match value {
+            Value::Message(options) if field.name() == "options" => {
+                let plain = options
+                    .fields()
+                    .map(|(field, value)| (field.name().to_owned(), false, field.kind(), value));
+                let custom = options.extensions().map(|(field, value)| {
+                    (field.full_name().to_owned(), true, field.kind(), value)
+                });
+                let mut spelled = Vec::new();
+                for (name_part, is_extension, kind, value) in plain.chain(custom) {
+                    for item in value.as_list().unwrap_or(std::slice::from_ref(value)) {
+                        let name = vec![NamePart { name_part: name_part.clone(), is_extension }];
+                        let option = UninterpretedOption {
+                            name,
+                            identifier_value: Some(literal(&kind, item)),
+                            ..Default::default()
+                        };
+                        option.encode_length_delimited(tagged(&mut spelled)).map_err(invalid)?;
+                    }
+                }
+                *options =
+                    DynamicMessage::decode(options.descriptor(), &*spelled).map_err(invalid)?;
+            }
+            Value::List(items) => {
+                items.iter_mut().filter_map(Value::as_message_mut).try_for_each(spell_options)?
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Appends the key of `uninterpreted_option`, which has the number 999 in every kind of options.
+fn tagged(out: &mut Vec<u8>) -> &mut Vec<u8> {
+    prost_reflect::prost::encoding::encode_key(
+        999,
+        prost_reflect::prost::encoding::WireType::LengthDelimited,
+        out,
+    );
+    out
+}
+
+fn literal(kind: &Kind, value: &Value) -> String {
+    match value {
+        Value::String(text) => quoted(text.as_bytes()),
+        Value::Bytes(bytes) => quoted(bytes),
+        Value::EnumNumber(number) => kind
+            .as_enum()
+            .and_then(|of| of.get_value(*number))
+            .map_or(number.to_string(), |value| value.name().to_owned()),
+        Value::Message(message) => {
+            let options = prost_reflect::text_format::FormatOptions::new()
+                .expand_any(false)
+                .skip_unknown_fields(true);
+            format!("{{ {} }}", message.to_text_format_with_options(&options))
+        }
+        Value::F32(number) => format!("{number:?}").to_ascii_lowercase(),
+        Value::F64(number) => format!("{number:?}").to_ascii_lowercase(),
+        other => other.to_string(),
+    }
+}
+
+fn invalid(cause: impl std::fmt::Display) -> SchemaError {
+    SchemaError::new(format_args!(
+        "the schema is neither .proto text nor a valid FileDescriptorProto in base64: {cause}"
+    ))
+}
