@@ -35,7 +35,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     }
     let libraries = libraries()?;
     for release in given.as_deref().map_or(RELEASES.to_vec(), |one| vec![one]) {
-        let files = harness::target().join("released").join(release).join("source");
+        let files = harness::target().join("compatible").join(release);
         released::unpack(release, &files)?;
         compile_programs(release, &files, &libraries)?;
         if args.is_empty() {

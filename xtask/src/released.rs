@@ -32,6 +32,8 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
         .args(["build", "--quiet", "--locked", "-p", "ottla"])
         // The build takes far longer than the runs.
         .args(["--config", "profile.dev.package.\"*\".opt-level=0"])
+        .args(["--config", "profile.dev.package.ottla-env.opt-level=0"])
+        .args(["--config", "profile.dev.package.ottla-log.opt-level=0"])
         .args(["--config", "profile.dev.debug=false", "--config", "build.incremental=false"])
         .env("CARGO_TARGET_DIR", home.join("target"))
         .current_dir(&source)
