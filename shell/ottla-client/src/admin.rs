@@ -5,6 +5,8 @@ use ottla_env::Env;
 
 use crate::client::Client;
 
+mod overlap;
+
 mod acls;
 mod cluster;
 mod configs;

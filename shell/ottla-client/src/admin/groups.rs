@@ -15,6 +15,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{Decoder, ErrorCode, Message, Str};
 
 use super::Admin;
+use super::overlap::overlapped;
 use crate::client::{CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
 use crate::offsets::{self, Committed, CommittedReader, Committer};
@@ -105,6 +106,15 @@ impl<E: Env> Admin<E> {
             return Ok(("consumer", consumers));
         }
         described.map(|described| ("classic", described))
+    }
+
+    /// Like [`Admin::describe_typed_group`] for many groups, with overlapping requests. The results are in order, and end
+    /// with the first error.
+    pub async fn describe_groups(
+        &self,
+        groups: &[Str],
+    ) -> Vec<Result<(&'static str, GroupDescription)>> {
+        overlapped(groups.iter().map(|group| self.describe_typed_group(group)).collect()).await
     }
 
     /// Describes a group of KIP-848. Older brokers do not know the request.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_env::Env;
 
+use super::overlap::overlapped;
 use super::{Admin, GroupDescription};
 use crate::error::Result;
 use crate::offsets::{Committed, Isolation, OffsetSpec};
@@ -35,8 +36,10 @@ impl<E: Env> Admin<E> {
     /// The answer of a group's coordinator.
     pub async fn group_lags(&self, groups: &[GroupDescription]) -> Result<Vec<Vec<PartitionLag>>> {
         let mut all = Vec::with_capacity(groups.len());
-        for group in groups {
-            all.push(partitions_of(group, self.group_offsets(&group.group).await?));
+        let offsets =
+            overlapped(groups.iter().map(|one| self.group_offsets(&one.group)).collect()).await;
+        for (group, committed) in groups.iter().zip(offsets) {
+            all.push(partitions_of(group, committed?));
         }
         // The ends come last. Otherwise a busy group would seem to be ahead of them.
         let partitions = all.iter().flatten().map(|row| row.partition.clone()).collect();

@@ -4,9 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{ConfigSource, OffsetGoal, Resource, ThrottledMoves};
 use ottla_client::{Admin, Producer, ProducerOptions, ProducerRecord, TopicPartition};
-use ottla_protocol::Str;
+use ottla_env::Env;
+use ottla_protocol::{ErrorCode, Str};
 
 use crate::world::World;
+
+/// A server runs such calls in tasks.
+fn sendable<F: Send>(call: F) -> F {
+    call
+}
 
 #[test]
 fn a_reset_is_planned_and_lag_follows_it() {
@@ -37,7 +43,8 @@ fn a_reset_is_planned_and_lag_follows_it() {
             (OffsetGoal::Shift(i64::MIN), 0, true),
             (OffsetGoal::Current, 1, false),
         ] {
-            let one = admin.plan_reset(&names[0], &[(at.clone(), goal)]).await.unwrap()[&at];
+            let one =
+                sendable(admin.plan_reset(&names[0], &[(at.clone(), goal)])).await.unwrap()[&at];
             assert_eq!(
                 (one.before, one.after, one.is_clamped),
                 (Some(1), after, is_clamped),
@@ -76,7 +83,7 @@ fn throttles_come_and_go_although_a_topic_and_a_broker_are_missing() {
             "leader.replication.throttled.replicas=0:1",
         ];
         assert_eq!(Vec::from_iter(set().await), expected);
-        assert_eq!(admin.throttle_moves(&moves, None).await, Ok(vec![2]));
+        assert_eq!(sendable(admin.throttle_moves(&moves, None)).await, Ok(vec![2]));
         assert_eq!(set().await, BTreeSet::new());
     });
 }
@@ -88,11 +95,38 @@ fn health_misses_a_killed_node_at_once() {
         let admin = Admin::new(world.client());
         assert_eq!(admin.cluster_status().await.unwrap().problems(), []);
         world.kill(2);
-        let status = admin.cluster_status().await.unwrap();
+        let status = sendable(admin.cluster_status()).await.unwrap();
         assert_eq!(
             Vec::from_iter(status.nodes.iter().map(|node| node.state() == "up")),
             [true, false, true]
         );
         assert_eq!(status.partitions.under_replicated.len(), 3);
+    });
+}
+
+/// Goal: each group gets its own lag although the requests overlap, in a task as a server would run it.
+#[test]
+fn many_groups_keep_their_order() {
+    World::run(4, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        let mut names = Vec::from_iter((0..70).map(|at| Str::from(format!("g{at}"))));
+        for (name, offset) in names.iter().zip(0..) {
+            let offsets = BTreeMap::from([(TopicPartition::new("t", 0), offset)]);
+            admin.set_group_offsets(name, &offsets).await.unwrap();
+        }
+        names.extend(["missing", "g0"].map(Str::from));
+        let (sender, lags) = tokio::sync::oneshot::channel();
+        drop(world.env.spawn("lags", async move {
+            let mut described = admin.describe_groups(&names).await;
+            assert_eq!(
+                described.pop().unwrap().unwrap_err().code(),
+                Some(ErrorCode::GroupIdNotFound)
+            );
+            let groups = Vec::from_iter(described.into_iter().map(|one| one.unwrap().1));
+            sender.send(admin.group_lags(&groups).await.unwrap()).unwrap();
+        }));
+        let lags = lags.await.unwrap().into_iter().map(|rows| -rows[0].lag().unwrap());
+        assert_eq!(Vec::from_iter(lags), Vec::from_iter(0..70));
     });
 }

@@ -20,20 +20,10 @@ pub(super) async fn run(
     admin: &OsAdmin,
     names: &BTreeSet<Str>,
 ) -> ScriptOutcome {
+    let mut described = admin.describe_groups(&Vec::from_iter(names.iter().cloned())).await;
     // The groups before one that fails are still printed.
-    let (mut kinds, mut groups, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
-    for name in names {
-        match admin.describe_typed_group(name).await {
-            Ok((kind, group)) => {
-                kinds.push(kind);
-                groups.push(group);
-            }
-            Err(error) => {
-                outcome = Err(error.into());
-                break;
-            }
-        }
-    }
+    let failure = described.pop_if(|last| last.is_err());
+    let (kinds, groups): (Vec<_>, Vec<_>) = described.into_iter().flatten().unzip();
     let lags = match call.flags.any(&["members", "state"]) {
         true => vec![Vec::new(); groups.len()],
         false => admin.group_lags(&groups).await?,
@@ -41,7 +31,7 @@ pub(super) async fn run(
     for ((kind, group), lags) in kinds.into_iter().zip(&groups).zip(&lags) {
         print(call, admin, kind, group, lags).await?;
     }
-    outcome
+    Ok(failure.transpose().map(drop)?)
 }
 
 async fn print(
