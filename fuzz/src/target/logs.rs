@@ -1,7 +1,7 @@
 //! Records of the cluster's internal logs: the metadata log and `__consumer_offsets`, and their replay.
 
 use bytes::Bytes;
-use ottla_coordinator::{CoordinatorRecord, GroupSettings, Shard};
+use ottla_coordinator::{CoordinatorMachine, CoordinatorRecord, GroupSettings, GroupShard};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::encode_to_bytes;
@@ -38,7 +38,7 @@ fn metadata(data: &[u8]) {
 }
 
 fn coordinator(mut data: &[u8]) {
-    let mut shard = Shard::new(GroupSettings::default());
+    let mut shard = GroupShard::new(GroupSettings::default());
     let mut offset = 0;
     while let [a, b, c, d, rest @ ..] = data {
         let key_length = usize::from(u16::from_be_bytes([*a, *b])).min(rest.len());

@@ -7,6 +7,8 @@ pub mod committed;
 
 pub mod records;
 
+pub mod command;
+
 pub mod hard;
 
 pub mod undo;
@@ -26,3 +28,5 @@ pub(crate) mod delete;
 pub(crate) mod describe;
 
 pub(crate) mod list;
+
+pub mod shard;

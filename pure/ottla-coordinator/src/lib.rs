@@ -2,14 +2,14 @@
 //! is one partition.
 //!
 //! ```text
-//!   request ──► Shard::handle(&self, &mut Soft, now, Command) ──► Decision { records, completions }
-//!                     ▲                                               │
-//!                     │ hard state, changed only by                   │ the driver appends them,
-//!                     └──────────── Shard::replay ◄───────────────────┘ replays them, waits for
-//!                                                                       them, then answers
+//!   request ──► handle(&self, &mut Soft, now, Command) ──► Decision { records, completions }
+//!                  ▲                                          │
+//!                  │ hard state, changed only by              │ the driver appends them,
+//!                  └──────────── replay ◄─────────────────────┘ replays them, waits for
+//!                                                               them, then answers
 //! ```
 //!
-//! `Shard` is the replicated state: it depends on the records alone. `GroupSoftState` holds the rebalances in progress
+//! `GroupShard` is the replicated state: it depends on the records alone. `GroupSoftState` holds the rebalances in progress
 //! and the timers. It is lost with the process, and clients then start the rebalance again. Nothing here reads a clock,
 //! a random number, a socket or a disk.
 //!
@@ -29,15 +29,12 @@ pub mod timers;
 
 pub mod machine;
 
-pub mod command;
-
 pub mod group;
-
-pub mod shard;
 
 pub mod txn;
 
-pub use command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
+pub use group::command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
+pub use group::shard::GroupShard;
 pub use group::soft::GroupSoftState;
 pub use group::undo::{GroupDecision, GroupUndo};
 pub use machine::{
@@ -47,7 +44,6 @@ pub use now::Now;
 pub use pattern::NamePattern;
 pub use record::{CoordinatorRecord, GroupRecordError};
 pub use settings::{ConsumerGroupTimes, GroupSettings, TransactionSettings};
-pub use shard::Shard;
 pub use txn::command::{DueMarkers, TransactionCommand, TransactionReply};
 pub use txn::list::TransactionSelection;
 pub use txn::shard::TransactionShard;

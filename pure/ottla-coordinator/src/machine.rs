@@ -90,7 +90,7 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     ///
     /// # Errors
     /// The record cannot be read. The shard must not be served.
-    fn apply(
+    fn replay(
         &mut self,
         record_offset: i64,
         producer_id: i64,
@@ -107,7 +107,7 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     fn begin(&self, soft: &mut Self::Soft, now: Now) -> DecisionOf<Self>;
 
     /// Decides on a command. Leaves the replicated state unchanged.
-    fn decide(&self, soft: &mut Self::Soft, now: Now, command: Self::Command) -> DecisionOf<Self>;
+    fn handle(&self, soft: &mut Self::Soft, now: Now, command: Self::Command) -> DecisionOf<Self>;
 
     /// Takes back the last decision, because its records could not be appended. Its completions and effects are void:
     /// requests that waited before it go on waiting. The driver answers the command's own request with `error`, unless

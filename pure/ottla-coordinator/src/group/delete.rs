@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::group::classic::GroupState;
 use crate::group::consumer::GroupDraft;
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::offsets;
 use crate::group::records;
 use crate::group::soft::LiveGroups;
@@ -49,15 +49,23 @@ fn delete_one(
     step: &mut GroupStep,
     group_id: &Str,
 ) -> Result<(), ErrorCode> {
-    if let Some(mut draft) = GroupDraft::open(hard, group_id) {
-        if !draft.is_empty() {
-            return Err(ErrorCode::NonEmptyGroup);
+    match hard.groups().get(group_id) {
+        Some(StoredGroup::Classic(_)) | None => delete_classic(groups, hard, step, group_id),
+        Some(StoredGroup::Consumer(group)) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),
+        Some(StoredGroup::Consumer(group)) => {
+            offsets::delete::delete_all(hard, step, group_id);
+            GroupDraft::delete(groups, step, group_id, group);
+            Ok(())
         }
-        offsets::delete::delete_all(hard, step, group_id);
-        draft.remove_group();
-        draft.finish(groups, step);
-        return Ok(());
     }
+}
+
+fn delete_classic(
+    groups: &mut LiveGroups,
+    hard: &Hard,
+    step: &mut GroupStep,
+    group_id: &Str,
+) -> Result<(), ErrorCode> {
     let group = groups.get_or_load(hard, group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     if group.state() != GroupState::Empty {
         return Err(ErrorCode::NonEmptyGroup);

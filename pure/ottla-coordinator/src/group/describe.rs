@@ -18,7 +18,7 @@ pub(crate) fn describe(
 ) -> Vec<DescribedGroup> {
     let describe_one = |group_id: &Str| match groups.live.get(group_id) {
         Some(group) => described(group),
-        None => match hard.groups().get(group_id) {
+        None => match hard.classic_group(group_id) {
             Some(known) => described(&ClassicGroup::from_metadata(group_id.clone(), known)),
             None => missing(hard, version, group_id),
         },
@@ -50,7 +50,7 @@ fn described(group: &ClassicGroup) -> DescribedGroup {
 
 fn missing(hard: &Hard, version: i16, group_id: &Str) -> DescribedGroup {
     let (error, message) = if version >= GROUP_ID_NOT_FOUND_VERSION {
-        let message = match hard.consumer_groups().contains_key(group_id) {
+        let message = match hard.groups().contains_key(group_id) {
             true => format!("Group {group_id} is not a classic group."),
             false => format!("Group {group_id} not found."),
         };

@@ -16,23 +16,52 @@ use crate::record::{CoordinatorRecord, GroupRecordError};
 /// Producer id of records outside transactions.
 pub const NO_PRODUCER_ID: i64 = -1;
 
+/// A group as its records describe it. An id has one kind of group at a time.
+#[derive(Debug, Clone, PartialEq)]
+pub enum StoredGroup {
+    /// The members compute the assignment. A group that only has offsets is of this kind, too.
+    Classic(GroupMetadata),
+    /// The coordinator computes the assignment (KIP-848).
+    Consumer(Arc<ConsumerGroup>),
+}
+
+impl StoredGroup {
+    pub fn member_count(&self) -> usize {
+        match self {
+            Self::Classic(group) => group.members.len(),
+            Self::Consumer(group) => group.member_count(),
+        }
+    }
+
+    pub fn as_classic(&self) -> Option<&GroupMetadata> {
+        if let Self::Classic(group) = self { Some(group) } else { None }
+    }
+
+    pub fn as_consumer(&self) -> Option<&Arc<ConsumerGroup>> {
+        if let Self::Consumer(group) = self { Some(group) } else { None }
+    }
+}
+
 /// Groups and offsets. They depend on the records alone.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hard {
-    /// Classic groups.
-    groups: BTreeMap<Str, GroupMetadata>,
-    /// Groups of KIP-848. No group is in both maps.
-    consumer_groups: BTreeMap<Str, Arc<ConsumerGroup>>,
+    groups: BTreeMap<Str, StoredGroup>,
     offsets: ShardOffsets,
 }
 
 impl Hard {
-    pub fn groups(&self) -> &BTreeMap<Str, GroupMetadata> {
+    pub fn groups(&self) -> &BTreeMap<Str, StoredGroup> {
         &self.groups
     }
 
-    pub fn consumer_groups(&self) -> &BTreeMap<Str, Arc<ConsumerGroup>> {
-        &self.consumer_groups
+    /// The group with this id, if it is a classic one.
+    pub fn classic_group(&self, id: &str) -> Option<&GroupMetadata> {
+        self.groups.get(id)?.as_classic()
+    }
+
+    /// The group with this id, if it uses the protocol of KIP-848.
+    pub fn consumer_group(&self, id: &str) -> Option<&Arc<ConsumerGroup>> {
+        self.groups.get(id)?.as_consumer()
     }
 
     pub fn offsets(&self) -> &ShardOffsets {
@@ -48,19 +77,19 @@ impl Hard {
     ) -> Result<(), GroupRecordError> {
         match records::decode(record)? {
             GroupRecord::Group { group, value: Some(metadata) } => {
-                self.groups.insert(group.detach(), metadata);
+                self.groups.insert(group.detach(), StoredGroup::Classic(metadata));
             }
             GroupRecord::Group { group, value: None } => {
-                self.groups.remove(&group);
+                if self.classic_group(&group).is_some() {
+                    self.groups.remove(&group);
+                }
             }
             GroupRecord::Consumer { group, record } => self.replay_consumer(&group, record),
             GroupRecord::Offset { group, topic, partition, value: None } => {
                 self.offsets.remove(&group, &topic, partition);
             }
             GroupRecord::Offset { group, topic, partition, value: Some(value) } => {
-                if !self.groups.contains_key(&group) && !self.consumer_groups.contains_key(&group) {
-                    self.groups.insert(group.detach(), GroupMetadata::default());
-                }
+                self.ensure_group(&group);
                 let offset = committed(record_offset, &value);
                 if producer_id == NO_PRODUCER_ID || planted(Plant::OffsetsBeforeCommit) {
                     self.offsets.commit(&group, &topic, partition, offset);
@@ -76,25 +105,31 @@ impl Hard {
     fn replay_consumer(&mut self, group: &Str, record: ConsumerRecord) {
         match record {
             ConsumerRecord::Change(change) => {
-                if !self.consumer_groups.contains_key(group) {
-                    if change.is_removal() {
-                        return;
-                    }
-                    // An earlier offset commit looked like a classic group.
-                    self.groups.remove(group);
-                    self.consumer_groups.insert(group.detach(), Arc::default());
+                if let Some(StoredGroup::Consumer(known)) = self.groups.get_mut(group) {
+                    Arc::make_mut(known).apply(change);
+                } else if !change.is_removal() {
+                    // This may replace a classic group: an earlier offset commit looked like one.
+                    let mut new = ConsumerGroup::default();
+                    new.apply(change);
+                    self.groups.insert(group.detach(), StoredGroup::Consumer(Arc::new(new)));
                 }
-                let known = self.consumer_groups.get_mut(group).expect("inserted above");
-                Arc::make_mut(known).apply(change);
             }
             ConsumerRecord::GroupRemoved => {
-                self.consumer_groups.remove(group);
-                // Offsets that remain belong to a classic group without members, as after a compaction.
+                if self.consumer_group(group).is_some() {
+                    self.groups.remove(group);
+                }
                 if self.offsets.committed().of_group(group).is_some() {
-                    self.groups.entry(group.detach()).or_default();
+                    self.ensure_group(group);
                 }
             }
             ConsumerRecord::Outdated => {}
+        }
+    }
+
+    /// Offsets without a group belong to a classic group without members, as after a compaction.
+    fn ensure_group(&mut self, group: &Str) {
+        if !self.groups.contains_key(group) {
+            self.groups.insert(group.detach(), StoredGroup::Classic(GroupMetadata::default()));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::group::hard::Hard;
 use crate::now::Now;
 use crate::timers::GroupTimers;
 
-/// Starts empty. `Shard::start` fills it, and `Shard::handle` updates it.
+/// Starts empty. `GroupShard::start` fills it, and `GroupShard::handle` updates it.
 #[derive(Debug, Clone, Default)]
 pub struct GroupSoftState {
     pub(crate) groups: LiveGroups,
@@ -152,7 +152,8 @@ impl LiveGroups {
     /// Returns the group. Loads it from its record if it is not in memory.
     pub(crate) fn get_or_load(&mut self, hard: &Hard, group: &Str) -> Option<&mut ClassicGroup> {
         if !self.live.contains_key(group) {
-            let (id, metadata) = hard.groups().get_key_value(group)?;
+            let (id, stored) = hard.groups().get_key_value(group)?;
+            let metadata = stored.as_classic()?;
             self.live.insert(id.clone(), ClassicGroup::from_metadata(id.clone(), metadata));
         }
         self.live.get_mut(group)

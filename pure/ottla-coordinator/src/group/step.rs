@@ -1,6 +1,6 @@
 //! Context of the transitions during one command.
 
-use crate::command::{GroupReply, GroupToken};
+use crate::group::command::{GroupReply, GroupToken};
 use crate::group::undo::GroupDecision;
 use crate::machine::Completion;
 use crate::now::Now;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use ottla_protocol::Str;
 
-use crate::command::{GroupReply, GroupToken, MemberHeartbeat};
+use crate::group::command::{GroupReply, GroupToken, MemberHeartbeat};
 use crate::group::soft::SavedGroups;
 use crate::machine::Decision;
 use crate::timers::{Timer, TimerChanges};

@@ -62,7 +62,7 @@ impl CoordinatorMachine for TransactionShard {
         Self { settings, transactions: BTreeMap::new(), decided_before_gap: BTreeSet::new() }
     }
 
-    fn apply(
+    fn replay(
         &mut self,
         _record_offset: i64,
         _producer_id: i64,
@@ -120,7 +120,7 @@ impl CoordinatorMachine for TransactionShard {
         step.decision
     }
 
-    fn decide(
+    fn handle(
         &self,
         soft: &mut TransactionSoftState,
         now: Now,

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use ottla_coordinator::group::consumer::ConsumerMember;
-use ottla_coordinator::group::hard::Hard;
+use ottla_coordinator::group::hard::{Hard, StoredGroup};
 use ottla_coordinator::group::metadata::GroupMetadata;
-use ottla_coordinator::{GroupSettings, Shard, ShardCommand};
+use ottla_coordinator::{GroupSettings, GroupShard, ShardCommand};
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::offset_delete_request::{
@@ -85,7 +85,7 @@ impl Schedule {
     fn join_classic(&mut self, group: Str) {
         let live = self.world.soft.group(&group);
         let known = live.into_iter().flat_map(|live| live.members()).map(|m| m.member_id.clone());
-        let consumers = self.world.shard.hard().consumer_groups().get(&group);
+        let consumers = self.world.shard.hard().consumer_group(&group);
         let classic = consumers.into_iter().flat_map(|group| group.members());
         let classic = classic.filter(|m| m.classic.is_some()).map(|m| m.member_id.clone());
         let known: Vec<Str> = known.chain(classic).collect();
@@ -124,7 +124,7 @@ impl Schedule {
     }
 
     fn member(&mut self, group: &Str) -> Option<ConsumerMember> {
-        let members = self.world.shard.hard().consumer_groups().get(group)?.members();
+        let members = self.world.shard.hard().consumer_group(group)?.members();
         let members: Vec<_> = members.cloned().collect();
         let at = self.random.below(members.len().max(1));
         members.get(at).map(|member| ConsumerMember::clone(member))
@@ -203,7 +203,7 @@ impl Schedule {
     }
 
     /// Compacts the log up to a random record, as Kafka does. The coordinator has read some of the records before that.
-    pub(crate) fn load_compacted(&mut self) -> Shard {
+    pub(crate) fn load_compacted(&mut self) -> GroupShard {
         let log = &self.world.log;
         let outcomes: Vec<Option<bool>> = (0..log.len()).map(|at| self.is_committed(at)).collect();
         // Records of open transactions, and all after them, stay as they are.
@@ -228,20 +228,23 @@ impl Schedule {
             "{until} of {} records are compacted, {has_read} were read before",
             log.len()
         );
-        assert_eq!(loaded.hard().consumer_groups(), self.world.shard.hard().consumer_groups());
         assert_eq!(loaded.hard().offsets(), self.world.shard.hard().offsets());
         loaded
     }
 }
 
-/// Classic groups. One that has neither a record nor offsets is only a trace of deleted offsets.
-pub(crate) fn visible(hard: &Hard) -> BTreeMap<&Str, &GroupMetadata> {
+/// The groups. A classic one that has neither a record nor offsets is only a trace of deleted offsets.
+pub(crate) fn visible(hard: &Hard) -> BTreeMap<&Str, &StoredGroup> {
     let has_offsets = |group: &Str| {
         hard.offsets().committed().of_group(group).is_some()
             || hard.offsets().has_open_transactions(group)
     };
     let groups = hard.groups().iter();
-    groups.filter(|(id, known)| **known != GroupMetadata::default() || has_offsets(id)).collect()
+    groups
+        .filter(|(id, known)| {
+            known.as_classic() != Some(&GroupMetadata::default()) || has_offsets(id)
+        })
+        .collect()
 }
 
 #[test]

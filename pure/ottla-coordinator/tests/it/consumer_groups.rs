@@ -62,7 +62,7 @@ pub(crate) fn world() -> World {
 }
 
 fn epochs(world: &World) -> (i32, i32) {
-    let group = &world.shard.hard().consumer_groups()[GROUP];
+    let group = world.shard.hard().consumer_group(GROUP).unwrap();
     (group.epoch, group.assignment_epoch)
 }
 
@@ -80,7 +80,7 @@ fn partitions_are_revoked_before_they_are_assigned() {
     let confirmed = world.beat(beat("a", 2, Some(&[0, 1])));
     assert_eq!((confirmed.member_epoch, confirmed.assignment), (3, None));
     assert_eq!(partitions(world.beat(beat("b", 3, None)).assignment), [2, 3]);
-    let group = &world.shard.hard().consumer_groups()[GROUP];
+    let group = world.shard.hard().consumer_group(GROUP).unwrap();
     assert_eq!(group.state(), ConsumerGroupState::Stable);
 }
 
@@ -156,7 +156,10 @@ fn slow_and_silent_members_are_removed() {
     assert_eq!(code(&world.beat(beat("a", 2, None))), ErrorCode::UnknownMemberId);
     assert_eq!(partitions(world.beat(beat("b", 3, None)).assignment), [0, 1, 2, 3]);
     world.advance(45_000);
-    assert_eq!(world.shard.hard().consumer_groups()[GROUP].state(), ConsumerGroupState::Empty);
+    assert_eq!(
+        world.shard.hard().consumer_group(GROUP).unwrap().state(),
+        ConsumerGroupState::Empty
+    );
 }
 
 /// Goal: a commit with an older epoch counts for partitions that the member has had since then.

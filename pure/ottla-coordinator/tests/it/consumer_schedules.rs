@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_coordinator::assignor::TopicPartitions;
 use ottla_coordinator::group::consumer::{ConsumerGroupState, MemberState};
-use ottla_coordinator::{CoordinatorRecord, GroupSettings, Shard};
+use ottla_coordinator::{CoordinatorMachine, CoordinatorRecord, GroupSettings, GroupShard};
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use ottla_protocol::messages::consumer_group_heartbeat_response::Assignment;
@@ -262,7 +262,7 @@ impl Schedule {
             }
             self.consumers.retain(|consumer| !consumer.is_refused);
         }
-        let Some(group) = self.world.shard.hard().consumer_groups().get(GROUP) else { return };
+        let Some(group) = self.world.shard.hard().consumer_group(GROUP) else { return };
         let expected = match self.consumers.is_empty() {
             true => ConsumerGroupState::Empty,
             false => ConsumerGroupState::Stable,
@@ -295,13 +295,16 @@ impl Schedule {
         let kept = (0..until).filter(|at| is_newest(*at));
         // Old tombstones are dropped.
         let kept = kept.filter(|at| log[*at].value.is_some() || self.next_id.is_multiple_of(2));
-        let mut shard = Shard::new(settings());
+        let mut shard = GroupShard::new(settings());
         let replayed: Vec<&CoordinatorRecord> =
             kept.chain(until..log.len()).map(|at| &log[at]).collect();
         for (offset, record) in (0..).zip(replayed) {
             shard.replay(offset, -1, record).unwrap();
         }
-        assert_eq!(shard.hard().consumer_groups(), self.world.shard.hard().consumer_groups());
+        assert_eq!(
+            shard.hard().consumer_group(GROUP),
+            self.world.shard.hard().consumer_group(GROUP)
+        );
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::timers::{MemberWait, Timer};
-use ottla_coordinator::{CoordinatorMachine, GroupReply, GroupSoftState, Now, Shard, ShardCommand};
+use ottla_coordinator::{
+    CoordinatorMachine, GroupReply, GroupShard, GroupSoftState, Now, ShardCommand,
+};
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::{ErrorCode, Str};
 
@@ -14,7 +16,7 @@ use crate::statics;
 use crate::world::{GROUP, SESSION_MS, World, error, join_request, settings, sync_request};
 
 /// Lets all writes of the command fail in a copy of the shard, and compares the copy with the shard.
-pub(crate) fn check(shard: &Shard, before: &GroupSoftState, now: Now, command: &ShardCommand) {
+pub(crate) fn check(shard: &GroupShard, before: &GroupSoftState, now: Now, command: &ShardCommand) {
     let mut soft = before.clone();
     let first = shard.handle(&mut soft, now, command.clone());
     if first.records.is_empty() {
@@ -143,5 +145,5 @@ fn topics_that_outgrow_a_batch_do_not_stop_a_group() {
     world.batch_bytes_max = usize::MAX;
     world.advance(10_000);
     assert_eq!(partitions(world.beat(beat("m", epoch, None)).assignment).len(), 4 + 10);
-    assert_eq!(world.shard.hard().consumer_groups()[GROUP].member_count(), 1);
+    assert_eq!(world.shard.hard().consumer_group(GROUP).unwrap().member_count(), 1);
 }

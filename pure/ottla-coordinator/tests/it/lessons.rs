@@ -2,7 +2,7 @@
 //! list of such bugs.
 
 use ottla_coordinator::group::classic::GroupState;
-use ottla_coordinator::{CoordinatorMachine, GroupSettings, Shard, ShardCommand};
+use ottla_coordinator::{CoordinatorMachine, GroupSettings, GroupShard, ShardCommand};
 use ottla_protocol::messages::LeaveGroupRequest;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::{ErrorCode, Str};
@@ -72,7 +72,7 @@ fn fail_append(world: &mut World, command: ShardCommand) {
     assert!(!decision.records.is_empty(), "the command writes records");
     world.shard.revert(&mut world.soft, world.now, decision.undo, ErrorCode::NotCoordinator);
     assert_eq!(*world.shard.hard(), before);
-    let mut replayed = Shard::new(settings());
+    let mut replayed = GroupShard::new(settings());
     for (offset, record) in world.log.iter().enumerate() {
         replayed.replay(offset as i64, -1, record).unwrap();
     }

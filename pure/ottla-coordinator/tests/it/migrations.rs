@@ -88,7 +88,7 @@ fn a_group_changes_its_protocol_and_back() {
     assert_eq!(partitions(world.beat(beat("n", new.member_epoch, None)).assignment), [2, 3]);
 
     world.beat(beat("n", -1, None));
-    assert!(world.shard.hard().consumer_groups().is_empty());
+    assert!(world.shard.hard().consumer_group(GROUP).is_none());
     let group = world.soft.group(GROUP).unwrap();
     assert_eq!(group.state(), GroupState::PreparingRebalance);
     // The partitions of the member that left must get an owner, also if the coordinator moves now.
@@ -120,7 +120,7 @@ fn partitions_that_do_not_exist_are_not_taken_over() {
     let new = world.beat(join("n"));
     assert_eq!(code(&new), ErrorCode::None, "{:?}", new.error_message);
     assert_eq!(partitions(new.assignment), [2, 3]);
-    let group = &world.shard.hard().consumer_groups()[GROUP];
+    let group = world.shard.hard().consumer_group(GROUP).unwrap();
     let owned = group.members().flat_map(|m| m.assigned.values()).flat_map(|owned| owned.keys());
     let mut owned: Vec<i32> = owned.copied().collect();
     owned.sort_unstable();

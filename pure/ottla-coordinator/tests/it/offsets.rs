@@ -1,7 +1,9 @@
 //! OffsetCommit, OffsetFetch and the retention of offsets.
 
 use ottla_coordinator::group::classic::GroupState;
-use ottla_coordinator::{GroupReply, GroupSettings, ShardCommand, TransactionalProducer};
+use ottla_coordinator::{
+    CoordinatorMachine, GroupReply, GroupSettings, ShardCommand, TransactionalProducer,
+};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -257,7 +259,7 @@ fn offsets_of_consumer_groups_outlive_members_by_the_retention() {
     assert_eq!(fetch(&mut world, None), [("t".to_owned(), 1, ErrorCode::None)]);
     world.advance(1_200_000);
     assert_eq!(fetch(&mut world, None), []);
-    assert!(world.shard.hard().consumer_groups().is_empty());
+    assert!(world.shard.hard().consumer_group(GROUP).is_none());
 }
 
 /// A consumer without group management commits to a group that had members long ago.

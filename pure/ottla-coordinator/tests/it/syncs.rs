@@ -111,7 +111,7 @@ fn a_member_without_heartbeats_is_removed() {
     assert_eq!(world.heartbeat(&ids[1], generation), ErrorCode::UnknownMemberId);
     world.advance(i64::from(SESSION_MS));
     assert_eq!(world.state(), Some(GroupState::Empty));
-    let last = world.shard.hard().groups()["g"].clone();
+    let last = world.shard.hard().classic_group("g").unwrap().clone();
     assert_eq!((last.generation, last.members.len()), (generation + 1, 0));
     assert_eq!(last.protocol_type.as_deref(), Some("consumer"));
 }

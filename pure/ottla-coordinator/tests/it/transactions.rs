@@ -52,7 +52,7 @@ impl TransactionWorld {
                 let rest = &self.log[at + 1..cleaned.max(at + 1)];
                 let is_last = rest.iter().all(|later| later.key != record.key);
                 if at >= cleaned || (is_last && (record.value.is_some() || keeps_tombstones)) {
-                    shard.apply(at as i64, -1, record).unwrap();
+                    shard.replay(at as i64, -1, record).unwrap();
                 }
             }
             assert_eq!(shard.transactions(), self.shard.transactions(), "{cleaned} are cleaned");
@@ -70,7 +70,7 @@ impl TransactionWorld {
         self.soft = Default::default();
         self.due.clear();
         for (offset, record) in self.log.iter().enumerate() {
-            self.shard.apply(offset as i64, -1, record).unwrap();
+            self.shard.replay(offset as i64, -1, record).unwrap();
         }
         let decision = self.shard.begin(&mut self.soft, self.now);
         self.apply(decision);
@@ -78,7 +78,7 @@ impl TransactionWorld {
 
     fn apply(&mut self, decision: DecisionOf<TransactionShard>) -> Option<TransactionReply> {
         for record in decision.records {
-            self.shard.apply(self.log.len() as i64, -1, &record).unwrap();
+            self.shard.replay(self.log.len() as i64, -1, &record).unwrap();
             self.log.push(record);
         }
         self.due.extend(decision.effects);
@@ -88,7 +88,7 @@ impl TransactionWorld {
 
     pub(crate) fn run(&mut self, command: TransactionCommand) -> Option<TransactionReply> {
         self.check_failed_write(&command);
-        let mut decision = self.shard.decide(&mut self.soft, self.now, command);
+        let mut decision = self.shard.handle(&mut self.soft, self.now, command);
         if decision.records.iter().any(|record| Some(&record.key) == self.rejected_key.as_ref()) {
             let error = ErrorCode::UnknownServerError;
             decision = self.shard.revert(&mut self.soft, self.now, decision.undo, error);
@@ -99,7 +99,7 @@ impl TransactionWorld {
     /// Every request of every test also shows that a failure of its write would leave no trace.
     fn check_failed_write(&self, command: &TransactionCommand) {
         let mut soft = self.soft.clone();
-        let decision = self.shard.decide(&mut soft, self.now, command.clone());
+        let decision = self.shard.handle(&mut soft, self.now, command.clone());
         if !decision.records.is_empty() && !matches!(command, TransactionCommand::Timeout) {
             let error = ErrorCode::CoordinatorNotAvailable;
             let reverted = self.shard.revert(&mut soft, self.now, decision.undo, error);

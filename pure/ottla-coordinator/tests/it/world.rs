@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::{
     CoordinatorMachine, CoordinatorRecord, GroupClient, GroupDecision, GroupReply, GroupSettings,
-    GroupSoftState, GroupToken, MemberHeartbeat, Now, Shard, ShardCommand,
+    GroupShard, GroupSoftState, GroupToken, MemberHeartbeat, Now, ShardCommand,
 };
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::MetadataImage;
@@ -28,7 +28,7 @@ pub(crate) const REBALANCE_MS: i32 = 30_000;
 
 #[derive(Clone)]
 pub(crate) struct World {
-    pub(crate) shard: Shard,
+    pub(crate) shard: GroupShard,
     pub(crate) soft: GroupSoftState,
     pub(crate) now: Now,
     pub(crate) log: Vec<CoordinatorRecord>,
@@ -59,7 +59,7 @@ pub(crate) fn settings() -> GroupSettings {
 impl World {
     pub(crate) fn new(settings: GroupSettings) -> Self {
         let mut world = Self {
-            shard: Shard::new(settings.clone()),
+            shard: GroupShard::new(settings.clone()),
             soft: GroupSoftState::default(),
             now: Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 },
             log: Vec::new(),
@@ -85,15 +85,15 @@ impl World {
         self.restart_with(self.replayed(|_| true));
     }
 
-    pub(crate) fn restart_with(&mut self, loaded: Shard) {
+    pub(crate) fn restart_with(&mut self, loaded: GroupShard) {
         self.shard = loaded;
         self.soft = GroupSoftState::default();
         self.start();
     }
 
     /// The state after the markers and those records of the log that are kept.
-    pub(crate) fn replayed(&self, is_kept: impl Fn(usize) -> bool) -> Shard {
-        let mut shard = Shard::new(self.settings.clone());
+    pub(crate) fn replayed(&self, is_kept: impl Fn(usize) -> bool) -> GroupShard {
+        let mut shard = GroupShard::new(self.settings.clone());
         let mut markers = self.markers.iter().peekable();
         for at in 0..=self.log.len() {
             while let Some(marker) = markers.next_if(|marker| marker.at == at) {
@@ -152,7 +152,7 @@ impl World {
     /// Every stable group matches its last record.
     fn check_stable_groups(&self) {
         for group in self.soft.live_groups().filter(|group| group.state() == GroupState::Stable) {
-            let known = self.shard.hard().groups().values();
+            let known = self.shard.hard().groups().values().filter_map(|g| g.as_classic());
             let known = known.filter(|known| known.members.len() == group.members().count());
             assert!(
                 known.into_iter().any(|known| {
@@ -343,7 +343,7 @@ impl World {
     }
 
     pub(crate) fn state(&self) -> Option<GroupState> {
-        let stored = self.shard.hard().groups().get(GROUP).map(|_| GroupState::Empty);
+        let stored = self.shard.hard().classic_group(GROUP).map(|_| GroupState::Empty);
         self.soft.group(GROUP).map(|group| group.state()).or(stored)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_client::Connection;
 use ottla_config::BrokerConfig;
-use ottla_coordinator::{GroupSettings, Shard};
+use ottla_coordinator::{GroupSettings, GroupShard};
 use ottla_env::{Env, Task};
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::image::MetadataImage;
@@ -26,7 +26,7 @@ pub(crate) type GroupCoordinator<E> = CoordinatorDriver<E, Groups>;
 pub(crate) struct Groups;
 
 impl CoordinatedTopic for Groups {
-    type Machine = Shard;
+    type Machine = GroupShard;
 
     const TOPIC: &'static str = "__consumer_offsets";
     const SUBJECT: &'static str = "consumer groups";
@@ -66,7 +66,7 @@ impl CoordinatedTopic for Groups {
         response.groups.first().map(|group| group.error_code)
     }
 
-    async fn loaded<E: Env>(driver: &GroupCoordinator<E>, live: &Arc<LiveShard<E, Shard>>) {
+    async fn loaded<E: Env>(driver: &GroupCoordinator<E>, live: &Arc<LiveShard<E, GroupShard>>) {
         deleted_topics::forget_deleted(driver, live, &driver.metadata.image()).await;
     }
 }

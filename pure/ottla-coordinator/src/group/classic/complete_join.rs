@@ -8,7 +8,7 @@ use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use super::group::ClassicGroup;
 use super::state::GroupState;
 use super::subscription::subscribed_topics;
-use crate::command::GroupReply;
+use crate::group::command::GroupReply;
 use crate::group::records;
 use crate::group::step::GroupStep;
 use crate::timers::Timer;

@@ -7,7 +7,7 @@ use ottla_protocol::Str;
 use super::member::{ClassicMember, Protocol};
 use super::state::GroupState;
 use super::subscription;
-use crate::command::GroupToken;
+use crate::group::command::GroupToken;
 use crate::group::metadata::GroupMetadata;
 use crate::now::Now;
 

@@ -7,9 +7,9 @@ use ottla_protocol::{ErrorCode, Str};
 use super::group::{ClassicGroup, Update};
 use super::member::{self, ClassicMember, same_protocols};
 use super::state::GroupState;
-use crate::command::{GroupClient, GroupReply, GroupToken};
+use crate::group::command::{GroupClient, GroupReply, GroupToken};
 use crate::group::consumer::{GroupDraft, classic_requests};
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -105,8 +105,10 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
             draft.finish(groups, step);
         }
     }
-    let is_new_group = !groups.live.contains_key(&request.group_id)
-        && !hard.groups().contains_key(&request.group_id);
+    let is_new_group = match hard.groups().get(&request.group_id) {
+        Some(StoredGroup::Classic(_)) => false,
+        Some(StoredGroup::Consumer(_)) | None => !groups.live.contains_key(&request.group_id),
+    };
     let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();
     // Only a new group and a replaced member of a stable one need a record.
     let writes = |live: &ClassicGroup| is_new_instance && live.state == GroupState::Stable;
@@ -136,7 +138,7 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
 
 /// Whether the group's record has a member with the instance id of the request.
 fn is_stored(hard: &Hard, request: &JoinGroupRequest) -> bool {
-    let mut members = hard.groups().get(&request.group_id).into_iter().flat_map(|g| &g.members);
+    let mut members = hard.classic_group(&request.group_id).into_iter().flat_map(|g| &g.members);
     members.any(|member| member.instance_id == request.group_instance_id)
 }
 

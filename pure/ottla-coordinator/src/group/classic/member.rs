@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_protocol::Str;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
-use crate::command::GroupToken;
+use crate::group::command::GroupToken;
 use crate::group::metadata::StoredMember;
 
 /// An assignor that the member supports, with the metadata that the leader gets.

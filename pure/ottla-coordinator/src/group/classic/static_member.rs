@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::group::ClassicGroup;
 use super::join::{self, Join};
 use super::state::GroupState;
-use crate::command::GroupReply;
+use crate::group::command::GroupReply;
 use crate::group::hard::Hard;
 use crate::group::records;
 use crate::group::step::GroupStep;
@@ -42,7 +42,7 @@ impl ClassicGroup {
     /// Writes the group's last record again with the current ids of its static members. The next assignment may be far
     /// away, and a coordinator that loaded the former ids would fence the running members.
     pub(crate) fn store_static_ids(&self, hard: &Hard, step: &mut GroupStep) {
-        let Some(stored) = hard.groups().get(&self.group_id) else { return };
+        let Some(stored) = hard.classic_group(&self.group_id) else { return };
         let mut renamed = stored.clone();
         for member in &mut renamed.members {
             let holder = member.instance_id.as_ref().and_then(|id| self.static_members.get(id));

@@ -9,7 +9,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::group::ClassicGroup;
 use super::state::GroupState;
-use crate::command::{GroupReply, GroupToken};
+use crate::group::command::{GroupReply, GroupToken};
 use crate::group::records;
 use crate::group::step::GroupStep;
 use crate::timers::Timer;

@@ -23,7 +23,7 @@ pub(crate) fn describe(
     group_ids: &[Str],
 ) -> Vec<DescribedGroup> {
     let describe_one = |group_id: &Str| {
-        let Some(group) = hard.consumer_groups().get(group_id) else {
+        let Some(group) = hard.consumer_group(group_id) else {
             return missing(hard, group_id);
         };
         let members = group.members().map(|member| described(group, member, image));

@@ -8,6 +8,7 @@ use super::group::ConsumerGroup;
 use super::member::{ConsumerMember, MemberState};
 use super::records::{self, ConsumerChange};
 use crate::group::hard::Hard;
+use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::record::CoordinatorRecord;
 use crate::timers::{MemberWait, Timer};
@@ -40,8 +41,20 @@ impl GroupDraft {
 
     /// Opens a consumer group, if there is one with this id.
     pub(crate) fn open(hard: &Hard, group_id: &Str) -> Option<Self> {
-        let (group_id, group) = hard.consumer_groups().get_key_value(group_id)?;
-        Some(Self::new(group_id.clone(), Arc::clone(group)))
+        let (group_id, group) = hard.groups().get_key_value(group_id)?;
+        Some(Self::new(group_id.clone(), Arc::clone(group.as_consumer()?)))
+    }
+
+    /// Deletes a group that has no members.
+    pub(crate) fn delete(
+        groups: &mut LiveGroups,
+        step: &mut GroupStep,
+        group_id: &Str,
+        group: &Arc<ConsumerGroup>,
+    ) {
+        let mut draft = Self::new(group_id.clone(), Arc::clone(group));
+        draft.remove_group();
+        draft.finish(groups, step);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -9,12 +9,13 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::advance::{Advance, MemberUpdate};
 use super::draft::{self, GroupDraft, GroupRefusal, refuse};
+use super::group::ConsumerGroup;
 use super::leave;
 use super::member::{AWAY_EPOCH, ConsumerMember, without_epochs};
 use super::migrate;
 use super::validate::{check_epoch, check_request};
 use crate::assignor::TopicPartitions;
-use crate::command::{GroupClient, MemberHeartbeat};
+use crate::group::command::{GroupClient, MemberHeartbeat};
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -65,7 +66,7 @@ fn stay(
         Some(ConsumerMember::clone(&known))
     };
     let session_ms = times.session_timeout_ms;
-    let stored = hard.consumer_groups().get(&request.group_id);
+    let stored = hard.consumer_group(&request.group_id);
     if stored.is_some_and(|group| group.member(&member_id).is_some()) {
         // The member is alive, even if its change cannot be written.
         draft::wait(step, &draft.group_id, &member_id, MemberWait::Session, session_ms);
@@ -103,8 +104,7 @@ fn stay(
 }
 
 /// Starts the timers of all members of a group that was loaded.
-pub(crate) fn expect_all(hard: &Hard, step: &mut GroupStep, group_id: &Str) {
-    let Some(group) = hard.consumer_groups().get(group_id) else { return };
+pub(crate) fn expect_all(step: &mut GroupStep, group_id: &Str, group: &ConsumerGroup) {
     let own_ms = step.settings.own_session_timeouts_ms.get(group_id).copied();
     for member in group.members() {
         let session_ms = match &member.classic {

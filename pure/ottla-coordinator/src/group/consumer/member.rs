@@ -6,8 +6,8 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::{Str, Uuid};
 
 use crate::assignor::TopicPartitions;
-use crate::command::GroupClient;
 use crate::group::classic::Protocol;
+use crate::group::command::GroupClient;
 
 /// Partitions that a member owns, each with the epoch of the assignment that gave it to the member.
 pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;

@@ -13,9 +13,9 @@ use super::embedded;
 use super::group::ConsumerGroup;
 use super::member::{ClassicSupport, ConsumerMember, with_epoch, without_epochs};
 use super::records::ConsumerChange;
-use crate::command::GroupClient;
 use crate::group::classic::{ClassicGroup, ClassicMember, GroupState};
-use crate::group::hard::Hard;
+use crate::group::command::GroupClient;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::metadata::GroupMetadata;
 use crate::group::records::{group_metadata, group_tombstone};
 use crate::group::soft::LiveGroups;
@@ -32,12 +32,16 @@ pub(super) fn open(
     group_id: &Str,
     joins: bool,
 ) -> Result<GroupDraft, GroupRefusal> {
-    if let Some(draft) = GroupDraft::open(hard, group_id) {
-        return Ok(draft);
-    }
+    let metadata = match hard.groups().get_key_value(group_id) {
+        Some((id, StoredGroup::Consumer(group))) => {
+            return Ok(GroupDraft::new(id.clone(), Arc::clone(group)));
+        }
+        Some((_, StoredGroup::Classic(metadata))) => Some(metadata),
+        None => None,
+    };
     let new = GroupDraft::new(group_id.detach(), Arc::default());
     let stored;
-    let classic = match (groups.live.get(group_id), hard.groups().get(group_id)) {
+    let classic = match (groups.live.get(group_id), metadata) {
         (Some(live), _) => live,
         (None, Some(metadata)) => {
             stored = ClassicGroup::from_metadata(new.group_id.clone(), metadata);
@@ -53,7 +57,7 @@ pub(super) fn open(
         let message = format!("Group {group_id} is not a consumer group.");
         return refuse(ErrorCode::GroupIdNotFound, message);
     }
-    upgrade(new, classic, hard.groups().get(group_id), step.settings, image)
+    upgrade(new, classic, metadata, step.settings, image)
 }
 
 fn upgrade(

@@ -18,8 +18,8 @@ use ottla_protocol::{Decoder, Message, Record, Str};
 
 use super::member::{ClassicSupport, ConsumerMember, MemberState, OwnedPartitions};
 use crate::assignor::TopicPartitions;
-use crate::command::GroupClient;
 use crate::group::classic::Protocol;
+use crate::group::command::GroupClient;
 use crate::group::records::{decode_body, decode_value, encode, malformed};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 

@@ -9,10 +9,10 @@ use ottla_protocol::messages::offset_commit_response::{
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::command::{GroupReply, GroupToken};
 use crate::group::classic::GroupState;
+use crate::group::command::{GroupReply, GroupToken};
 use crate::group::committed::CommittedOffset;
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -109,8 +109,9 @@ fn validate(
     version: i16,
     request: &OffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
-    if let Some(group) = hard.consumer_groups().get(&request.group_id) {
-        return group.check_commit(version, request);
+    match hard.groups().get(&request.group_id) {
+        Some(StoredGroup::Consumer(group)) => return group.check_commit(version, request),
+        Some(StoredGroup::Classic(_)) | None => {}
     }
     let generation = request.generation_id_or_member_epoch;
     let Some(group) = groups.get_or_load(hard, &request.group_id) else {

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::group::classic::GroupState;
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -22,8 +22,11 @@ pub(crate) fn delete(
     step: &mut GroupStep,
     request: &OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    if let Some(group) = hard.consumer_groups().get(&request.group_id) {
-        return delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request);
+    match hard.groups().get(&request.group_id) {
+        Some(StoredGroup::Consumer(group)) => {
+            return delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request);
+        }
+        Some(StoredGroup::Classic(_)) | None => {}
     }
     let Some(group) = groups.get_or_load(hard, &request.group_id) else {
         return failed(ErrorCode::GroupIdNotFound);

@@ -6,7 +6,7 @@ use ottla_protocol::Str;
 use crate::group::classic::{ClassicGroup, GroupState};
 use crate::group::committed::CommittedOffset;
 use crate::group::consumer::{ConsumerGroup, GroupDraft};
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -19,26 +19,26 @@ pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep)
     if step.now.has_jumped_since(last) {
         return;
     }
-    for (id, metadata) in hard.groups() {
-        let loaded;
-        let group = match groups.live.get(id) {
-            Some(group) => group,
-            None => {
-                loaded = ClassicGroup::from_metadata(id.clone(), metadata);
-                &loaded
+    for (id, stored) in hard.groups() {
+        match stored {
+            StoredGroup::Classic(metadata) => {
+                let loaded;
+                let group = match groups.live.get(id) {
+                    Some(group) => group,
+                    None => {
+                        loaded = ClassicGroup::from_metadata(id.clone(), metadata);
+                        &loaded
+                    }
+                };
+                if expire_group(group, hard, step) && group.is_idle() {
+                    step.append(records::group_tombstone(id));
+                }
             }
-        };
-        if expire_group(group, hard, step) && group.is_idle() {
-            step.append(records::group_tombstone(id));
-        }
-    }
-    for (id, group) in hard.consumer_groups() {
-        if expire_consumer_group((id, group), hard, step)
-            && group.is_empty()
-            && let Some(mut draft) = GroupDraft::open(hard, id)
-        {
-            draft.remove_group();
-            draft.finish(groups, step);
+            StoredGroup::Consumer(group) => {
+                if expire_consumer_group((id, group), hard, step) && group.is_empty() {
+                    GroupDraft::delete(groups, step, id, group);
+                }
+            }
         }
     }
 }

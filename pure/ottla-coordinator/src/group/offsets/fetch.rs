@@ -11,7 +11,7 @@ use ottla_protocol::messages::offset_fetch_response::{
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::group::committed::CommittedOffset;
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 
 /// Returned if no offset was committed.
 const INVALID_OFFSET: i64 = -1;
@@ -27,8 +27,11 @@ pub(crate) fn fetch(
     request: &OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
     let group = &request.group_id;
-    let checked = hard.consumer_groups().get(group).map(|known| known.check_fetch(request));
-    if let Some(Err(error)) = checked {
+    let checked = match hard.groups().get(group) {
+        Some(StoredGroup::Consumer(known)) => known.check_fetch(request),
+        Some(StoredGroup::Classic(_)) | None => Ok(()),
+    };
+    if let Err(error) = checked {
         let (group_id, error_code) = (group.clone(), error.code());
         return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_coordinator::{
-    GroupReply, Shard, ShardCommand, TransactionPartitions, TransactionalProducer,
+    GroupReply, GroupShard, ShardCommand, TransactionPartitions, TransactionalProducer,
 };
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
@@ -157,7 +157,7 @@ async fn commit<E: Env>(
 /// the append: if the transaction ends before it, nobody would end one that the offsets open.
 async fn confirm<E: Env>(
     node: &Node<E>,
-    live: &LiveShard<E, Shard>,
+    live: &LiveShard<E, GroupShard>,
     (id, producer): (&Str, TransactionalProducer),
     index: i32,
     participation: Participation,

@@ -225,7 +225,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         let ShardState { machine, soft, waiting, closed, .. } = &mut *state;
         *closed = true;
         // This decision has no records. The requests are answered below.
-        let _no_records = machine.decide(soft, now(&self.world.env), M::unload());
+        let _no_records = machine.handle(soft, now(&self.world.env), M::unload());
         for sender in std::mem::take(waiting).into_values() {
             // The asking task may be gone.
             let _gone = sender.send(Err(ErrorCode::NotCoordinator));
@@ -252,7 +252,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         state.waiting.extend(asked);
         let now = now(&self.world.env);
         let ShardState { machine, soft, .. } = &mut *state;
-        let mut decision = machine.decide(soft, now, command);
+        let mut decision = machine.handle(soft, now, command);
         if !self.write_or_revert(&mut state, now, (own, transaction), &mut decision) {
             let retried = Arc::clone(self).write_when_possible(state, (own, transaction), decision);
             self.world.env.spawn("coordinator write", retried);
@@ -372,7 +372,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         let base_offset = self.append(state, batch, options)?;
         let producer_id = producer.map_or(-1, |producer| producer.id);
         for (offset, record) in (base_offset..).zip(records) {
-            let applied = state.machine.apply(offset, producer_id, record);
+            let applied = state.machine.replay(offset, producer_id, record);
             assert!(applied.is_ok(), "the machine can read its own records");
         }
         Ok(())

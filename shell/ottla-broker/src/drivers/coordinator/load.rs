@@ -164,7 +164,7 @@ fn replay_batch<M: CoordinatorMachine>(
         let offset = record.offset;
         let key = record.key.unwrap_or_default();
         let record = CoordinatorRecord { key, value: record.value };
-        let applied = machine.apply(offset, producer_id, &record);
+        let applied = machine.replay(offset, producer_id, &record);
         applied.map_err(|error| LoadError::Record { offset, error: error.to_string() })?;
     }
     Ok(())

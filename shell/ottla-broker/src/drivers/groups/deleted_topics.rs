@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::{Shard, ShardCommand};
+use ottla_coordinator::{GroupShard, ShardCommand};
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Uuid;
@@ -43,7 +43,7 @@ pub(super) async fn follow_deletions<E: Env>(driver: Arc<GroupCoordinator<E>>) {
 /// topic id: they belong to the topic that had their name in the `earlier` image.
 pub(super) async fn forget_deleted<E: Env>(
     driver: &GroupCoordinator<E>,
-    live: &Arc<LiveShard<E, Shard>>,
+    live: &Arc<LiveShard<E, GroupShard>>,
     earlier: &MetadataImage,
 ) {
     let mut topics = live.read(|shard| shard.hard().offsets().topics().collect::<Vec<_>>()).await;

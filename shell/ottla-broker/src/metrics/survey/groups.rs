@@ -102,11 +102,8 @@ async fn own<E: Env>(node: &Node<E>, survey: &ClusterSurvey) -> (SurveyedGroups,
         };
         let reading = live.read(|shard| {
             let hard = shard.hard();
-            let classic = hard.groups().iter().map(|(id, group)| (id, group.members.len()));
-            let consumer =
-                hard.consumer_groups().iter().map(|(id, group)| (id, group.member_count()));
-            for (id, members) in classic.chain(consumer) {
-                groups.entry(id.clone()).or_default().members = Some(members);
+            for (id, group) in hard.groups() {
+                groups.entry(id.clone()).or_default().members = Some(group.member_count());
             }
             for (id, topics) in hard.offsets().committed().iter() {
                 let group = groups.entry(id.clone()).or_default();

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use ottla_coordinator::{
-    CoordinatorRecord, GroupClient, GroupDecision, GroupReply, GroupSettings, GroupSoftState,
-    GroupToken, Now, Shard, ShardCommand,
+    CoordinatorMachine, CoordinatorRecord, GroupClient, GroupDecision, GroupReply, GroupSettings,
+    GroupShard, GroupSoftState, GroupToken, Now, ShardCommand,
 };
 use ottla_protocol::Str;
 use ottla_protocol::messages::JoinGroupRequest;
 
 pub(super) struct GroupWorld {
-    shard: Shard,
+    shard: GroupShard,
     pub(super) soft: GroupSoftState,
     pub(super) now: Now,
     log: Vec<CoordinatorRecord>,
@@ -26,7 +26,7 @@ pub(super) struct GroupWorld {
 impl GroupWorld {
     pub(super) fn new(settings: GroupSettings) -> GroupWorld {
         let mut world = GroupWorld {
-            shard: Shard::new(settings.clone()),
+            shard: GroupShard::new(settings.clone()),
             soft: GroupSoftState::default(),
             now: Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 },
             log: Vec::new(),
@@ -59,7 +59,7 @@ impl GroupWorld {
     pub(super) fn crash(&mut self) -> Result<(), String> {
         self.log.truncate(self.durable);
         self.answers.clear();
-        self.shard = Shard::new(self.settings.clone());
+        self.shard = GroupShard::new(self.settings.clone());
         self.soft = GroupSoftState::default();
         for (offset, record) in self.log.iter().enumerate() {
             let replayed = self.shard.replay(offset as i64, -1, record);

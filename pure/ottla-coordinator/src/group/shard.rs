@@ -14,12 +14,12 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::command::{GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 use crate::group::classic::join::{self, Join};
 use crate::group::classic::sync;
 use crate::group::classic::{ClassicGroup, GroupState};
+use crate::group::command::{GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 use crate::group::consumer::{self, Advance, GroupDraft, classic_requests};
-use crate::group::hard::Hard;
+use crate::group::hard::{Hard, StoredGroup};
 use crate::group::metadata::GroupMetadata;
 use crate::group::offsets;
 use crate::group::soft::{GroupSoftState, LiveGroups};
@@ -37,12 +37,12 @@ const RETRY_PAUSE_MS: i32 = 1_000;
 
 /// The replicated state of one shard, and the rules for changing it.
 #[derive(Debug, Clone)]
-pub struct Shard {
+pub struct GroupShard {
     settings: GroupSettings,
     hard: Hard,
 }
 
-impl Shard {
+impl GroupShard {
     pub fn new(settings: GroupSettings) -> Self {
         Self { settings, hard: Hard::default() }
     }
@@ -56,20 +56,6 @@ impl Shard {
         list::list(&soft.groups, &self.hard, &[], &[])
     }
 
-    /// Applies the record at `record_offset` of the shard's log. `producer_id` is the batch's if the batch is
-    /// transactional, otherwise -1.
-    ///
-    /// # Errors
-    /// The record cannot be read. The state is unchanged, and the shard must not be served.
-    pub fn replay(
-        &mut self,
-        record_offset: i64,
-        producer_id: i64,
-        record: &CoordinatorRecord,
-    ) -> Result<(), GroupRecordError> {
-        self.hard.replay(record_offset, producer_id, record)
-    }
-
     /// Applies the control record that ends a producer's transaction.
     pub fn replay_end_transaction(&mut self, producer_id: i64, commit: bool) {
         self.hard.replay_end_transaction(producer_id, commit);
@@ -79,30 +65,20 @@ impl Shard {
     /// heartbeat.
     pub fn start(&self, soft: &mut GroupSoftState, now: Now) -> GroupDecision {
         self.step(soft, now, |groups, step| {
-            for (id, _) in self.hard.groups().iter().filter(|(_, known)| !known.members.is_empty())
-            {
-                self.load(groups, step, id);
-            }
-            let is_expected = |_: &&Str| !planted(Plant::DeadConsumerStays);
-            for id in self.hard.consumer_groups().keys().filter(is_expected) {
-                consumer::heartbeat::expect_all(&self.hard, step, id);
+            for (id, group) in self.hard.groups() {
+                match group {
+                    StoredGroup::Classic(known) if known.members.is_empty() => {}
+                    StoredGroup::Classic(_) => self.load(groups, step, id),
+                    StoredGroup::Consumer(_) if planted(Plant::DeadConsumerStays) => {}
+                    StoredGroup::Consumer(known) => {
+                        consumer::heartbeat::expect_all(step, id, known)
+                    }
+                }
             }
             groups.expiry_checked = now;
             let check_ms = self.settings.offsets_retention_check_interval_ms;
             step.timers.schedule(now, Timer::ExpireOffsets, check_ms);
         })
-    }
-
-    /// Decides on a command and leaves the replicated state unchanged. The caller appends the records, replays them,
-    /// and sends the completions once everything appended to this shard so far is committed.
-    pub fn handle(
-        &self,
-        soft: &mut GroupSoftState,
-        now: Now,
-        command: ShardCommand,
-    ) -> GroupDecision {
-        soft.groups.learn(command.image());
-        self.step(soft, now, |groups, step| self.carry_out(groups, step, command))
     }
 
     /// Runs one step. Its decision gets the state from before it.
@@ -334,7 +310,7 @@ impl Shard {
     /// Loads a group and starts its members' sessions. If the group exceeds `group.max.size`, it rebalances first: all
     /// members can commit their offsets before some are removed.
     fn load(&self, groups: &mut LiveGroups, step: &mut GroupStep, id: &Str) {
-        let must_rebalance = self.hard.groups().get(id).is_some_and(GroupMetadata::must_rebalance);
+        let must_rebalance = self.hard.classic_group(id).is_some_and(GroupMetadata::must_rebalance);
         let Some(group) = groups.get_or_load(&self.hard, id) else { return };
         let member_ids: Vec<Str> = group.members.keys().cloned().collect();
         for member_id in &member_ids {
@@ -346,7 +322,7 @@ impl Shard {
     }
 }
 
-impl CoordinatorMachine for Shard {
+impl CoordinatorMachine for GroupShard {
     type Settings = GroupSettings;
     type Soft = GroupSoftState;
     type Command = ShardCommand;
@@ -356,16 +332,16 @@ impl CoordinatorMachine for Shard {
     type RecordError = GroupRecordError;
 
     fn create(settings: GroupSettings) -> Self {
-        Shard::new(settings)
+        GroupShard::new(settings)
     }
 
-    fn apply(
+    fn replay(
         &mut self,
         record_offset: i64,
         producer_id: i64,
         record: &CoordinatorRecord,
     ) -> Result<(), GroupRecordError> {
-        self.replay(record_offset, producer_id, record)
+        self.hard.replay(record_offset, producer_id, record)
     }
 
     fn end_transaction(&mut self, producer_id: i64, commit: bool) {
@@ -384,8 +360,9 @@ impl CoordinatorMachine for Shard {
         self.start(soft, now)
     }
 
-    fn decide(&self, soft: &mut GroupSoftState, now: Now, command: ShardCommand) -> GroupDecision {
-        self.handle(soft, now, command)
+    fn handle(&self, soft: &mut GroupSoftState, now: Now, command: ShardCommand) -> GroupDecision {
+        soft.groups.learn(command.image());
+        self.step(soft, now, |groups, step| self.carry_out(groups, step, command))
     }
 
     fn revert(
