@@ -12,6 +12,7 @@ use ottla_metadata::image;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::PartitionState;
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
 
 use super::replica_context::{PartitionKey, ReplicaContext};
 use crate::log::{AsideReason, DataDirs, LogConfig, LogError, RemovalReason, TopicIdPartition};
@@ -82,6 +83,8 @@ pub(crate) struct PartitionRegistry<E: Env> {
     /// Replicas that are being moved to another data directory, with that directory.
     bound_for: Mutex<BTreeMap<PartitionKey, Uuid>>,
     reach: Mutex<Reach>,
+    /// Changes when a move has replaced the log of a replica. No new image of the metadata follows that.
+    swaps: watch::Sender<()>,
 }
 
 struct HostedTopics<E: Env> {
@@ -98,7 +101,16 @@ impl<E: Env> PartitionRegistry<E> {
         let topics = HostedTopics { by_name: HashMap::new(), by_id: HashMap::default() };
         let (node_wide, topics) = (Arc::new(node_wide), RwLock::new(topics));
         let (changing, bound_for, reach) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(PartitionRegistry { data_dirs, node_wide, topics, changing, bound_for, reach })
+        let swaps = watch::Sender::new(());
+        Arc::new(PartitionRegistry {
+            data_dirs,
+            node_wide,
+            topics,
+            changing,
+            bound_for,
+            reach,
+            swaps,
+        })
     }
 
     /// State that all replicas of this node share.
@@ -119,6 +131,19 @@ impl<E: Env> PartitionRegistry<E> {
     /// Finds a partition by its topic's name.
     pub(crate) fn partition(&self, topic: &Str, index: i32) -> Option<Arc<HostedPartition<E>>> {
         self.topic(topic)?.partition(index).cloned()
+    }
+
+    /// Whether this is still the log of its replica. After a move to another data directory, the old log goes on
+    /// reporting the replica's role and epoch.
+    pub(crate) fn is_current(&self, partition: &Arc<HostedPartition<E>>) -> bool {
+        let topic = self.topic_by_id(partition.topic_id());
+        let current = topic.as_ref().and_then(|topic| topic.partition(partition.index()));
+        current.is_some_and(|current| Arc::ptr_eq(current, partition))
+    }
+
+    /// Tells of each move that has replaced the log of a replica.
+    pub(crate) fn watch_swaps(&self) -> watch::Receiver<()> {
+        self.swaps.subscribe()
     }
 
     /// All topics, in no particular order.

@@ -11,10 +11,12 @@ use super::{CoordinatedTopic, CoordinatorDriver, LOAD_WAIT};
 /// those at once.
 pub(super) async fn follow<E: Env, K: CoordinatedTopic>(driver: Arc<CoordinatorDriver<E, K>>) {
     let mut images = driver.metadata.watch_image();
+    let mut swaps = driver.registry.watch_swaps();
     let mut stopped = driver.stopped.subscribe();
     loop {
         // Changes from here on cause another round.
         images.mark_unchanged();
+        swaps.mark_unchanged();
         driver.unload_lost();
         let loading = driver.next_unloaded().map(|partition| driver.slot(&partition));
         let loaded = async {
@@ -31,6 +33,7 @@ pub(super) async fn follow<E: Env, K: CoordinatedTopic>(driver: Arc<CoordinatorD
             _ended = stopped.wait_for(|stopped| *stopped) => return,
             () = loaded => {}
             changed = images.changed() => if changed.is_err() { return },
+            changed = swaps.changed() => if changed.is_err() { return },
         }
     }
 }

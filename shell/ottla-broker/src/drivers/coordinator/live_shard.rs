@@ -23,7 +23,7 @@ use super::committed::{Appends, committed, led_in};
 use super::marker::{TransactionEnd, marker_error};
 use crate::drivers::warning_pause::WarningPause;
 use crate::log::{AppendError, AppendOptions, DataDirs, TransactionGuard, TransactionRule};
-use crate::partition::registry::HostedPartition;
+use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// Pause before an append is retried without a notice that the log has space.
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
@@ -138,9 +138,10 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         self.led.epoch
     }
 
-    /// Whether this node still leads the shard in that epoch.
-    pub(crate) fn is_led(&self) -> bool {
+    /// Whether this node still leads the shard in that epoch, and no move has replaced its log.
+    pub(crate) fn is_led(&self, registry: &PartitionRegistry<E>) -> bool {
         led_in(&self.led.partition) == Some(self.led.epoch)
+            && registry.is_current(&self.led.partition)
     }
 
     /// Whether the image is at least as new as this leadership.

@@ -170,12 +170,8 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     /// Unloads shards whose partition has another leader, a newer epoch or another log.
     pub(super) fn unload_lost(&self) {
         self.shards.lock().retain(|_, slot| {
-            let (id, index) = (slot.partition.topic_id(), slot.partition.index());
-            let current = self.registry.topic_by_id(id);
-            let current = current.and_then(|topic| topic.partition(index).cloned());
-            let is_led = current.is_some_and(|partition| {
-                led_in(&partition).is_some_and(|epoch| slot.is_of(&partition, epoch))
-            });
+            let is_led = self.registry.is_current(&slot.partition)
+                && led_in(&slot.partition) == Some(slot.epoch);
             if !is_led {
                 self.unload(slot);
             }

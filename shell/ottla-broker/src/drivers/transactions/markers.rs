@@ -125,22 +125,22 @@ impl<E: Env> MarkerDriver<E> {
         mut partitions: MarkersByLeader,
     ) -> bool {
         let mut pause = RETRY_PAUSE;
-        loop {
+        // After a move to another data directory, a new shard ends the transaction in the same coordinator epoch. No
+        // partition would fence a late marker from here, and in the older protocol it would end the next transaction.
+        while self.is_in_charge(live) {
             let left = self.write(end, partitions).await;
             if left.is_empty() {
                 return true;
-            }
-            if !self.is_in_charge(live) {
-                return false;
             }
             self.handles.env.sleep(pause).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
             partitions = self.by_leader(left);
         }
+        false
     }
 
     fn is_in_charge(&self, live: &LiveShard<E, TransactionShard>) -> bool {
-        !self.transactions.is_stopped() && live.is_led()
+        !self.transactions.is_stopped() && live.is_led(&self.registry)
     }
 
     /// Sends each marker once, to all leaders at the same time. Returns the partitions that need another attempt.

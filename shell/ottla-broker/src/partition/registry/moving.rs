@@ -70,6 +70,7 @@ impl<E: Env> PartitionRegistry<E> {
         partitions[at] = Some(Arc::clone(&partition));
         self.publish(HostedTopic::new(topic.name.clone(), topic.id, partitions));
         self.bound_for.lock().remove(&(topic.id, old.index()));
+        self.swaps.send_replace(());
         Ok(Some(Replaced { partition, lsn }))
     }
 }

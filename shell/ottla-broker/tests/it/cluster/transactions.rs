@@ -1,5 +1,12 @@
 //! Transactions whose coordinator, group and records are on different nodes.
 
+use ottla_metadata::image::ResourceType;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -7,9 +14,10 @@ use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use ottla_protocol::messages::{
-    AddOffsetsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest,
-    InitProducerIdRequest, OffsetFetchRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-    WriteTxnMarkersRequest, offset_fetch_request,
+    AddOffsetsToTxnRequest, AlterReplicaLogDirsRequest, DescribeTransactionsRequest, EndTxnRequest,
+    FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    OffsetFetchRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse, WriteTxnMarkersRequest,
+    offset_fetch_request,
 };
 
 use super::*;
@@ -248,6 +256,75 @@ fn a_marker_during_the_question_causes_a_retry() {
             assert_eq!(committer.stable_offset().await, Ok(round));
         }
         assert!(retried > 0, "no marker came between the question and the append");
+    });
+}
+
+/// Sets how many replicas of `__consumer_offsets` must be in sync for a marker.
+async fn require_replicas(client: &mut Client<SimEnv>, count: &'static str) {
+    let (name, value) = (Str::from("min.insync.replicas"), Some(Str::from(count)));
+    let resource = AlterConfigsResource {
+        resource_type: ResourceType::Topic.code(),
+        resource_name: Str::from("__consumer_offsets"),
+        configs: vec![AlterableConfig { name, value, ..Default::default() }],
+        ..Default::default()
+    };
+    let alter = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    assert_eq!(client.call(1, &alter).await.responses[0].error_code, 0);
+}
+
+/// Goal: a shard whose log has moved to another data directory sends no more markers. Its successor has the same
+/// coordinator epoch, so a late marker would commit the next transaction. Method: the markers of a commit are rejected
+/// until the move is over. The next transaction stays open for longer than the pause between two attempts.
+#[test]
+fn a_moved_coordinator_ends_no_later_transaction() {
+    Cluster::combined(46).run(async |cluster| {
+        let nodes = cluster.start_with(&[FEW[0], FEW[1], ("log.dirs", "/a,/b")]).await;
+        for node in &nodes {
+            cluster.until_live(node, &[1, 2, 3]).await;
+        }
+        let mut client = cluster.connect(&nodes[0]).await;
+        assert_eq!(create(&mut client, "t", 1, 3).await.topics[0].error_code, 0);
+        let mut committer = Committer::open(cluster, &nodes).await;
+        let own = coordinator(&mut client, TRANSACTIONS, &committer.id).await;
+        let group = coordinator(&mut client, GROUPS, GROUP).await;
+        cluster.kill(3 - own - group);
+        cluster.client.sleep(FORMING_MAX).await;
+        // The shard is in one of the two directories, so at least one round moves it.
+        for (offset, path) in [(10, "/a"), (20, "/b")] {
+            committer.add_offsets().await;
+            let offsets = committer.commit_request(offset);
+            assert_eq!(commit_error(&committer.groups.call(3, &offsets).await), ErrorCode::None);
+            require_replicas(&mut committer.markers, "3").await;
+            let end = committer.end_request(true);
+            assert_eq!(committer.transactions.call(4, &end).await.error_code, 0);
+            let topic = AlterReplicaLogDirTopic {
+                name: Str::from("__transaction_state"),
+                partitions: vec![0, 1, 2],
+                ..Default::default()
+            };
+            let (path, topics) = (Str::from(path), vec![topic]);
+            let dirs = vec![AlterReplicaLogDir { path, topics, ..Default::default() }];
+            let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };
+            committer.transactions.call(2, &request).await;
+            cluster.client.sleep(Duration::from_secs(10)).await;
+            assert!(committer.stable_offset().await.is_err(), "the marker must wait");
+            require_replicas(&mut committer.markers, "1").await;
+            // The new shard needs no request to begin its work.
+            let deadline = cluster.client.now() + Duration::from_secs(5);
+            while committer.stable_offset().await != Ok(offset) {
+                assert!(cluster.client.now() < deadline, "no shard writes the marker");
+                cluster.client.sleep(Duration::from_millis(1)).await;
+            }
+
+            committer.add_offsets().await;
+            let offsets = committer.commit_request(offset + 1);
+            assert_eq!(commit_error(&committer.groups.call(3, &offsets).await), ErrorCode::None);
+            cluster.client.sleep(Duration::from_secs(3)).await;
+            let end = committer.end_request(false);
+            assert_eq!(committer.transactions.call(4, &end).await.error_code, 0);
+            committer.until_complete(cluster).await;
+            assert_eq!(committer.stable_offset().await, Ok(offset));
+        }
     });
 }
 
