@@ -3,8 +3,8 @@
 use ottla_coordinator::machine::CoordinatorMachine;
 use ottla_coordinator::{
     CoordinatorRecord, DecisionOf, DueMarkers, Now, RequestToken, Transaction, TransactionCommand,
-    TransactionPartitions, TransactionReply, TransactionSettings, TransactionShard,
-    TransactionState, TransactionalProducer,
+    TransactionPartitions, TransactionReply, TransactionSelection, TransactionSettings,
+    TransactionShard, TransactionState, TransactionalProducer,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -544,4 +544,27 @@ fn no_commit_is_repeated_in_the_same_epoch_after_missing_records() {
             [is_repeated]
         );
     }
+}
+
+#[test]
+fn a_duration_selects_transactions_in_every_state() {
+    let is_listed = |world: &TransactionWorld, limit_ms| {
+        let selection =
+            TransactionSelection { older_than_ms: Some(limit_ms), ..Default::default() };
+        selection.includes(ID, world.known(), world.now.wall_ms)
+    };
+    let mut world = TransactionWorld::new();
+    let producer = world.init(None).unwrap();
+    assert!(is_listed(&world, 3_600_000), "no transaction has begun");
+    world.add(producer, KEEPS);
+    world.advance(1_000);
+    let check = |world: &TransactionWorld, state| {
+        let found = (world.known().state, is_listed(world, 999), is_listed(world, 1_000));
+        assert_eq!(found, (state, true, false));
+    };
+    check(&world, TransactionState::Ongoing);
+    world.end(producer, true, KEEPS).unwrap();
+    check(&world, TransactionState::PrepareCommit);
+    world.write_markers();
+    check(&world, TransactionState::CompleteCommit);
 }

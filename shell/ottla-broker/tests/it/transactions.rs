@@ -321,6 +321,28 @@ fn a_transaction_may_begin_right_after_a_commit() {
     everywhere!(transactions_follow_at_once);
 }
 
+/// The requests that begin a transaction of the older protocol get no error while the last one's markers are written.
+async fn older_transactions_follow_at_once<E: Env>(place: Place<E>) {
+    let node = place.start(&[]).await;
+    node.create_topic("t", &[]).await;
+    let mut writer = Writer::begin(&node, OLDER).await;
+    for round in 0..10 {
+        writer.write("record").await;
+        writer.decide(true).await;
+        writer.commit_offset(round).await;
+        writer.decide(true).await;
+    }
+    writer.write("last").await;
+    writer.end(true).await;
+    assert_eq!((read(&node, 1).await.0.len(), committed_offset(&node).await), (11, Some(9)));
+    node.broker.shutdown().await;
+}
+
+#[test]
+fn a_producer_of_the_older_protocol_needs_no_retry_after_a_commit() {
+    crate::world::on_sim(older_transactions_follow_at_once);
+}
+
 /// The first segments of the coordinators' partitions, with their lengths.
 fn internal_segments<E: Env>(place: &Place<E>) -> Vec<(PathBuf, u64)> {
     let segment = |topic| {

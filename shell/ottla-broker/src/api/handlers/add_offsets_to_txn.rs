@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{
-    TransactionCommand, TransactionPartitions, TransactionReply, TransactionalProducer,
-};
+use ottla_coordinator::{TransactionPartitions, TransactionalProducer};
 use ottla_env::Env;
 use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::{ErrorCode, Str};
@@ -33,25 +31,15 @@ async fn add<E: Env>(
     node: &Arc<Node<E>>,
     request: &AddOffsetsToTxnRequest,
 ) -> Result<(), ErrorCode> {
-    let id = request.transactional_id.clone();
+    let id = &request.transactional_id;
     let producer = TransactionalProducer { id: request.producer_id, epoch: request.producer_epoch };
     // The client looks for the group's coordinator only after this request, so the topic may not exist yet.
     node.coordinators.groups.ensure_topic().await?;
     let partition = node.coordinators.groups.partition_of(&request.group_id);
     let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let partitions = TransactionPartitions::from([(Str::from(Groups::TOPIC), vec![partition])]);
-    let command = |token| TransactionCommand::AddPartitions {
-        token,
-        id: id.clone(),
-        producer,
-        partitions,
-        client_version: 0,
-    };
-    match node.coordinators.transactions.ask(&id, command).await? {
-        TransactionReply::Partitions(outcomes) => match outcomes.first() {
-            Some((.., ErrorCode::None)) | None => Ok(()),
-            Some((.., error)) => Err(*error),
-        },
-        _ => Err(ErrorCode::UnknownServerError),
+    match node.coordinators.membership.add_for_client(id, producer, &partitions).await {
+        ErrorCode::None => Ok(()),
+        error => Err(error),
     }
 }

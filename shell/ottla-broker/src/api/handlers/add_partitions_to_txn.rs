@@ -27,8 +27,7 @@ use crate::node::Node;
 pub(in crate::api) const BROKER_VERSION: i16 = 4;
 /// First version that knows PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
-/// Clients use the older protocol, brokers add partitions for clients of the newer one.
-const CLIENT_PROTOCOL: i16 = 0;
+/// Brokers add partitions for clients of the newer protocol.
 const BROKER_PROTOCOL: i16 = 2;
 
 pub(crate) async fn handle<E: Env>(
@@ -73,22 +72,8 @@ async fn add_for_client<E: Env>(
         id: request.v3_and_below_producer_id,
         epoch: request.v3_and_below_producer_epoch,
     };
-    let partitions = by_topic(&topics);
-    let command = |token| TransactionCommand::AddPartitions {
-        token,
-        id: id.clone(),
-        producer,
-        partitions,
-        client_version: CLIENT_PROTOCOL,
-    };
-    let error = match node.coordinators.transactions.ask(&id, command).await {
-        Ok(TransactionReply::Partitions(outcomes)) => {
-            // All partitions have the same outcome.
-            outcomes.first().map_or(ErrorCode::None, |(.., error)| *error)
-        }
-        Ok(_) => ErrorCode::UnknownServerError,
-        Err(error) => error,
-    };
+    let error =
+        node.coordinators.membership.add_for_client(&id, producer, &by_topic(&topics)).await;
     let error = fenced_error(error, version >= FENCED_VERSION);
     results(&topics, |_, _| error)
 }

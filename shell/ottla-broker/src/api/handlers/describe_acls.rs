@@ -42,7 +42,8 @@ pub(crate) async fn handle<E: Env>(
             && a.resource_name == b.resource_name
             && a.pattern_type == b.pattern_type
     });
-    DescribeAclsResponse { resources: resources.map(resource).collect(), ..Default::default() }
+    let resources = resources.map(resource).collect();
+    DescribeAclsResponse { resources, error_message: None, ..Default::default() }
 }
 
 /// `acls` is not empty, and all have the same resource.

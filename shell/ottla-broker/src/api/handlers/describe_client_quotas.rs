@@ -47,7 +47,11 @@ pub(crate) async fn handle<E: Env>(
         });
         EntryData { entity: entity.collect(), values: values.collect(), ..Default::default() }
     });
-    DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
+    DescribeClientQuotasResponse {
+        entries: Some(entries.collect()),
+        error_message: None,
+        ..Default::default()
+    }
 }
 
 fn matches(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {

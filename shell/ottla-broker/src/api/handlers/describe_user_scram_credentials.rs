@@ -50,13 +50,14 @@ pub(crate) async fn handle<E: Env>(
         });
         results.collect()
     };
-    DescribeUserScramCredentialsResponse { results, ..Default::default() }
+    DescribeUserScramCredentialsResponse { results, error_message: None, ..Default::default() }
 }
 
 fn found(user: &Str, credential_infos: Vec<CredentialInfo>) -> DescribeUserScramCredentialsResult {
     DescribeUserScramCredentialsResult {
         user: user.clone(),
         credential_infos,
+        error_message: None,
         ..Default::default()
     }
 }

@@ -1,5 +1,5 @@
 //! ListTransactions (key 66): v0-2. Lists the transactional ids that this broker coordinates (KIP-664). v1 can select
-//! transactions that are open for long (KIP-994), v2 ids that match a regular expression (KIP-1152).
+//! transactions that began long ago (KIP-994), v2 ids that match a regular expression (KIP-1152).
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ async fn list<E: Env>(
     let selection = Arc::new(TransactionSelection {
         states: request.state_filters,
         producer_ids: request.producer_id_filters,
-        open_for_ms: Some(request.duration_filter).filter(|limit_ms| *limit_ms >= 0),
+        older_than_ms: Some(request.duration_filter).filter(|limit_ms| *limit_ms >= 0),
         pattern: pattern.map_err(|_reason| ErrorCode::InvalidRegularExpression)?,
     });
     let command = |token| {

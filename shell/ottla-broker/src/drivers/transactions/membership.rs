@@ -23,6 +23,12 @@ use crate::drivers::peers::BrokerConnections;
 
 /// The version of the protocol in which this node adds partitions for clients.
 const ADDS_VERSION: i16 = 2;
+/// The version in which clients add them.
+const KEEPS_VERSION: i16 = 0;
+
+/// Time for which a producer of the older protocol waits here for the markers of its last transaction. It covers slow
+/// disks, and stays far below the request timeouts of clients.
+const MARKERS_WAIT: Duration = Duration::from_secs(2);
 
 /// The way in which a client's request takes part in transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +53,8 @@ pub(crate) struct Patience<E: Env> {
 
 /// The first pause is this part of the longest one. A transaction is mostly complete after one or two writes to the disk.
 const FIRST_PAUSE_PART: u32 = 16;
+/// The pauses grow to at least this, so that no setting makes a request spin.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 impl<E: Env> Patience<E> {
     /// Waits before the next question. Returns false if the client has to ask again.
@@ -98,13 +106,49 @@ impl<E: Env> TransactionMembership<E> {
         translated.collect()
     }
 
+    /// Adds partitions for a producer of the older protocol, on its coordinator. Waits for the markers of its last
+    /// transaction, because some clients do not retry after CONCURRENT_TRANSACTIONS. EndTxn must not wait in this way: a
+    /// request that its client has given up could then end the next transaction.
+    pub(crate) async fn add_for_client(
+        &self,
+        id: &Str,
+        producer: TransactionalProducer,
+        partitions: &TransactionPartitions,
+    ) -> ErrorCode {
+        let command = |token| TransactionCommand::AddPartitions {
+            token,
+            id: id.clone(),
+            producer,
+            partitions: partitions.clone(),
+            client_version: KEEPS_VERSION,
+        };
+        let mut patience = self.patience_of_at_least(MARKERS_WAIT);
+        loop {
+            let error = match self.transactions.ask(id, command).await {
+                // All partitions have the same outcome.
+                Ok(TransactionReply::Partitions(outcomes)) => {
+                    outcomes.first().map_or(ErrorCode::None, |(.., error)| *error)
+                }
+                Ok(_) => ErrorCode::UnknownServerError,
+                Err(error) => error,
+            };
+            if !is_too_early(error) || !patience.pause().await {
+                return error;
+            }
+        }
+    }
+
     /// The patience for one request.
     pub(crate) fn patience(&self) -> Patience<E> {
+        self.patience_of_at_least(Duration::ZERO)
+    }
+
+    fn patience_of_at_least(&self, least: Duration) -> Patience<E> {
         let env = self.transactions.env.clone();
         let config = self.transactions.config.get();
         let millis = |ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
-        let pause_max = millis(config.transaction.add_partitions_retry_backoff_ms);
-        let limit = millis(config.transaction.add_partitions_retry_max_ms);
+        let pause_max = millis(config.transaction.add_partitions_retry_backoff_ms).max(PAUSE_MIN);
+        let limit = millis(config.transaction.add_partitions_retry_max_ms).max(least);
         let pause = pause_max / FIRST_PAUSE_PART;
         Patience { deadline: env.now() + limit, env, pause, pause_max }
     }

@@ -159,7 +159,9 @@ fn a_client_cannot_name_another_principal_in_an_envelope() {
             "clientHostAddress": bytes(&[10, 0, 0, 1]),
         });
         assert_eq!(errors(&controller.ask(Envelope, 0, &envelope).await), [31]);
-        assert_eq!(admin.ask(DescribeAcls, 3, &all_acls()).await["resources"], json!([]));
+        let described = admin.ask(DescribeAcls, 3, &all_acls()).await;
+        assert_eq!(described["resources"], json!([]));
+        assert_eq!(described.get("errorMessage"), Some(&json!(null)));
     });
 }
 
