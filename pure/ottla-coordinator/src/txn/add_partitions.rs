@@ -32,7 +32,8 @@ fn try_add(
     let is_open = known.state == TransactionState::Ongoing;
     let keeps = is_open && !planted(Plant::EarlierPartitionsForgotten);
     let mut partitions = if keeps { known.partitions.clone() } else { Default::default() };
-    for (topic, added) in &asked.partitions {
+    // A topic without partitions need not exist. Its name would be written again with every later change.
+    for (topic, added) in asked.partitions.iter().filter(|(_, added)| !added.is_empty()) {
         let of_topic: &mut Vec<i32> = partitions.entry(topic.clone()).or_default();
         of_topic.extend(added);
         of_topic.sort_unstable();

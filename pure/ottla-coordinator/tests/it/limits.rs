@@ -10,6 +10,7 @@ use ottla_protocol::messages::offset_fetch_request::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
+use crate::consumer_groups::{beat, join, static_join};
 use crate::offsets::{commit, commit_request};
 use crate::world::{GROUP, World, error, join_request, settings};
 
@@ -77,4 +78,34 @@ fn a_member_has_few_protocols() {
         error(world.joined(token).unwrap().error_code),
         ErrorCode::InconsistentGroupProtocol
     );
+}
+
+#[test]
+fn a_group_has_few_regular_expressions() {
+    let mut world = World::new(settings());
+    let mut subscribe = |member: usize, pattern: usize| {
+        let mut request = join(&format!("m{member}"));
+        request.subscribed_topic_regex = Some(Str::from(format!("t|{pattern}")));
+        error(world.beat(request).error_code)
+    };
+    (0..100).for_each(|number| assert_eq!(subscribe(number, number), ErrorCode::None));
+    assert_eq!(subscribe(100, 100), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(subscribe(100, 0), ErrorCode::None, "the expression is shared");
+    assert_eq!(subscribe(1, 100), ErrorCode::None, "the member gives up its own");
+}
+
+#[test]
+fn a_static_member_does_not_write_its_former_subscription_again() {
+    let mut world = World::new(settings());
+    let mut large = static_join("former");
+    let names = (0..100).map(|number| Str::from(format!("{number:0200}")));
+    large.subscribed_topic_names = Some(names.collect());
+    assert_eq!(world.beat(large).error_code, 0);
+    let mut away = beat("former", -2, None);
+    away.instance_id = Some(Str::from("one"));
+    assert_eq!(world.beat(away).error_code, 0);
+    let before = world.log.len();
+    assert_eq!(world.beat(static_join("next")).error_code, 0);
+    let values = world.log[before..].iter().filter_map(|record| record.value.as_ref());
+    assert!(values.map(|value| value.len()).sum::<usize>() < 1_000);
 }

@@ -568,3 +568,19 @@ fn a_duration_selects_transactions_in_every_state() {
     world.write_markers();
     check(&world, TransactionState::CompleteCommit);
 }
+
+#[test]
+fn a_topic_without_partitions_is_not_stored() {
+    let mut world = TransactionWorld::new();
+    let producer = world.init(None).unwrap();
+    world.add(producer, KEEPS);
+    let before = world.log.clone();
+    world.run(TransactionCommand::AddPartitions {
+        token: RequestToken(0),
+        id: Str::from(ID),
+        producer,
+        partitions: TransactionPartitions::from([(Str::from("unknown"), Vec::new())]),
+        client_version: KEEPS,
+    });
+    assert_eq!(world.log, before);
+}

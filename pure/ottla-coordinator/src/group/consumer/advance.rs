@@ -8,7 +8,6 @@ use super::assign::preferred_assignor;
 use super::draft::{GroupDraft, GroupRefusal, limit_revocation};
 use super::member::ConsumerMember;
 use super::reconcile::Reconciliation;
-use super::records::ConsumerChange;
 use crate::assignor::TopicPartitions;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -77,7 +76,7 @@ impl GroupDraft {
         }
         let offered = &step.settings.consumer_assignors;
         let assignor = preferred_assignor(&self.group, offered);
-        self.put(ConsumerChange::Subscription(Box::new(member.clone())));
+        self.put_subscription(member);
         self.follow_pattern(image, step.now, before, member, update.requester)?;
         let same = |before: &ConsumerMember| {
             before.topics == member.topics && before.pattern == member.pattern

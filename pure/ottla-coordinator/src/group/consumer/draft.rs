@@ -66,6 +66,18 @@ impl GroupDraft {
         Arc::make_mut(&mut self.group).apply(change);
     }
 
+    /// Stores the subscription of a member. It takes the place of one that this draft has copied from the member's former
+    /// self, which may be far larger than the request.
+    pub(super) fn put_subscription(&mut self, member: &ConsumerMember) {
+        let change = ConsumerChange::Subscription(Box::new(member.clone()));
+        let record = records::record(&self.group_id, &change);
+        match self.records.iter_mut().rfind(|earlier| earlier.key == record.key) {
+            Some(earlier) if earlier.value.is_some() => *earlier = record,
+            _ => self.records.push(record),
+        }
+        Arc::make_mut(&mut self.group).apply(change);
+    }
+
     /// Adds a record that does not change this group.
     pub(super) fn add(&mut self, record: CoordinatorRecord) {
         self.records.push(record);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::{MetadataImage, TopicImage};
-use ottla_protocol::{Str, Uuid};
+use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::draft::{GroupDraft, GroupRefusal};
+use super::draft::{GroupDraft, GroupRefusal, refuse};
 use super::member::ConsumerMember;
 use super::pattern;
 use super::records::{ConsumerChange, ResolvedPattern};
@@ -15,6 +15,10 @@ use crate::now::Now;
 
 /// Epoch of a group before its first member. As in Kafka 4.4, the first assignment has the next one.
 const NEW_GROUP_EPOCH: i32 = 1;
+
+/// Limit for the different regular expressions of one group. Each has a record with all of its topics, and one heartbeat
+/// matches and writes them all when topics change. Members usually share one.
+const PATTERNS_MAX: usize = 100;
 
 impl GroupDraft {
     /// Follows a change of the member's regular expression. The topics of a new one are looked up at once.
@@ -26,16 +30,23 @@ impl GroupDraft {
         member: &ConsumerMember,
         requester: Option<&Requester>,
     ) -> Result<(), GroupRefusal> {
-        if let Some(new) = &member.pattern
-            && self.group.pattern(new).is_none()
-        {
-            pattern::compile(new)?;
-            let topics = pattern::matching(image, new, requester);
-            self.put_pattern(image, now, new.clone(), topics);
-        }
         let former = before.and_then(|before| before.pattern.as_ref());
         if let Some(former) = former.filter(|former| member.pattern.as_ref() != Some(*former)) {
             self.drop_unused_pattern(former);
+        }
+        if let Some(new) = &member.pattern
+            && self.group.pattern(new).is_none()
+        {
+            if self.group.patterns().count() >= PATTERNS_MAX {
+                let message = format!(
+                    "The group has reached its limit of {PATTERNS_MAX} different regular expressions. \
+                     Let its members share expressions, or use another group."
+                );
+                return refuse(ErrorCode::GroupMaxSizeReached, message);
+            }
+            pattern::compile(new)?;
+            let topics = pattern::matching(image, new, requester);
+            self.put_pattern(image, now, new.clone(), topics);
         }
         Ok(())
     }
