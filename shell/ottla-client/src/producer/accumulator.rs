@@ -10,6 +10,9 @@
 //! A retried batch keeps its producer id and sequence, even if the producer has got a new id since. The batch may be in
 //! the log, and only by these does the broker recognise the duplicate. A batch is sent under the new id only after the
 //! broker has rejected it.
+//!
+//! A broker that has forgotten the producer, for example in a recreated topic, accepts any batch as the first. Earlier
+//! batches that it has overtaken fail: under a new id they would be written out of order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -28,6 +31,8 @@ pub(super) struct ProducerBatch {
     records: Vec<PendingRecord>,
     size: usize,
     opened: MonoTime,
+    /// Position among the batches of its partition, from 1. Unlike the sequence, it outlasts a producer id.
+    number: u64,
     /// Set when the batch is first sent. Its bytes do not change after that.
     pub(super) sequence: Option<i32>,
     /// The producer id and epoch that the sequence belongs to.
@@ -46,6 +51,9 @@ struct PartitionQueue {
     /// Batches that were sent under an old producer id and are not in the log. They are sent as new ones, before
     /// `ready`.
     requeued: VecDeque<ProducerBatch>,
+    /// Number of the newest batch, and of the newest one that is known to be in the log.
+    last_number: u64,
+    appended_number: u64,
     in_flight: usize,
     /// A retried batch is in flight. Nothing else is sent meanwhile: if its answer is lost again, the broker must still
     /// have it among the last five batches that it remembers.
@@ -96,7 +104,7 @@ pub(super) struct DueBatches {
     pub(super) leaderless: Vec<Str>,
     /// When to check again if nothing happens before.
     pub(super) next: Option<MonoTime>,
-    /// Batches that exceeded the delivery timeout or belong to a failed transaction, each with its `last_error`.
+    /// Batches that are too old, overtaken or part of a failed transaction, each with its `last_error`.
     pub(super) expired: Vec<(TopicPartition, ProducerBatch)>,
 }
 
@@ -170,7 +178,9 @@ impl Accumulator {
         }
         let begins = queue.gathering.is_none();
         self.unfinished += usize::from(begins);
-        let batch = queue.gathering.get_or_insert_with(|| ProducerBatch::new(now));
+        queue.last_number += u64::from(begins);
+        let number = queue.last_number;
+        let batch = queue.gathering.get_or_insert_with(|| ProducerBatch::new(now, number));
         batch.size += size;
         batch.records.push(pending);
         Ok(begins || full)
@@ -243,6 +253,9 @@ impl Accumulator {
         let Some(queue) = self.queues.get_mut(partition) else { return };
         queue.in_flight -= 1;
         queue.retrying = false;
+        if appended {
+            queue.appended_number = queue.appended_number.max(batch.number);
+        }
         let is_current = batch.producer == self.producer;
         if let (true, true, Some(sequence)) = (appended, is_current, batch.sequence) {
             queue.known = true;
@@ -268,13 +281,8 @@ impl Accumulator {
         queue.in_flight -= 1;
         queue.retrying = false;
         queue.not_before = not_before;
-        // Sequences have 31 bits, so their difference is sign-extended from bit 30.
-        let age = |batch: &ProducerBatch| {
-            let ahead = |sequence: i32| sequence.wrapping_sub(queue.expected_sequence);
-            batch.sequence.map_or(0, |sequence| (ahead(sequence) << 1) >> 1)
-        };
-        let at = queue.retries.iter().position(|other| age(other) > age(&batch));
-        queue.retries.insert(at.unwrap_or(queue.retries.len()), batch);
+        let at = queue.retries.partition_point(|other| other.number < batch.number);
+        queue.retries.insert(at, batch);
     }
 
     /// Whether a batch was sent under an old producer id.
@@ -283,7 +291,7 @@ impl Accumulator {
     }
 
     /// Queues a batch of an old producer id as a new one. The broker has rejected it, so it is not in the log and never
-    /// will be.
+    /// will be. It fails with its `last_error` if a later batch turns out to be in the log.
     pub(super) fn requeue_as_new(&mut self, partition: &TopicPartition, mut batch: ProducerBatch) {
         self.in_flight -= 1;
         let Some(queue) = self.queues.get_mut(partition) else { return };
@@ -396,7 +404,12 @@ impl PartitionQueue {
         retries.into_iter().chain(requeued).chain(ready).chain(self.gathering.take())
     }
 
+    /// Takes out the batches that are too old, or that a later one has overtaken.
     fn expire(&mut self, now: MonoTime, limit: Duration, mut expired: impl FnMut(ProducerBatch)) {
+        // All retries are answered before the first of these is sent, so none that is overtaken gets through.
+        while self.requeued.front().is_some_and(|batch| batch.number < self.appended_number) {
+            self.requeued.pop_front().into_iter().for_each(&mut expired);
+        }
         for queue in [&mut self.retries, &mut self.requeued, &mut self.ready] {
             while queue.front().is_some_and(|batch| now.since(batch.opened) >= limit) {
                 queue.pop_front().into_iter().for_each(&mut expired);
@@ -409,11 +422,12 @@ impl PartitionQueue {
 }
 
 impl ProducerBatch {
-    fn new(opened: MonoTime) -> ProducerBatch {
+    fn new(opened: MonoTime, number: u64) -> ProducerBatch {
         ProducerBatch {
             records: Vec::new(),
             size: 0,
             opened,
+            number,
             sequence: None,
             producer: None,
             bytes: None,

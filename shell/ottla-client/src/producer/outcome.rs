@@ -62,7 +62,7 @@ fn by_partition(response: ProduceResponse) -> BTreeMap<TopicPartition, Partition
 fn answered<E: Env>(
     shared: &Arc<ProducerShared<E>>,
     partition: &TopicPartition,
-    batch: ProducerBatch,
+    mut batch: ProducerBatch,
     answer: &PartitionProduceResponse,
 ) {
     let code = ErrorCode::from_code_or_unknown(answer.error_code);
@@ -81,6 +81,7 @@ fn answered<E: Env>(
             let error = Error::answer(answer.error_code, doing, message);
             let is_out_of_order = code == ErrorCode::OutOfOrderSequenceNumber;
             if is_out_of_order && shared.state.lock().has_old_producer_id(&batch) {
+                batch.last_error = Some(error);
                 shared.state.lock().requeue_as_new(partition, batch);
                 shared.wake.notify_one();
                 return;

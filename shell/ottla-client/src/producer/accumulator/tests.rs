@@ -316,6 +316,51 @@ fn a_recreated_topic_gets_one_batch_at_first() {
     assert!(take(&mut accumulator, 2).is_some());
 }
 
+/// Goal: a batch is not written behind a later one. Method: three batches are in flight when the topic is recreated. Only
+/// the last reaches it, and is accepted. The first fails, so the producer gets a new id, and the second is rejected under
+/// the old one.
+#[test]
+fn an_overtaken_batch_is_not_sent_under_a_new_id() {
+    for is_answer_lost in [true, false] {
+        let options = ProducerOptions { batch_bytes: 1, ..ProducerOptions::default() };
+        let memory = Arc::new(Semaphore::new(10));
+        let mut accumulator = Accumulator::new(&options);
+        accumulator.producer = Some(PRODUCER);
+        let now = MonoTime::default();
+        for number in 0..5 {
+            let (pending, _result) = pending(number, &memory);
+            accumulator.add(pending, 26, Some(0), 1, now, || 0).unwrap();
+        }
+        let mut failed = Vec::new();
+        let mut take = |accumulator: &mut Accumulator| {
+            let due = accumulator.due(now, |_| Some((1, Uuid::ZERO)));
+            failed.extend(due.expired.iter().map(|(_, batch)| batch.number));
+            due.by_leader.into_values().flatten().map(|(_, batch)| batch).next()
+        };
+        let known = take(&mut accumulator).unwrap();
+        accumulator.end(&partition(), &known, true);
+        let [first, second, third] = [(); 3].map(|()| take(&mut accumulator).unwrap());
+        let (mut old_id, mut new_id) = (Broker::default(), Broker::default());
+        old_id.append(&third.bytes()).unwrap();
+        accumulator.end(&partition(), &first, false);
+        accumulator.retry(&partition(), second, now);
+        match is_answer_lost {
+            true => accumulator.retry(&partition(), third, now),
+            false => accumulator.end(&partition(), &third, true),
+        }
+        accumulator.set_producer_id((PRODUCER.0 + 1, 0));
+        while let Some(batch) = take(&mut accumulator) {
+            let is_old = accumulator.has_old_producer_id(&batch);
+            match if is_old { &mut old_id } else { &mut new_id }.append(&batch.bytes()) {
+                Ok(_) => accumulator.end(&partition(), &batch, true),
+                Err(_) => accumulator.requeue_as_new(&partition(), batch),
+            }
+        }
+        assert_eq!([old_id.log, new_id.log].concat(), ["3", "4"]);
+        assert_eq!((failed, accumulator.unfinished), (vec![3], 0));
+    }
+}
+
 #[test]
 fn sequences_wrap_to_zero() {
     assert_eq!(wrap(i32::MAX, 1), 0);
