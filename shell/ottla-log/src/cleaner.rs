@@ -9,5 +9,5 @@ mod batch;
 
 pub(crate) use batch::{CleanedBatch, CleaningRules, LastBatch};
 pub(crate) use key_map::{KeyMap, SLOT_BYTES};
-pub(crate) use range::{CleanableRange, LogFacts, groups, next_look_ms};
+pub(crate) use range::{CleanableRange, LogFacts, groups, next_look_ms, roll_due_ms};
 pub(crate) use transactions::TransactionTrack;

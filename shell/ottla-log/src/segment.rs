@@ -303,9 +303,9 @@ impl Incoming {
         Incoming { size, max_timestamp: batch.max_timestamp, last_offset: batch.last_offset() }
     }
 
-    /// Age of the segment that this batch would join: by the records' timestamps if they have any, otherwise by the clock.
+    /// Age of the segment that this batch would join: by timestamps if it and the first batch have one, else by the clock.
     pub(crate) fn segment_age_ms(&self, first_timestamp: i64, created_ms: i64, now_ms: i64) -> i64 {
-        if first_timestamp >= 0 {
+        if first_timestamp >= 0 && self.max_timestamp >= 0 {
             self.max_timestamp.saturating_sub(first_timestamp)
         } else {
             now_ms.saturating_sub(created_ms)

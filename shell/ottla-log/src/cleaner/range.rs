@@ -26,7 +26,7 @@ pub(crate) struct CleanableRange {
     pub(crate) clean_bytes: u64,
     /// Size of the other segments below `end`.
     pub(crate) dirty_bytes: u64,
-    /// The time from which `max.compaction.lag.ms` counts. `None` if no dirty segment has a timestamp.
+    /// The time from which `max.compaction.lag.ms` counts. `None` if no segment is dirty.
     pub(crate) dirty_since_ms: Option<i64>,
 }
 
@@ -54,13 +54,12 @@ impl CleanableRange {
         let size = |segments: &[SegmentRecord]| segments.iter().map(|one| one.size).sum();
         let clean = sealed.iter().take_while(|one| one.base_offset < first_dirty).count();
         let below = dirty.iter().take_while(|one| one.base_offset < end && first_dirty < end);
-        let first_batches = dirty.iter().map(|one| one.first_timestamp);
         CleanableRange {
             first_dirty,
             end,
             clean_bytes: size(&sealed[..clean]),
             dirty_bytes: size(&dirty[..below.count()]),
-            dirty_since_ms: first_batches.filter(|timestamp| *timestamp > 0).min(),
+            dirty_since_ms: dirty.iter().map(oldest_ms).min(),
         }
     }
 
@@ -84,7 +83,8 @@ impl CleanableRange {
 }
 
 /// The time at which a log may become due although nothing is appended: a segment reaches `min.compaction.lag.ms` or
-/// `max.compaction.lag.ms`, or an open transaction may have ended. `None` if only an append can make it due.
+/// `max.compaction.lag.ms`, the active segment must end, or an open transaction may have ended. `None` if only an append
+/// can make it due.
 pub(crate) fn next_look_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) -> Option<i64> {
     let (active, sealed) = log.segments.split_last()?;
     let dirty = &sealed[holder(sealed, log.cleaned_end.max(log.log_start))..];
@@ -92,10 +92,26 @@ pub(crate) fn next_look_ms(log: &LogFacts<'_>, config: &LogConfig, now_ms: i64) 
     let (least_ms, most_ms) = (config.min_compaction_lag_ms, config.max_compaction_lag_ms);
     let old_enough = dirty.iter().map(|one| one.newest_ms().saturating_add(least_ms));
     let old_enough = old_enough.filter(|_| least_ms > 0);
-    let too_old = dirty.iter().filter(|one| one.first_timestamp > 0);
-    let too_old = too_old.map(|one| one.first_timestamp.saturating_add(most_ms).saturating_add(1));
-    let later = old_enough.chain(too_old).filter(|at_ms| (now_ms + 1..i64::MAX).contains(at_ms));
+    let too_old = dirty.iter().map(|one| oldest_ms(one).saturating_add(most_ms).saturating_add(1));
+    let later = old_enough
+        .chain(too_old)
+        .chain(roll_due_ms(active, config))
+        .filter(|at_ms| (now_ms + 1..i64::MAX).contains(at_ms));
     later.chain(is_held.then_some(now_ms.saturating_add(HELD_LOOK_MS))).min()
+}
+
+/// The time at which the active segment of a compacted log ends even without another append, because the cleaner takes
+/// only complete segments. It counts from the segment's creation, so records with old timestamps cause no stream of tiny
+/// segments. `segment.ms` counts too if the records cannot tell the segment's age.
+pub(crate) fn roll_due_ms(active: &SegmentRecord, config: &LogConfig) -> Option<i64> {
+    let segment_ms = if active.first_timestamp < 0 { config.segment_ms } else { i64::MAX };
+    let age_max_ms = config.max_compaction_lag_ms.min(segment_ms);
+    (active.size > 0).then(|| active.created_ms.saturating_add(age_max_ms).saturating_add(1))
+}
+
+/// The time from which `max.compaction.lag.ms` counts for a segment: by the clock if its first batch has no timestamp.
+fn oldest_ms(segment: &SegmentRecord) -> i64 {
+    if segment.first_timestamp > 0 { segment.first_timestamp } else { segment.created_ms }
 }
 
 /// Pause between two looks at a log whose dirty part an open transaction holds.

@@ -12,10 +12,11 @@ use std::sync::atomic::Ordering;
 use ottla_env::{Disk, Env};
 use ottla_plant::{Plant, planted};
 
+use super::flush::FlushError;
 use super::state::{DroppedFiles, Replacement, ReplacementStage};
 use super::{LogState, PartitionLog};
 use crate::checkpoint::SegmentRecord;
-use crate::cleaner::{CleanableRange, LastBatch, LogFacts, next_look_ms};
+use crate::cleaner::{CleanableRange, LastBatch, LogFacts, next_look_ms, roll_due_ms};
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::index::AbortedTransaction;
@@ -63,14 +64,14 @@ impl<E: Env> PartitionLog<E> {
         }
         let (facts, config) = (facts(&state), &state.config);
         let range = CleanableRange::of(&facts, config, now_ms);
-        if range.is_due(config, now_ms) {
+        if range.is_due(config, now_ms) || is_roll_due(&state, now_ms) {
             return CleaningNeed::Now(range.dirty_ratio());
         }
         next_look_ms(&facts, config, now_ms).map_or(CleaningNeed::None, CleaningNeed::LookAt)
     }
 
-    /// Begins a round. `None` if the log needs none, or if the results of the last round are not in use yet. The next
-    /// checkpoint puts them in use.
+    /// Begins a round. `None` if the log needs none, or if the results of the last round are not in use yet, or
+    /// if the active segment must end first. The next checkpoint does both.
     pub(crate) fn begin_round(&self, now_ms: i64) -> Option<RoundStart> {
         let mut state = self.state.lock();
         if !is_cleanable(&state) || state.cleaning.is_running {
@@ -85,6 +86,9 @@ impl<E: Env> PartitionLog<E> {
         }
         let range = CleanableRange::of(&facts(&state), &state.config, now_ms);
         if !range.is_due(&state.config, now_ms) {
+            if is_roll_due(&state, now_ms) {
+                self.request_checkpoint(&mut state);
+            }
             return None;
         }
         let below = state.segments.list.partition_point(|one| one.base_offset < range.end);
@@ -97,6 +101,25 @@ impl<E: Env> PartitionLog<E> {
             aborted: state.derived.aborted.entries().to_vec(),
             config: state.config.clone(),
         })
+    }
+
+    /// Ends the active segment if the cleaner must not wait for it any longer. Part of a flush, after its writes.
+    pub(super) fn roll_for_cleaner(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
+        let state = self.state.lock();
+        if !is_cleanable(&state) {
+            return Ok(());
+        }
+        let (base_offset, now_ms) = (state.offsets.flushed_end, self.volume.env.wall_ms());
+        if !is_roll_due(&state, now_ms) {
+            return Ok(());
+        }
+        drop(state);
+        self.roll(base_offset, now_ms, written)?;
+        // No write may follow that would make the file. Its name keeps the log end for a start without a checkpoint.
+        let path = self.log_path(base_offset);
+        self.volume.handles.fresh(&path)?;
+        written.note_file(&path);
+        Ok(())
     }
 
     /// Whether the results of a round can still be used.
@@ -366,6 +389,11 @@ fn is_cleanable(state: &LogState) -> bool {
     let is_here = !state.deleted && state.is_configured && state.file_work.has_folder;
     let is_free = state.cleaning.holds == 0 && !state.role.copying.is_copy;
     is_here && is_free && state.config.cleanup_policy.compact
+}
+
+fn is_roll_due(state: &LogState, now_ms: i64) -> bool {
+    let due_ms = state.segments.list.last().and_then(|active| roll_due_ms(active, &state.config));
+    due_ms.is_some_and(|due_ms| due_ms <= now_ms)
 }
 
 fn facts(state: &LogState) -> LogFacts<'_> {

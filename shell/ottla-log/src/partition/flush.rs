@@ -133,6 +133,7 @@ impl<E: Env> PartitionLog<E> {
         let bytes = self.write_batches(end, written)?;
         if is_dirty {
             self.cut_file(written)?;
+            self.roll_for_cleaner(written)?;
         }
         if let (Some(builder), Some(record)) = (checkpoint, record.as_mut()) {
             self.name_replacements(written)?;
@@ -281,6 +282,10 @@ impl<E: Env> PartitionLog<E> {
         state.offsets.flushed_end = chunk.next_offset;
         (state.file_work.must_cut, state.segments.index_saved) = (false, false);
         state.offsets.check();
+        if chunk.fresh {
+            // The time in which the cleaner must get these records begins.
+            self.note_changed(&state);
+        }
         Ok(length as u64)
     }
 

@@ -231,6 +231,8 @@ fn without_timestamps_the_clock_decides_when_to_roll() {
     let later = log.segment.roll_reason(&incoming(1, -1, 101), &config, 508);
     assert_eq!(later, Some(RollReason::Time));
     assert_eq!(empty().roll_reason(&incoming(1, -1, 101), &config, 508), None);
+    let later = incoming(1, -1, 101);
+    assert_eq!(later.segment_age_ms(1_000, 7, 508), 501, "only the first batch has a timestamp");
 }
 
 #[test]

@@ -142,6 +142,44 @@ fn append(log: &Log, records: Bytes) {
     log.append(records, &AppendOptions::client(0, 1000)).unwrap();
 }
 
+/// Goal: a log that gets no more records is compacted by the clock: after `max.compaction.lag.ms`, or after `segment.ms` if
+/// its first record has no timestamp. It goes on behind its last offset, also after a restart.
+#[test]
+fn a_quiet_log_is_compacted_in_time() {
+    let lag = LogConfig { max_compaction_lag_ms: 60_000, ..compacted() };
+    let age = LogConfig { segment_ms: 60_000, ..compacted() };
+    for (config, timestamp) in [(lag.clone(), 5), (lag, -1), (age, -1)] {
+        with_log(1, config, move |env, dir, log| async move {
+            let record = |value: u8| {
+                let mut builder = BatchBuilder::new(BatchOptions::default());
+                builder.push(timestamp, Some(b"k"), Some(&[value]), &[]);
+                builder.build()
+            };
+            let offsets = |log: &Log| consume(log).0.iter().map(|seen| seen.0).collect::<Vec<_>>();
+            for round in 0..2 {
+                dir.take_changed();
+                (0..3).for_each(|value| append(&log, record(value)));
+                env.sleep(Duration::from_secs(20)).await;
+                assert_eq!(dir.take_changed().len(), 1, "the cleaner learns of the records");
+                let need = log.cleaning_need(env.wall_ms());
+                let CleaningNeed::LookAt(at_ms) = need else { panic!("{need:?}") };
+                let left_ms = u64::try_from(at_ms - env.wall_ms()).unwrap();
+                assert!(left_ms <= 60_000);
+                env.sleep(Duration::from_millis(left_ms)).await;
+                assert_eq!(clean_all(&env, &log, &LIMITS).await, 1);
+                assert_eq!(offsets(&log), [3 * round + 2]);
+                assert_eq!(log.cleaning_need(env.wall_ms()), CleaningNeed::None);
+            }
+            dir.close().await;
+            let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
+            let log = dir.partitions().remove(0);
+            append(&log, record(9));
+            settle(&env).await;
+            assert_eq!(offsets(&log), [5, 6]);
+        });
+    }
+}
+
 #[test]
 fn only_the_last_values_stay() {
     with_log(1, compacted(), |env, dir, log| async move {
