@@ -29,6 +29,8 @@ pub struct TransactionListing {
 pub struct TransactionFilter {
     /// Only transactions that have been open for longer.
     pub longer_than: Option<Duration>,
+    /// Lets `longer_than` also select ids whose transaction has ended, and ids without one, as Kafka's tools do.
+    pub any_state: bool,
     /// Only ids that match this regular expression. Needs brokers of Kafka 4.1 or later.
     pub pattern: Option<Str>,
 }
@@ -72,6 +74,7 @@ impl<E: Env> Admin<E> {
             TransactionFilter { longer_than: Some(_), .. } => 1,
             _ => 0,
         };
+        let only_open = filter.longer_than.is_some() && !filter.any_state;
         for broker in cluster.brokers.keys() {
             let target = Target::Broker(*broker);
             if needed > 0 && self.client.version::<ListTransactionsRequest>(target).await? < needed
@@ -80,6 +83,7 @@ impl<E: Env> Admin<E> {
                 return Err(Error::Invalid(text));
             }
             let request = ListTransactionsRequest {
+                state_filters: only_open.then(|| Str::from("Ongoing")).into_iter().collect(),
                 duration_filter: filter
                     .longer_than
                     .map_or(-1, |longer| i64::try_from(longer.as_millis()).unwrap_or(i64::MAX)),

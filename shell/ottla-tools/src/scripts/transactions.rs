@@ -70,6 +70,7 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
 
 async fn list(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<String> {
     let mut filter = TransactionFilter::default();
+    filter.any_state = true;
     filter.longer_than = flags
         .get::<i64>("duration-filter")?
         .and_then(|ms| ms.try_into().ok())
