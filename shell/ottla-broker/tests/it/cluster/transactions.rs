@@ -297,6 +297,8 @@ fn a_moved_coordinator_ends_no_later_transaction() {
             require_replicas(&mut committer.markers, "3").await;
             let end = committer.end_request(true);
             assert_eq!(committer.transactions.call(4, &end).await.error_code, 0);
+            // The old shard has just tried again, and pauses for a second. The new one begins with short pauses.
+            cluster.client.sleep(Duration::from_millis(2_300)).await;
             let topic = AlterReplicaLogDirTopic {
                 name: Str::from("__transaction_state"),
                 partitions: vec![0, 1, 2],
@@ -306,7 +308,7 @@ fn a_moved_coordinator_ends_no_later_transaction() {
             let dirs = vec![AlterReplicaLogDir { path, topics, ..Default::default() }];
             let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };
             committer.transactions.call(2, &request).await;
-            cluster.client.sleep(Duration::from_secs(10)).await;
+            cluster.client.sleep(Duration::from_millis(250)).await;
             assert!(committer.stable_offset().await.is_err(), "the marker must wait");
             require_replicas(&mut committer.markers, "1").await;
             // The new shard needs no request to begin its work.
