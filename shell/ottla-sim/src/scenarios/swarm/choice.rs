@@ -183,9 +183,11 @@ impl CompactionWork {
     }
 
     /// Settings of each node.
-    pub(super) fn settings(self) -> [(&'static str, String); 5] {
+    pub(super) fn settings(self) -> [(&'static str, String); 6] {
         [
             ("log.roll.ms", self.roll_ms.to_string()),
+            // Quiet logs end their segments too.
+            ("log.cleaner.max.compaction.lag.ms", (4 * self.roll_ms).to_string()),
             ("log.cleaner.backoff.ms", "200".to_owned()),
             ("log.cleaner.min.cleanable.ratio", "0.01".to_owned()),
             ("log.cleaner.dedupe.buffer.size", self.map_bytes.to_string()),
