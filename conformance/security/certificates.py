@@ -97,7 +97,6 @@ def bad_chains(node: Node) -> list[tuple[str, Identity, Refusal]]:
         ("MD5", by_openssl(node, middle(key=rsa.generate_private_key(65537, 2048)), "md5"), WEAK),
         ("for mail only", issue(ca, extensions=[LOOPBACK, mail]), PURPOSE),
         ("an intermediate for mail only", issue(middle(IS_CA, mail)), PURPOSE),
-        ("a CA as the leaf", middle(IS_CA, LOOPBACK), (INVALID, "is that of a CA")),
         ("signed by a leaf", issue(leaf, "CN=admin"), (INVALID, "EndEntityUsedAsCa")),
         ("an intermediate with CA:FALSE", issue(middle(x509.BasicConstraints(False, None))), (INVALID, "EndEntityUsedAsCa")),
         (

@@ -26,6 +26,7 @@ class Issuer:
         )
         self.keys["ES256"] = ec.generate_private_key(ec.SECP256R1())
         self.keys["ES384"] = ec.generate_private_key(ec.SECP384R1())
+        self.keys["ES512"] = ec.generate_private_key(ec.SECP521R1())
         self.keys["EdDSA"] = ed25519.Ed25519PrivateKey.generate()
         self.issued: list[str] = []
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -111,6 +111,7 @@ def good_logins(node: Node) -> None:
     token = node.issuer.token
     tokens = {algorithm: token(algorithm) for algorithm in node.issuer.keys}
     tokens |= {"no key id": token(header={}), "several audiences": token(aud=["a", AUDIENCE]), "an endless life": token(exp=1e300)}
+    tokens["9,000 groups"] = token(groups=[f"group-{number}" for number in range(9000)])
     for what, text in tokens.items():
         client = Connection(node.ports["LOGIN"]).bearer(text, "a=ann")
         report.equal(f"a token with {what} gets a session with an end", (client.code, client.session_ms > 0), (0, True))

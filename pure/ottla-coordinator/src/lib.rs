@@ -17,8 +17,6 @@
 
 pub mod now;
 
-pub mod pattern;
-
 pub mod assignor;
 
 pub mod settings;
@@ -41,7 +39,7 @@ pub use machine::{
     Completion, CoordinatorMachine, Decision, DecisionOf, RequestToken, TransactionalProducer,
 };
 pub use now::Now;
-pub use pattern::NamePattern;
+pub use ottla_pattern::NamePattern;
 pub use record::{CoordinatorRecord, GroupRecordError};
 pub use settings::{ConsumerGroupTimes, GroupSettings, TransactionSettings};
 pub use txn::command::{DueMarkers, TransactionCommand, TransactionReply};

@@ -6,7 +6,7 @@ mod jwt;
 mod message;
 
 pub use jwks::IssuerKeys;
-pub use jwt::{ClaimRules, TokenHolder, WebToken, unsecured_token};
+pub use jwt::{ClaimRules, TOKEN_BYTES_MAX, TokenHolder, WebToken, unsecured_token};
 pub use message::{BearerMessage, message};
 
 use base64::Engine as _;
@@ -23,3 +23,6 @@ fn decode64(text: &str) -> Option<Vec<u8>> {
 fn encode64(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
+
+#[cfg(test)]
+mod tests;

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
-use crate::issuer::IssuerUrl;
+use crate::issuer::{IssuerUrl, complaint};
 
 const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -37,6 +37,8 @@ enum BearerSource {
         url: IssuerUrl,
         authorization: String,
         form: String,
+        /// The forms of the secret that an error must not show.
+        secrets: Vec<String>,
     },
     Unsecured {
         claims: Vec<(String, String)>,
@@ -80,6 +82,7 @@ impl BearerLogin {
                     needed("client.credentials.client.id", "clientId")?,
                     needed("client.credentials.client.secret", "clientSecret")?,
                 ];
+                let secret = login[1].clone();
                 if value("sasl.oauthbearer.header.urlencode")
                     .is_some_and(|on| on.eq_ignore_ascii_case("true"))
                 {
@@ -87,9 +90,12 @@ impl BearerLogin {
                 }
                 let scope =
                     either("scope", "scope").map(|scope| format!("&scope={}", url_encoded(&scope)));
-                let authorization = format!("Basic {}", STANDARD.encode(login.join(":")));
+                let encoded = STANDARD.encode(login.join(":"));
+                let authorization = format!("Basic {encoded}");
+                // An issuer may read the secret as a form's value, with a blank for each plus sign.
+                let secrets = vec![encoded, url_encoded(&secret), secret.replace('+', " "), secret];
                 let form = format!("grant_type=client_credentials{}", scope.unwrap_or_default());
-                BearerSource::Issuer { url, authorization, form }
+                BearerSource::Issuer { url, authorization, form, secrets }
             }
             None => {
                 let claims = options("unsecuredLoginStringClaim_");
@@ -118,11 +124,11 @@ impl BearerLogin {
                     .map_err(|_| unreadable("save the file as UTF-8".to_owned()))?;
                 text.trim_start_matches('\u{feff}').to_owned()
             }
-            BearerSource::Issuer { url, authorization, form } => {
+            BearerSource::Issuer { url, authorization, form, secrets } => {
                 let mut held = self.held.lock().await;
                 let current = match held.take().filter(|(_, until_ms)| env.wall_ms() < *until_ms) {
                     Some(current) => current,
-                    None => request(env, url, (authorization, form)).await?,
+                    None => request(env, url, (authorization, form), secrets).await?,
                 };
                 held.insert(current).0.clone()
             }
@@ -144,19 +150,22 @@ impl BearerLogin {
 }
 
 /// Asks the issuer. Returns the token, and the time at which 80 % of its life are over.
-async fn request<E: Env>(env: &E, url: &IssuerUrl, post: (&str, &str)) -> Result<(String, i64)> {
+async fn request<E: Env>(
+    env: &E,
+    url: &IssuerUrl,
+    post: (&str, &str),
+    secrets: &[String],
+) -> Result<(String, i64)> {
     let unreachable =
         |reason| Error::Disconnected { address: format!("the token issuer {url}"), reason };
     let (status, body) = url.fetch(env, Some(post)).await.map_err(unreachable)?;
     if status == 429 || status >= 500 {
-        return Err(unreachable(format!("HTTP status {status}")));
+        return Err(unreachable(complaint(status, &body, secrets)));
     }
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let Some(token) = answer["access_token"].as_str().filter(|_| status == 200) else {
-        // The issuer's own text may repeat the secret.
-        let message = format!(
-            "HTTP status {status} without a token; check the URL, client id, secret and scope"
-        );
+        let said = complaint(status, &body, secrets);
+        let message = format!("{said} without a token; check the URL, client id, secret and scope");
         let code = ErrorCode::SaslAuthenticationFailed.code();
         return Err(Error::answer(code, format!("get a token from {url}"), Some(&message)));
     };

@@ -1,37 +1,29 @@
-//! Fetches one document from an issuer of OAuth tokens: a token, or its public keys. Follows no redirect and uses no
-//! proxy. Ottla's broker shares this module; it is no part of the client's stable interface.
+//! Fetches one document from an issuer of OAuth tokens: a token, or its public keys. Uses no proxy. Ottla's
+//! broker shares this module; it is no part of the client's stable interface.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
-use httparse::Status::{Complete, Partial};
 use ottla_env::{Disk, Env};
-use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings, handshake_failure};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use ottla_tls::{STORE_BYTES_MAX, TlsSettings, handshake_failure};
+use serde_json::Value;
 
-use crate::options::host_and_port;
+mod web;
+
+use web::{WebAddress, WebEndpoint};
 
 pub const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// Shorter than the ten seconds that clients wait for a login.
 const FETCH_MAX: Duration = Duration::from_secs(8);
-const HEADERS_MAX: usize = 128;
+/// Most characters of an issuer's error that are shown.
+const COMPLAINT_CHARACTERS_MAX: usize = 500;
 
 /// A URL of the scheme file, http or https.
 #[derive(Clone, PartialEq, Eq)]
 pub enum IssuerUrl {
     File(PathBuf),
-    Web(Box<WebAddress>),
-}
-
-#[derive(Clone, PartialEq, Eq)]
-pub struct WebAddress {
-    authority: String,
-    host: String,
-    port: u16,
-    /// Path and query.
-    target: String,
-    tls: Option<TlsSettings>,
+    Web(Box<WebEndpoint>),
 }
 
 impl IssuerUrl {
@@ -48,33 +40,15 @@ impl IssuerUrl {
             "write it like https://host/path, http://host:8080/path or file:/path, without a user";
         let (scheme, rest) = url.trim().split_once(':').ok_or(FORM)?;
         let file = |path: &Path| disk.read_file(path, STORE_BYTES_MAX);
-        let (usual_port, tls) = match scheme.to_ascii_lowercase().as_str() {
-            "file" => {
-                return Ok(IssuerUrl::File(
-                    rest.strip_prefix("//").unwrap_or(rest).replace("%20", " ").into(),
-                ));
-            }
-            "http" => (80, None),
-            "https" => (443, Some(TlsSettings::read(ssl, file)?.or_system_roots(file))),
-            _ => return Err(FORM.to_owned()),
-        };
-        let rest = rest.strip_prefix("//").and_then(|rest| rest.split('#').next()).ok_or(FORM)?;
-        let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let (host, port) = host_and_port(authority).ok_or(FORM)?;
-        if host.is_empty()
-            || authority.contains('@')
-            || !rest.bytes().all(|byte| byte.is_ascii_graphic())
-        {
-            return Err(FORM.to_owned());
+        if scheme.eq_ignore_ascii_case("file") {
+            let path = rest.strip_prefix("//").unwrap_or(rest).replace("%20", " ");
+            return Ok(IssuerUrl::File(path.into()));
         }
-        let has_port = authority.contains(':') && !authority.ends_with(']');
-        Ok(IssuerUrl::Web(Box::new(WebAddress {
-            authority: authority.to_owned(),
-            host: host.to_owned(),
-            port: if has_port { port } else { usual_port },
-            target: format!("/{}", target.strip_prefix('/').unwrap_or(target)),
-            tls,
-        })))
+        let address = WebAddress::parse(url.trim()).ok_or(FORM)?;
+        match TlsSettings::read(ssl, file).map(|tls| tls.or_system_roots(file)) {
+            Err(fault) if address.is_secure => Err(fault),
+            tls => Ok(IssuerUrl::Web(Box::new(WebEndpoint { address, tls }))),
+        }
     }
 
     /// Returns the status and the document. With `post`, sends that `Authorization` header and that form.
@@ -110,102 +84,22 @@ impl fmt::Display for IssuerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             IssuerUrl::File(path) => write!(f, "{}", path.display()),
-            IssuerUrl::Web(web) => {
-                write!(f, "{}{}", web.authority, web.target.split('?').next().unwrap_or_default())
-            }
+            IssuerUrl::Web(web) => web.address.fmt(f),
         }
     }
 }
 
-impl WebAddress {
-    async fn fetch<E: Env>(
-        &self,
-        env: &E,
-        post: Option<(&str, &str)>,
-    ) -> io::Result<(u16, Vec<u8>)> {
-        let WebAddress { authority, host, port, target, tls } = self;
-        let head = format!(
-            "{target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: ottla\r\nAccept: */*\r\nConnection: close\r\n"
-        );
-        let request = match post {
-            None => format!("GET {head}\r\n"),
-            Some((authorization, form)) => format!(
-                "POST {head}Authorization: {authorization}\r\n\
-                 Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
-                form.len()
-            ),
-        };
-        let mut stream = Err(io::Error::other("the host name has no address"));
-        for address in env.resolve(host, *port).await? {
-            stream = env.connect(address).await;
-            if stream.is_ok() {
-                break;
-            }
-        }
-        match tls.as_ref().map(ClientTls::new).transpose().map_err(io::Error::other)? {
-            Some(tls) => exchange(tls.connect(host, stream?).await?, &request).await,
-            None => exchange(stream?, &request).await,
-        }
+/// The status of an answer, and the issuer's own error (RFC 6749, section 5.2) without the `secrets` that it may repeat.
+pub fn complaint(status: u16, body: &[u8], secrets: &[String]) -> String {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    let fields = ["error", "error_description", "errorCode", "errorSummary"];
+    let mut text =
+        fields.iter().filter_map(|name| answer[name].as_str()).collect::<Vec<_>>().join(": ");
+    for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
+        text = text.replace(secret, "[hidden]");
+    }
+    match text.chars().take(COMPLAINT_CHARACTERS_MAX).collect::<String>() {
+        text if text.is_empty() => format!("HTTP status {status}"),
+        text => format!("HTTP status {status} {text:?}"),
     }
 }
-
-async fn exchange(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: &str,
-) -> io::Result<(u16, Vec<u8>)> {
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut received = Vec::with_capacity(16 << 10);
-    while received.len() as u64 <= DOCUMENT_BYTES_MAX {
-        let has_ended = match stream.read_buf(&mut received).await {
-            // Many servers close without ending TLS. A document that is cut short is not valid JSON.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => true,
-            read => read? == 0,
-        };
-        match answer(&received, has_ended).map_err(io::Error::other)? {
-            Some(whole) => return Ok(whole),
-            None if has_ended => return Err(io::Error::other("the answer is incomplete")),
-            None => {}
-        }
-    }
-    Err(io::Error::other("the answer is larger than 1 MiB"))
-}
-
-/// Status and body. `None` while bytes are missing.
-fn answer(received: &[u8], has_ended: bool) -> Result<Option<(u16, Vec<u8>)>, &'static str> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut head = httparse::Response::new(&mut headers);
-    let rest = match head.parse(received).map_err(|_| NOT_HTTP)? {
-        Complete(length) => &received[length..],
-        Partial => return Ok(None),
-    };
-    let header = |name: &str| head.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name));
-    let body = match (header("transfer-encoding"), header("content-length")) {
-        (Some(_), _) => joined_chunks(rest)?,
-        (None, Some(length)) => {
-            let length: usize =
-                String::from_utf8_lossy(length.value).trim().parse().map_err(|_| NOT_HTTP)?;
-            rest.get(..length).map(<[u8]>::to_vec)
-        }
-        (None, None) => has_ended.then(|| rest.to_vec()),
-    };
-    Ok(head.code.zip(body))
-}
-
-fn joined_chunks(mut rest: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
-    let mut body = Vec::new();
-    while let Complete((start, length)) = httparse::parse_chunk_size(rest).map_err(|_| NOT_HTTP)? {
-        if length == 0 {
-            return Ok(Some(body));
-        }
-        let length = usize::try_from(length).map_err(|_| NOT_HTTP)?;
-        let Some((chunk, [_, _, after @ ..])) = rest[start..].split_at_checked(length) else {
-            break;
-        };
-        body.extend_from_slice(chunk);
-        rest = after;
-    }
-    Ok(None)
-}
-
-const NOT_HTTP: &str = "the answer is not HTTP; check the scheme and the port";

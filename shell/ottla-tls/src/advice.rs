@@ -60,11 +60,13 @@ fn of_alert(alert: AlertDescription) -> Option<&'static str> {
 pub(crate) fn of_certificate(fault: &CertificateError) -> String {
     use CertificateError as Fault;
     let text = match fault {
-        Fault::Expired | Fault::ExpiredContext { .. } => EXPIRED,
-        Fault::NotValidYet | Fault::NotValidYetContext { .. } => TOO_EARLY,
+        Fault::Expired | Fault::ExpiredContext { .. } => "has expired; renew it",
+        Fault::NotValidYet | Fault::NotValidYetContext { .. } => {
+            "is not valid yet; check the clocks"
+        }
         Fault::UnknownIssuer => {
             "is not from a trusted CA; add the CA to the truststore (ssl.truststore.location), and intermediate \
-             certificates to the keystore"
+             certificates to the keystore; each issuer needs basicConstraints=CA:TRUE"
         }
         Fault::BadSignature => {
             "has a signature that does not fit; check that the truststore has the current CA, and that RSA keys \
@@ -72,28 +74,22 @@ pub(crate) fn of_certificate(fault: &CertificateError) -> String {
         }
         Fault::NotValidForNameContext { expected, .. } => {
             return format!(
-                "is not for {}; add this name to its subjectAltName (the CN does not count)",
+                "is not for {}; add this name to its subjectAltName",
                 expected.to_str()
             );
         }
         Fault::InvalidPurpose | Fault::InvalidPurposeContext { .. } => {
-            "is for another purpose; in extendedKeyUsage a client needs clientAuth, a node also serverAuth"
+            "is for another purpose; in extendedKeyUsage a client needs clientAuth, a node also serverAuth, \
+             and keyUsage needs digitalSignature"
         }
         Fault::UnsupportedSignatureAlgorithmContext { .. }
         | Fault::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "has an unsupported signature; sign it with SHA-256 and a key of RSA, P-256, P-384 or Ed25519"
+            "has an unsupported signature; sign it with SHA-256 and a key of RSA, P-256, P-384, P-521 or Ed25519"
         }
-        // rustls passes these on from webpki without a variant of its own.
-        Fault::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion") => VERSION_1,
-        Fault::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => CA_AS_LEAF,
         other => return format!("is invalid ({other}); issue it again"),
     };
     text.to_owned()
 }
 
-pub(crate) const EXPIRED: &str = "has expired; renew it";
-pub(crate) const TOO_EARLY: &str = "is not valid yet; check the clocks";
-pub(crate) const VERSION_1: &str = "is X.509 version 1; sign it again with an extension such as subjectAltName (openssl x509 -req -extfile FILE)";
-pub(crate) const CA_AS_LEAF: &str = "is that of a CA; issue one with basicConstraints=CA:FALSE";
 const VERSIONS: &str = "compare ssl.enabled.protocols and ssl.cipher.suites: Ottla speaks TLS 1.3, and TLS 1.2 \
     with ECDHE and AES-GCM or ChaCha20";

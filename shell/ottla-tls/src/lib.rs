@@ -3,9 +3,13 @@
 //!
 //! A module uses only those listed above it.
 
+mod der;
 mod name;
 mod mapping;
 mod advice;
+mod curves;
+mod trust;
+mod identities;
 mod store;
 mod settings;
 mod policy;

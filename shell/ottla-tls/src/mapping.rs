@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules` (KIP-371): turns a distinguished name into a user's name.
 
-use regex::bytes::{Captures, Regex, RegexBuilder};
+use ottla_pattern::JavaPattern;
 
 /// The rules in their order. The first that matches the whole name decides.
 pub(crate) struct MappingRules(Vec<MappingRule>);
@@ -9,7 +9,7 @@ enum MappingRule {
     /// `DEFAULT`
     Keep,
     /// `RULE:pattern/replacement/[L|U]`
-    Replace { whole: Regex, pattern: Regex, replacement: String, case: fn(&str) -> String },
+    Replace { pattern: Box<JavaPattern>, replacement: String, case: fn(&str) -> String },
 }
 
 impl MappingRules {
@@ -26,17 +26,17 @@ impl MappingRules {
         Ok(MappingRules(rules))
     }
 
-    /// `None` if no rule matches.
-    pub(crate) fn apply(&self, name: &str) -> Option<String> {
+    /// `None` if no rule matches. A rule that fails ends the search, because a later one may name another user.
+    pub(crate) fn apply(&self, name: &str) -> Result<Option<String>, &'static str> {
         for rule in &self.0 {
-            let MappingRule::Replace { whole, pattern, replacement, case } = rule else {
-                return Some(name.to_owned());
+            let MappingRule::Replace { pattern, replacement, case } = rule else {
+                return Ok(Some(name.to_owned()));
             };
-            if whole.is_match(name.as_bytes()) {
-                return replace_all(pattern, name.as_bytes(), replacement).map(|user| case(&user));
+            if pattern.matches(name)? {
+                return Ok(Some(case(&pattern.replace_all(name, replacement)?)));
             }
         }
-        None
+        Ok(None)
     }
 }
 
@@ -56,8 +56,8 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
         "U" => str::to_uppercase,
         _ => return Err(FORM.to_owned()),
     };
-    let (pattern, whole) = (compile(pattern)?, compile(&format!(r"\A(?:{pattern})\z"))?);
-    Ok((MappingRule::Replace { whole, pattern, replacement: replacement.to_owned(), case }, rest))
+    let pattern = Box::new(JavaPattern::compile(pattern)?);
+    Ok((MappingRule::Replace { pattern, replacement: replacement.to_owned(), case }, rest))
 }
 
 /// Splits at the first slash that no backslash escapes.
@@ -70,56 +70,6 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Without Unicode, `\w` and `(?i)` mean the same as in Java.
-fn compile(pattern: &str) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern).unicode(false).crlf(true).build();
-    built.map_err(|error| error.to_string())
-}
-
-/// Java's `replaceAll`. Unlike Rust's, it finds an empty match right behind another match.
-fn replace_all(pattern: &Regex, name: &[u8], replacement: &str) -> Option<String> {
-    let mut user = Vec::new();
-    let (mut copied, mut from) = (0, 0);
-    while from <= name.len()
-        && let Some(groups) = pattern.captures_at(name, from)
-    {
-        let found = groups.get(0)?;
-        user.extend_from_slice(&name[copied..found.start()]);
-        expand(replacement, &groups, &mut user)?;
-        copied = found.end();
-        from = copied + usize::from(found.is_empty());
-    }
-    user.extend_from_slice(&name[copied..]);
-    String::from_utf8(user).ok()
-}
-
-/// Fills in `$1` and `${name}`. As in Kafka, a number that is no group stays as it is written.
-fn expand(replacement: &str, groups: &Captures<'_>, user: &mut Vec<u8>) -> Option<()> {
-    let mut rest = replacement;
-    while let Some(at) = rest.find(['\\', '$']) {
-        user.extend_from_slice(&rest.as_bytes()[..at]);
-        let (sign, after) = rest[at..].split_at(1);
-        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        let number = |length: usize| Some((after[..length].parse::<usize>().ok()?, length));
-        let numbered = (1..=digits).rev().filter_map(number).find(|(n, _)| *n < groups.len());
-        let (bytes, length) = if sign == "\\" {
-            let length = after.chars().next()?.len_utf8();
-            (Some(&after.as_bytes()[..length]), length)
-        } else if let Some((number, length)) = numbered {
-            (groups.get(number).map(|group| group.as_bytes()), length)
-        } else if let Some(named) = after.strip_prefix('{') {
-            let (name, _) = named.split_once('}')?;
-            (Some(groups.name(name)?.as_bytes()), name.len() + 2)
-        } else {
-            (Some(sign.as_bytes()), 0)
-        };
-        user.extend_from_slice(bytes.unwrap_or_default());
-        rest = &after[length..];
-    }
-    user.extend_from_slice(rest.as_bytes());
-    Some(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,15 +79,20 @@ mod tests {
     fn names_are_mapped_as_in_kafka() {
         for row in include_str!("../tests/facts/mapping.tsv").lines() {
             let [rules, name, user] = row.split('\t').collect::<Vec<_>>()[..] else { panic!() };
-            let mapped = MappingRules::parse(rules).unwrap().apply(name);
+            let mapped = MappingRules::parse(rules).unwrap().apply(name).unwrap();
             assert_eq!(mapped.as_deref().unwrap_or("(none)"), user, "{row}");
         }
     }
 
     #[test]
+    fn a_rule_that_backtracks_too_much_does_not_pass_the_name_on() {
+        let rules = MappingRules::parse(r"RULE:(a|a(?=a)|aa)+\1b/x/,DEFAULT").unwrap();
+        assert!(rules.apply(&"a".repeat(100)).is_err());
+    }
+
+    #[test]
     fn a_bad_rule_is_refused() {
-        for rules in
-            ["default", "RULE:a/b", "RULE:a/b/X", "DEFAULT,x", "RULE:a)(/b/", "RULE:(?!a)//"]
+        for rules in ["default", "RULE:a/b", "RULE:a/b/X", "DEFAULT,x", "RULE:a)(/b/", "RULE:[a//"]
         {
             assert!(MappingRules::parse(rules).is_err(), "{rules}");
         }

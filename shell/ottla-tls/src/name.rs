@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use rustls::pki_types::DnsName;
 use x509_parser::asn1_rs::{Any, Class, Tag, ToDer};
 use x509_parser::prelude::{
     AttributeTypeAndValue, FromDer, GeneralName, X509Certificate, X509Name,
@@ -31,7 +32,7 @@ pub(crate) fn subject(certificate: &X509Certificate<'_>) -> Result<String, Strin
     name.ok_or_else(|| "the certificate's subject cannot be read; issue it again".to_owned())
 }
 
-/// Host names and addresses among the subject alternative names.
+/// The host names and addresses for which a certificate is valid.
 pub(crate) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     let extension = certificate.subject_alternative_name().ok().flatten();
     let host = |name: &GeneralName<'_>| match *name {
@@ -42,7 +43,20 @@ pub(crate) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
         }
         _ => None,
     };
-    extension.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
+    let names = extension.iter().flat_map(|names| &names.value.general_names);
+    names.filter_map(host).chain(host_in_subject(certificate).map(str::to_owned)).collect()
+}
+
+/// As in Java, the last CN names the host if no subject alternative name is a DNS name. It never names an address.
+pub(crate) fn host_in_subject<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a str> {
+    let extension = certificate.subject_alternative_name().ok()?;
+    let mut names = extension.iter().flat_map(|names| &names.value.general_names);
+    if names.any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(..))) {
+        return None;
+    }
+    let host = certificate.subject().iter_common_name().last()?.as_str().ok()?;
+    let is_valid = DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok();
+    (is_valid && !host.contains('_') && !host.ends_with('.')).then_some(host)
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {

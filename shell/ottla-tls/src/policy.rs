@@ -6,6 +6,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
+use crate::curves;
 use crate::settings::TlsSettings;
 
 pub(crate) struct TlsPolicy {
@@ -39,10 +40,13 @@ impl TlsPolicy {
     }
 }
 
-/// The algorithms of ring. rustls marks them as deprecated because none is post-quantum; ADR 18 has the reason to use them.
+/// The algorithms of ring. rustls marks them as deprecated because none is post-quantum; ADR 33 has the reason to use them.
 #[allow(deprecated)]
-pub(crate) fn provider() -> CryptoProvider {
-    ring::default_provider()
+fn provider() -> CryptoProvider {
+    CryptoProvider {
+        signature_verification_algorithms: curves::algorithms(),
+        ..ring::default_provider()
+    }
 }
 
 /// Those of `known` that a key lists. An empty list means all.

@@ -1,13 +1,12 @@
 //! TLS of a listener.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::SingleCertAndKey;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -17,14 +16,15 @@ use crate::name;
 use crate::policy::TlsPolicy;
 use crate::session::TlsSession;
 use crate::settings::TlsSettings;
+use crate::trust::ClientVerifier;
 
 /// The certificate of a listener, and its rules for clients.
 pub struct ServerTls {
     acceptor: TlsAcceptor,
     rules: MappingRules,
-    subject: String,
+    /// For each subject, the end of its longest-lived certificate, in milliseconds since 1970.
+    subjects: BTreeMap<String, i64>,
     hosts: BTreeSet<String>,
-    expires_at_ms: i64,
     warnings: Vec<String>,
 }
 
@@ -35,25 +35,29 @@ impl ServerTls {
     /// # Errors
     /// If there is no keystore, a store cannot be opened, or a setting is not supported.
     pub fn new(settings: &TlsSettings) -> Result<ServerTls, String> {
-        let identity = settings.identity()?.ok_or(
+        let identities = settings.identities()?.ok_or(
             "TLS needs a key and a certificate; set ssl.keystore.location (`ottla cert dev` makes one for tests)",
         )?;
-        let own = name::parse(&identity.cert[0])?;
-        let (subject, hosts) = (name::subject(&own)?, name::hosts(&own));
-        let expires_at_ms = own.validity().not_after.timestamp().saturating_mul(1000);
+        let (mut subjects, mut hosts) = (BTreeMap::new(), BTreeSet::new());
+        for identity in identities.all() {
+            let own = name::parse(&identity.cert[0])?;
+            let end_ms = subjects.entry(name::subject(&own)?).or_insert(i64::MIN);
+            *end_ms = own.validity().not_after.timestamp().saturating_mul(1000).max(*end_ms);
+            hosts.extend(name::hosts(&own));
+        }
         let policy = TlsPolicy::new(settings)?;
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&policy.provider))
             .with_protocol_versions(&policy.versions)
             .map_err(|error| error.to_string())?
-            .with_client_cert_verifier(verifier(settings, &policy)?)
-            .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+            .with_client_cert_verifier(verifier(settings)?)
+            .with_cert_resolver(Arc::new(identities));
         // A resumed session would skip the check of the client's certificate.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         let rules =
             MappingRules::parse(settings.get("ssl.principal.mapping.rules").unwrap_or("DEFAULT"))?;
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        Ok(ServerTls { acceptor, rules, subject, hosts, expires_at_ms, warnings: policy.warnings })
+        Ok(ServerTls { acceptor, rules, subjects, hosts, warnings: policy.warnings })
     }
 
     /// The successor of this one on a running listener.
@@ -65,10 +69,13 @@ impl ServerTls {
         let next = ServerTls::new(settings)?;
         let allows =
             |key| settings.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        if next.subject != self.subject && !allows("ssl.allow.dn.changes") {
+        if let Some(new) = next.subjects.keys().find(|new| !self.subjects.contains_key(*new))
+            && !allows("ssl.allow.dn.changes")
+        {
+            let old: Vec<&str> = self.subjects.keys().map(String::as_str).collect();
             return Err(format!(
-                "the new certificate is for {}, not for {}; that needs a restart or ssl.allow.dn.changes=true",
-                next.subject, self.subject
+                "the new certificate is for {new}, not for {}; that needs a restart or ssl.allow.dn.changes=true",
+                old.join(" or ")
             ));
         }
         if let Some(lost) = self.hosts.difference(&next.hosts).next()
@@ -88,7 +95,7 @@ impl ServerTls {
 
     /// End of the certificate's validity, in milliseconds since 1970.
     pub fn expires_at_ms(&self) -> i64 {
-        self.expires_at_ms
+        self.subjects.values().copied().min().unwrap_or(i64::MAX)
     }
 
     /// Makes the handshake, without a time limit. The caller has read the bytes `first` from the stream.
@@ -113,9 +120,13 @@ impl ServerTls {
     pub fn user<S>(&self, accepted: &AcceptedTls<S>) -> Result<Option<String>, String> {
         let Some([own, ..]) = accepted.0.get_ref().1.peer_certificates() else { return Ok(None) };
         let subject = name::subject(&name::parse(own)?)?;
-        self.rules.apply(&subject).map(Some).ok_or_else(|| {
-            format!("no rule matches its certificate {subject:?}; add one to ssl.principal.mapping.rules")
-        })
+        match self.rules.apply(&subject) {
+            Ok(Some(user)) => Ok(Some(user)),
+            Ok(None) => Err(format!(
+                "no rule matches its certificate {subject:?}; add one to ssl.principal.mapping.rules"
+            )),
+            Err(fault) => Err(format!("ssl.principal.mapping.rules fails on {subject:?}: {fault}")),
+        }
     }
 }
 
@@ -131,22 +142,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AcceptedTls<S> {
     }
 }
 
-fn verifier(
-    settings: &TlsSettings,
-    policy: &TlsPolicy,
-) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn verifier(settings: &TlsSettings) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = settings.roots()?;
-    let is_optional = match settings.get("ssl.client.auth").map(str::to_ascii_lowercase).as_deref()
+    let is_required = match settings.get("ssl.client.auth").map(str::to_ascii_lowercase).as_deref()
     {
-        None | Some("none") => return Ok(WebPkiClientVerifier::no_client_auth()),
-        Some("requested") => true,
-        Some("required") => false,
+        None | Some("none") => return Ok(Arc::new(NoClientAuth)),
+        Some("requested") => false,
+        Some("required") => true,
         Some(_) => return Err("ssl.client.auth takes none, requested or required".to_owned()),
     };
-    let roots =
+    let trusted =
         roots.ok_or("ssl.client.auth needs the CA of the clients; set ssl.truststore.location")?;
-    let builder =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&policy.provider));
-    let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
-    builder.build().map_err(|error| error.to_string())
+    Ok(Arc::new(ClientVerifier { trusted, is_required }))
 }

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use rustls::RootCertStore;
-use rustls::sign::CertifiedKey;
-
+use crate::identities::OwnIdentities;
 use crate::store::{CertificateStore, StoreUse};
+use crate::trust::TrustedCertificates;
 
 /// Largest keystore or truststore that callers should read.
 pub const STORE_BYTES_MAX: u64 = 16 << 20;
@@ -59,6 +58,12 @@ impl TlsSettings {
         self
     }
 
+    /// The same settings for a server that must not learn who we are.
+    #[must_use]
+    pub fn without_keystore(self) -> TlsSettings {
+        TlsSettings { keystore: None, ..self }
+    }
+
     /// Whether a key has an effect here.
     pub fn knows(key: &str) -> bool {
         KEYS.contains(&key)
@@ -74,16 +79,16 @@ impl TlsSettings {
         self.values.get(key).is_some_and(String::is_empty)
     }
 
-    pub(crate) fn identity(&self) -> Result<Option<CertifiedKey>, String> {
+    pub(crate) fn identities(&self) -> Result<Option<OwnIdentities>, String> {
         let Some(StoreBytes { origin, bytes }) = &self.keystore else { return Ok(None) };
         let password = self.get("ssl.keystore.password");
         let purpose = StoreUse::Keys { password: self.get("ssl.key.password").or(password) };
         let identity =
-            CertificateStore::open(bytes, password, purpose).and_then(|store| store.identity());
+            CertificateStore::open(bytes, password, purpose).and_then(|store| store.identities());
         identity.map(Some).map_err(|fault| format!("{origin}: {fault}"))
     }
 
-    pub(crate) fn roots(&self) -> Result<Option<RootCertStore>, String> {
+    pub(crate) fn roots(&self) -> Result<Option<TrustedCertificates>, String> {
         let Some(StoreBytes { origin, bytes }) = &self.truststore else { return Ok(None) };
         let store =
             CertificateStore::open(bytes, self.get("ssl.truststore.password"), StoreUse::Trust);
@@ -100,8 +105,10 @@ impl TlsSettings {
         file: ReadStore<'_>,
     ) -> Result<Option<StoreBytes>, String> {
         let format = self.get(&format!("{prefix}.type")).unwrap_or("JKS");
-        if !["JKS", "PKCS12", "PEM"].contains(&format.to_ascii_uppercase().as_str()) {
-            return Err(format!("{prefix}.type={format} is not supported; use PEM, PKCS12 or JKS"));
+        if !["JKS", "JCEKS", "PKCS12", "PEM"].contains(&format.to_ascii_uppercase().as_str()) {
+            return Err(format!(
+                "{prefix}.type={format} is not supported; use PEM, PKCS12, JKS or JCEKS"
+            ));
         }
         let texts: Vec<&str> = inline.iter().filter_map(|key| self.get(key)).collect();
         let (location, origin) = (format!("{prefix}.location"), inline.join(" and "));

@@ -1,14 +1,17 @@
-//! Keystores and truststores in PEM, PKCS12 and JKS. The content tells the format: many files that end in `.jks` are
-//! PKCS12, and Java reads them too.
+//! Keystores and truststores in PEM, PKCS12, JKS, JCEKS, DER and PKCS#7. The content tells the format: many files
+//! that end in `.jks` are PKCS12, and Java reads them too.
 
 use p12_keystore::Pkcs12Archive;
-use rustls::RootCertStore;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use x509_parser::prelude::X509Certificate;
 
-use crate::name;
+use crate::identities::OwnIdentities;
+use crate::trust::TrustedCertificates;
+use crate::{curves, name};
 
+mod bare;
+mod encrypted;
 mod jks;
 mod pem;
 
@@ -38,21 +41,33 @@ impl CertificateStore {
         purpose: StoreUse<'_>,
     ) -> Result<Self, String> {
         match bytes {
-            [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, password, purpose),
-            [0x30, 0x80..=0x84, ..] => pkcs12(bytes, password.unwrap_or_default()),
-            _ => pem::read(&String::from_utf8_lossy(bytes), purpose),
+            [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+                jks::read(bytes, password, purpose)
+            }
+            [0x30, 0x80..=0x84, ..] => match bare::read(bytes) {
+                Some(certificates) => {
+                    Ok(Self { keys: Vec::new(), trusted: certificates.clone(), certificates })
+                }
+                None => pkcs12(bytes, password.unwrap_or_default()),
+            },
+            // PEM is ASCII, so UTF-16 only adds zeros, and a mark outside the blocks.
+            _ => pem::read(&String::from_utf8_lossy(bytes).replace('\0', ""), purpose),
         }
     }
 
-    /// The key with its chain of certificates.
-    pub(crate) fn identity(&self) -> Result<CertifiedKey, String> {
-        let key = match &self.keys[..] {
-            [key] => any_supported_type(key).map_err(|_| {
-                "the private key is not supported; use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"
-            })?,
-            [] => return Err("it has no private key; put the key and its certificates into one file".to_owned()),
-            _ => return Err("it has several private keys; keep only one".to_owned()),
-        };
+    /// The keys with their chains of certificates. A key that cannot be used is an error only if no other can.
+    pub(crate) fn identities(&self) -> Result<OwnIdentities, String> {
+        let mut fault =
+            "it has no private key; put the key and its certificates into one file".to_owned();
+        let usable =
+            self.keys.iter().filter_map(|key| self.identity(key).map_err(|text| fault = text).ok());
+        OwnIdentities::new(usable.collect()).ok_or(fault)
+    }
+
+    fn identity(&self, key: &PrivateKeyDer<'_>) -> Result<CertifiedKey, String> {
+        let key = curves::signing_key(key).ok_or(
+            "the private key is not supported; use RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519",
+        )?;
         let public = key.public_key().ok_or("the private key has no public key")?;
         let chain = self.chain_of(&public)?;
         if chain.is_empty() {
@@ -74,19 +89,20 @@ impl CertificateStore {
             let (last, der) = rest.remove(at);
             chain.push(der.clone());
             rest.retain(|(_, other)| *other != der);
-            next =
-                rest.iter().position(|(one, _)| one.subject().as_raw() == last.issuer().as_raw());
+            // Another key of the store may have the same subject, and a CA may have the name of a certificate that it issues.
+            let is_root = last.subject().as_raw() == last.issuer().as_raw();
+            let has_issued = |one: &X509Certificate<'_>| {
+                one.subject().as_raw() == last.issuer().as_raw()
+                    && (!is_root || one.is_ca() && !last.is_ca())
+            };
+            next = rest.iter().position(|(one, _)| has_issued(one));
         }
         Ok(chain)
     }
 
-    pub(crate) fn roots(self) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.trusted);
-        if roots.is_empty() {
-            return Err("it has no usable certificate; add that of the CA".to_owned());
-        }
-        Ok(roots)
+    pub(crate) fn roots(self) -> Result<TrustedCertificates, String> {
+        let trusted = TrustedCertificates::new(self.trusted);
+        trusted.ok_or_else(|| "it has no usable certificate; add that of the CA".to_owned())
     }
 }
 
@@ -110,5 +126,3 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<CertificateStore, String> {
 }
 
 const WRONG_PASSWORD: &str = "the store's password is wrong or missing, or the file is damaged";
-const WRONG_KEY_PASSWORD: &str =
-    "the private key's password is wrong or missing; set ssl.key.password";

@@ -35,7 +35,7 @@ keys! {
         String "ssl.keystore.location" = null, Check::Any, PerBroker, Medium;
         /// Password of the keystore.
         Password "ssl.keystore.password" = null, Check::Any, PerBroker, Medium;
-        /// Format of the keystore: PEM, PKCS12 or JKS. Ottla recognizes each by its content.
+        /// Format of the keystore: PEM, PKCS12, JKS or JCEKS. Ottla recognizes each by its content.
         String "ssl.keystore.type" = "JKS", Check::Any, PerBroker, Medium;
         /// How a certificate's distinguished name becomes a principal.
         String "ssl.principal.mapping.rules" = "DEFAULT", Check::Any, ReadOnly, Low;
@@ -47,7 +47,7 @@ keys! {
         String "ssl.truststore.location" = null, Check::Any, PerBroker, Medium;
         /// Password of the truststore.
         Password "ssl.truststore.password" = null, Check::Any, PerBroker, Medium;
-        /// Format of the truststore: PEM, PKCS12 or JKS. Ottla recognizes each by its content.
+        /// Format of the truststore: PEM, PKCS12, JKS or JCEKS. Ottla recognizes each by its content.
         String "ssl.truststore.type" = "JKS", Check::Any, PerBroker, Medium;
     }
     accepted {

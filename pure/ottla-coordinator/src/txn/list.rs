@@ -1,8 +1,8 @@
 //! Selects transactional ids for ListTransactions (KIP-664, KIP-994, KIP-1152).
 
+use ottla_pattern::NamePattern;
 use ottla_protocol::Str;
 
-use crate::pattern::NamePattern;
 use crate::txn::transaction::Transaction;
 
 /// The ids that fulfil all conditions. An empty list or `None` is no condition.

@@ -1,6 +1,7 @@
 //! The public keys of an issuer: a JSON web key set (RFC 7517). The type of a key limits its algorithms, so a token
 //! cannot choose `none`, or an HMAC with the public key as its secret.
 
+use p521::ecdsa::signature::Verifier as _;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
@@ -26,6 +27,7 @@ enum KeyNumbers {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
     P384(Vec<u8>),
+    P521(Vec<u8>),
     Ed25519(Vec<u8>),
 }
 
@@ -73,13 +75,21 @@ impl IssuerKey {
     fn read(key: &Value) -> Option<IssuerKey> {
         let text = |name: &str| key[name].as_str();
         let bytes = |name| decode64(text(name)?);
-        // Some issuers write the sign byte of Java's numbers.
-        let number = |name| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
-        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+        // Some issuers write Java's numbers: with a sign byte, or without leading zeros.
+        let number = |name| -> Option<Vec<u8>> {
+            Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+        };
+        let padded = |digits: Vec<u8>, width: usize| {
+            Some([vec![0; width.checked_sub(digits.len())?], digits].concat())
+        };
+        let point = |width| {
+            Some([vec![4], padded(number("x")?, width)?, padded(number("y")?, width)?].concat())
+        };
         let numbers = match (text("kty")?, text("crv")) {
             ("RSA", _) => KeyNumbers::Rsa { n: number("n")?, e: number("e")? },
-            ("EC", Some("P-256")) => KeyNumbers::P256(point()?),
-            ("EC", Some("P-384")) => KeyNumbers::P384(point()?),
+            ("EC", Some("P-256")) => KeyNumbers::P256(point(32)?),
+            ("EC", Some("P-384")) => KeyNumbers::P384(point(48)?),
+            ("EC", Some("P-521")) => KeyNumbers::P521(point(66)?),
             ("OKP", Some("Ed25519")) => KeyNumbers::Ed25519(bytes("x")?),
             _ => return None,
         };
@@ -111,6 +121,11 @@ impl IssuerKey {
             }
             (KeyNumbers::P256(point), "ES256") => (&signature::ECDSA_P256_SHA256_FIXED, point),
             (KeyNumbers::P384(point), "ES384") => (&signature::ECDSA_P384_SHA384_FIXED, point),
+            (KeyNumbers::P521(point), "ES512") => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point).ok()?;
+                let proof = p521::ecdsa::Signature::from_slice(proof);
+                return Some(proof.is_ok_and(|proof| key.verify(signed, &proof).is_ok()));
+            }
             (KeyNumbers::Ed25519(point), "EdDSA" | "Ed25519") => (&signature::ED25519, point),
             _ => return None,
         };

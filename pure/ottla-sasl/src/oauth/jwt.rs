@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 use super::{IssuerKeys, decode64, encode64};
 use crate::LoginRefusal::{self, Token};
 
-const TOKEN_BYTES_MAX: usize = 64 << 10;
+/// The default of `sasl.server.max.receive.size`.
+pub const TOKEN_BYTES_MAX: usize = 512 << 10;
 const USER_BYTES_MAX: usize = 1024;
 /// Most values in the header and in the claims. Parsed JSON is far larger than its text.
 const HEADER_VALUES_MAX: usize = 32;
-const CLAIM_VALUES_MAX: usize = 4096;
+const CLAIM_VALUES_MAX: usize = 32 << 10;
 const NO_JWT: LoginRefusal = Token("is not a JSON web token");
 
 /// A token that nobody has checked yet.
@@ -47,7 +48,7 @@ impl<'a> WebToken<'a> {
     /// If the text is not `header.claims.signature`.
     pub fn parse(text: &'a str) -> Result<WebToken<'a>, LoginRefusal> {
         if text.len() > TOKEN_BYTES_MAX {
-            return Err(Token("is larger than 64 KiB"));
+            return Err(Token("is larger than 512 KiB"));
         }
         let (signed, signature) = text.rsplit_once('.').ok_or(NO_JWT)?;
         let (header, claims) = signed.split_once('.').ok_or(NO_JWT)?;
@@ -153,9 +154,9 @@ fn object(part: &str, values_max: usize) -> Result<Value, LoginRefusal> {
     serde_json::from_slice(&bytes).ok().filter(Value::is_object).ok_or(NO_JWT)
 }
 
-/// Times are seconds, and may have a fraction.
+/// Times are seconds, and may have a fraction. Some issuers write null for a time that they do not set.
 fn time_ms(claims: &Value, name: &str) -> Result<Option<i64>, LoginRefusal> {
-    let Some(time) = claims.get(name) else { return Ok(None) };
+    let Some(time) = claims.get(name).filter(|time| !time.is_null()) else { return Ok(None) };
     let seconds = time.as_f64().ok_or(Token("has a time that is not a number"))?;
     Ok(Some((seconds * 1000.0) as i64))
 }

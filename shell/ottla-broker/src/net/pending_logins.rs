@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
+use ottla_sasl::oauth::TOKEN_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -18,12 +19,16 @@ use tokio::sync::oneshot;
 const STAY_MAX: Duration = Duration::from_secs(30);
 /// Memory that one stranger can occupy: a message of the handshake or of the login, and the session.
 const SLOT_BYTES: usize = 96 << 10;
+/// Memory of a stranger who sends a large token.
+const LARGE_SLOT_BYTES: usize = SLOT_BYTES + TOKEN_BYTES_MAX;
 /// Even one client logs in on several connections at once.
 const SLOTS_MIN: usize = 8;
 
 pub(crate) struct PendingLogins {
     slots_for_memory: usize,
     table: Mutex<PendingTable>,
+    /// A second, smaller table for the connections that send large tokens.
+    large: Option<Arc<PendingLogins>>,
 }
 
 #[derive(Default)]
@@ -45,8 +50,10 @@ pub(crate) enum SlotLoss {
 
 impl PendingLogins {
     pub(crate) fn new(memory_bytes: usize) -> Arc<PendingLogins> {
-        let slots_for_memory = memory_bytes / SLOT_BYTES;
-        Arc::new(PendingLogins { slots_for_memory, table: Mutex::default() })
+        let table = |slots_for_memory, large| {
+            Arc::new(PendingLogins { slots_for_memory, table: Mutex::default(), large })
+        };
+        table(memory_bytes / SLOT_BYTES, Some(table(memory_bytes / 4 / LARGE_SLOT_BYTES, None)))
     }
 
     /// Admits a new connection. Anonymous clients get half of the `connections` that the node allows.
@@ -102,6 +109,11 @@ pub(crate) struct PendingLogin {
 }
 
 impl PendingLogin {
+    /// A further slot, with the memory for a large token.
+    pub(crate) fn large(&self, now: MonoTime) -> Option<PendingLogin> {
+        Some(self.pending_logins.large.as_ref()?.enter(self.ip, usize::MAX, now))
+    }
+
     /// Runs `work` unless the slot is lost first. After a loss the connection must end.
     pub(crate) async fn during<F: Future>(
         &mut self,

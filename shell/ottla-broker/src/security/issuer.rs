@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::issuer::{DOCUMENT_BYTES_MAX, IssuerUrl};
+use ottla_client::issuer::{DOCUMENT_BYTES_MAX, IssuerUrl, complaint};
 use ottla_config::parse::text::{self, Unmarked};
 use ottla_config::{Layers, list, secured};
 use ottla_env::{Disk, Env, MonoTime};
@@ -159,7 +159,7 @@ impl KeyFeed {
         let mut pause = last.as_ref().map_or(self.pause_min, |last| last.pause.saturating_mul(2));
         let fetched = self.url.fetch(env, None).await.and_then(|(status, bytes)| match status {
             200 => read_keys(&bytes),
-            _ => Err(format!("HTTP status {status}; check {URL_KEY}")),
+            _ => Err(format!("{}; check {URL_KEY}", complaint(status, &bytes, &[]))),
         });
         // An empty set counts too: the issuer has withdrawn its keys.
         let fault = fetched.map_or_else(Some, |keys| {
@@ -188,4 +188,4 @@ fn read_keys(bytes: &[u8]) -> Result<IssuerKeys, String> {
     IssuerKeys::parse(&text::decode("", bytes, Unmarked::Utf8).map_err(|error| error.message)?)
 }
 
-const NO_KEY: &str = "it has no signing key of the types RSA, P-256, P-384 or Ed25519";
+const NO_KEY: &str = "it has no signing key of the types RSA, P-256, P-384, P-521 or Ed25519";

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::list;
-use ottla_coordinator::NamePattern;
 use ottla_metadata::image::{MetadataImage, ResourceType};
+use ottla_pattern::JavaPattern;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::crc32c;
 
@@ -43,14 +43,14 @@ impl TelemetryClient<'_> {
 pub(super) struct MetricsSubscription {
     prefixes: Vec<String>,
     interval_ms: u32,
-    selectors: Vec<(String, NamePattern)>,
+    selectors: Vec<(String, JavaPattern)>,
 }
 
 /// Compiles the value of `match`. The error is the first pattern that is invalid.
-pub(crate) fn selectors(text: &str) -> Result<Vec<(String, NamePattern)>, &str> {
+pub(crate) fn selectors(text: &str) -> Result<Vec<(String, JavaPattern)>, &str> {
     let compile = |element: &str| {
         let (property, pattern) = element.split_once('=')?;
-        Some((property.trim().to_owned(), NamePattern::compile(pattern.trim()).ok()?))
+        Some((property.trim().to_owned(), JavaPattern::compile(pattern.trim()).ok()?))
     };
     list::elements(text).into_iter().map(|element| compile(element).ok_or(element)).collect()
 }
@@ -105,8 +105,8 @@ pub(crate) struct PushTerms {
 
 impl PushTerms {
     pub(super) fn of(subscriptions: &[MetricsSubscription], client: &TelemetryClient<'_>) -> Self {
-        let selects = |(property, pattern): &(String, NamePattern)| {
-            client.property(property).is_some_and(|value| pattern.matches(&value))
+        let selects = |(property, pattern): &(String, JavaPattern)| {
+            client.property(property).is_some_and(|value| pattern.matches(&value) == Ok(true))
         };
         let (mut prefixes, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);
         for subscription in subscriptions.iter().filter(|one| one.selectors.iter().all(selects)) {

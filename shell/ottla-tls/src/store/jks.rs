@@ -1,10 +1,10 @@
-//! Java's JKS, version 2: a list of entries, then a SHA-1 digest over the password and the list.
+//! Java's JKS and JCEKS, version 2: a list of entries, then a SHA-1 digest over the password and the list.
 
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use x509_parser::asn1_rs::{Any, FromDer};
+use ring::digest::SHA1_OUTPUT_LEN;
+use rustls::pki_types::CertificateDer;
 
-use super::{CertificateStore, StoreUse, WRONG_KEY_PASSWORD, WRONG_PASSWORD};
+use super::encrypted::{decrypt, jks_digest};
+use super::{CertificateStore, StoreUse, WRONG_PASSWORD};
 
 const DAMAGED: &str = "the JKS file is incomplete or damaged; copy it again";
 /// The format puts these words between the password and the content.
@@ -12,6 +12,7 @@ const DIGEST_WORDS: &[u8] = b"Mighty Aphrodite";
 const VERSION: usize = 2;
 const KEY_ENTRY: usize = 1;
 const CERTIFICATE_ENTRY: usize = 2;
+const SECRET_ENTRY: usize = 3;
 
 /// As in Java, the digest is checked only if there is a password.
 pub(super) fn read(
@@ -20,15 +21,16 @@ pub(super) fn read(
     purpose: StoreUse<'_>,
 ) -> Result<CertificateStore, String> {
     let (content, sum) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
-    if password.is_some_and(|password| sha1(password, &[DIGEST_WORDS, content].concat()) != sum) {
+    if password
+        .is_some_and(|password| jks_digest(password, &[DIGEST_WORDS, content].concat()) != sum)
+    {
         return Err(WRONG_PASSWORD.to_owned());
     }
     let mut store = CertificateStore::default();
     let keys = entries(JksFields(content), &mut store).ok_or(DAMAGED)?;
     if let StoreUse::Keys { password } = purpose {
         for key in keys {
-            let key = decrypt(key, password.unwrap_or_default()).ok_or(WRONG_KEY_PASSWORD)?;
-            store.keys.push(PrivateKeyDer::Pkcs8(key.into()));
+            store.keys.push(decrypt(key, password.unwrap_or_default())?);
         }
     }
     Ok(store)
@@ -47,6 +49,7 @@ fn entries<'a>(mut fields: JksFields<'a>, store: &mut CertificateStore) -> Optio
                 fields.number(4)?
             }
             CERTIFICATE_ENTRY => 1,
+            SECRET_ENTRY => fields.skip_secret().map(|()| 0)?,
             _ => return None,
         };
         for at in 0..certificates {
@@ -61,26 +64,6 @@ fn entries<'a>(mut fields: JksFields<'a>, store: &mut CertificateStore) -> Optio
         }
     }
     Some(keys)
-}
-
-/// A key is stored as a salt, the key XORed with a chain of digests that begins at the salt, and a digest of the key.
-fn decrypt(der: &[u8], password: &str) -> Option<Vec<u8>> {
-    let (_, sequence) = Any::from_der(der).ok()?;
-    let (rest, _algorithm) = Any::from_der(sequence.data).ok()?;
-    let (_, octets) = Any::from_der(rest).ok()?;
-    let (salt, rest) = octets.data.split_first_chunk::<SHA1_OUTPUT_LEN>()?;
-    let (encrypted, sum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>()?;
-    let masks =
-        std::iter::successors(Some(sha1(password, salt)), |last| Some(sha1(password, last)));
-    let key: Vec<u8> =
-        encrypted.iter().zip(masks.flatten()).map(|(byte, mask)| byte ^ mask).collect();
-    (sha1(password, &key) == sum).then_some(key)
-}
-
-fn sha1(password: &str, bytes: &[u8]) -> Vec<u8> {
-    let mut input: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    input.extend_from_slice(bytes);
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, &input).as_ref().to_vec()
 }
 
 /// The unread part of a file.
@@ -99,5 +82,24 @@ impl<'a> JksFields<'a> {
     fn sized(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.number(width)?;
         self.take(length)
+    }
+
+    /// A secret key of JCEKS is a serialized Java object without a length: descriptions of classes, two arrays of
+    /// bytes, and two strings.
+    fn skip_secret(&mut self) -> Option<()> {
+        const FIRST_ARRAY: &[u8] = b"\x75\x72\x00\x02[B";
+        const STRING: usize = 0x74;
+        let start = self.0.windows(FIRST_ARRAY.len()).position(|bytes| bytes == FIRST_ARRAY)?;
+        let (_class, _parameters) = (self.take(start + FIRST_ARRAY.len() + 13)?, self.sized(4)?);
+        let (_same_class, _secret) = (self.take(6)?, self.sized(4)?);
+        for _ in 0..2 {
+            // Otherwise it refers to an earlier string.
+            if self.number(1)? == STRING {
+                self.sized(2)?
+            } else {
+                self.take(4)?
+            };
+        }
+        Some(())
     }
 }

@@ -2,15 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::PrivateKeyDer;
 
-use super::{CertificateStore, StoreUse, WRONG_KEY_PASSWORD};
+use super::{CertificateStore, StoreUse, bare, encrypted};
 
 const BEGIN: &str = "-----BEGIN ";
 const DAMAGED: &str = "a PEM block is incomplete or damaged; copy it again";
-const OLD_ENCRYPTION: &str =
-    "the private key has an old encryption; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`";
 
 pub(super) fn read(text: &str, purpose: StoreUse<'_>) -> Result<CertificateStore, String> {
     if !text.contains(BEGIN) {
@@ -20,16 +17,18 @@ pub(super) fn read(text: &str, purpose: StoreUse<'_>) -> Result<CertificateStore
     for block in text.split(BEGIN).skip(1) {
         let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
         let (body, _) = rest.split_once("-----END ").ok_or(DAMAGED)?;
-        if label == "CERTIFICATE" {
-            store.certificates.push(decode(body)?.into());
+        if matches!(label, "CERTIFICATE" | "X509 CERTIFICATE" | "PKCS7") {
+            store.certificates.extend(bare::read(&decode(body)?).ok_or(DAMAGED)?);
         }
         let StoreUse::Keys { password } = purpose else { continue };
         store.keys.push(match label {
-            _ if body.contains("DEK-Info:") => return Err(OLD_ENCRYPTION.to_owned()),
+            _ if body.contains("DEK-Info:") => return Err(encrypted::UNKNOWN_SCHEME.to_owned()),
             "PRIVATE KEY" => PrivateKeyDer::Pkcs8(decode(body)?.into()),
             "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(decode(body)?.into()),
             "EC PRIVATE KEY" => PrivateKeyDer::Sec1(decode(body)?.into()),
-            "ENCRYPTED PRIVATE KEY" => decrypt(&decode(body)?, password.unwrap_or_default())?,
+            "ENCRYPTED PRIVATE KEY" => {
+                encrypted::decrypt(&decode(body)?, password.unwrap_or_default())?
+            }
             _ => continue,
         });
     }
@@ -41,11 +40,4 @@ fn decode(body: &str) -> Result<Vec<u8>, &'static str> {
     // Compose files often have a backslash and an n for each line end.
     let letters: String = body.replace("\\n", " ").split_whitespace().collect();
     STANDARD.decode(letters).map_err(|_| DAMAGED)
-}
-
-fn decrypt(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, &'static str> {
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).ok();
-    let encrypted = encrypted.filter(|key| key.encryption_algorithm.pbes2().is_some());
-    let key = encrypted.ok_or(OLD_ENCRYPTION)?.decrypt(password).map_err(|_| WRONG_KEY_PASSWORD)?;
-    Ok(PrivateKeyDer::Pkcs8(key.as_bytes().to_vec().into()))
 }

@@ -17,6 +17,8 @@ public class Facts {
         "DEFAULT", "RULE:^CN=(.*?),.*$/$1/", "RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/L , DEFAULT", "RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U",
         "RULE:CN=Ann/x/,RULE:(?i)cn=(\\w{1,3}).*/$1/", "RULE:(.*)/<$1>/", "RULE:CN=(.*?)/$1/", "RULE:CN=([^,]*).*/$1_$2$10/",
         "RULE:CN=(.*)\\/(.*)/$2\\/$1/,DEFAULT,", "RULE:CN=(?<n>[^,]+)(,.*)?/${n}\\$$2/", "RULE:^.+$/$0!/",
+        "RULE:^CN=([\\w-.]+),.*$/$1/", "RULE:CN=(\\p{Alnum}+).*/$1/", "RULE:\\QCN=\\E(\\p{L}+).*/$1/U", "RULE:^(?!.*OU=Sales)CN=(.{2}).*/$1/,DEFAULT",
+        "RULE:.*?(?<=O=)(.*)/$1/", "RULE:(.*?)/-/",
     };
 
     public static void main(String[] arguments) throws Exception {

@@ -12,6 +12,8 @@ use ottla_tls::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
+mod peers;
+
 const NODE: &str = "keystore.location=node.pem truststore.location=ca.crt";
 const TRUST: &str = "truststore.location=ca.crt";
 
@@ -33,6 +35,10 @@ fn settings(words: &str) -> Result<TlsSettings, String> {
 async fn meet(server: &str, client: &str, host: &str) -> (String, String) {
     let server = ServerTls::new(&settings(&format!("{NODE} {server}")).unwrap()).unwrap();
     let client = ClientTls::new(&settings(&format!("{TRUST} {client}")).unwrap()).unwrap();
+    handshake(&server, &client, host).await
+}
+
+async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (String, String) {
     let (mut near, mut far) = duplex(1 << 20);
     let serving = async {
         let first = near.read_u32().await?.to_be_bytes();
@@ -67,6 +73,9 @@ async fn every_format_of_a_store_works_on_both_sides() {
     };
     ServerTls::new(&TlsSettings::read(text, |path| file(path)).unwrap()).unwrap();
     for stores in [
+        "keystore.location=node.jceks keystore.type=JCEKS key.password=key-secret truststore.location=ca.der",
+        "keystore.location=two-keys.p12 truststore.location=ca.p7b",
+        "keystore.location=node.pem truststore.location=ca-p7b.pem",
         "keystore.location=node-pkcs1.pem truststore.location=ca.jks",
         "keystore.location=node-encrypted.pem key.password=key-secret protocol=TLSv1.2",
         "keystore.location=node.p12 truststore.location=ca.p12 truststore.password=store-secret",
@@ -83,6 +92,63 @@ async fn every_format_of_a_store_works_on_both_sides() {
 }
 
 #[tokio::test]
+async fn keys_of_keytool_and_with_old_ciphers_work() {
+    for store in ["ec-256.jks", "ec-384.p12", "ec-521.p12"] {
+        for version in ["TLSv1.2", "TLSv1.3"] {
+            let own = format!(
+                "keystore.location={store} keystore.password=store-secret protocol={version}"
+            );
+            let both = format!(
+                "{own} truststore.location={store} truststore.password=store-secret client.auth=required"
+            );
+            assert_eq!(meet(&both, &both, "localhost").await.0, "user CN=localhost", "{store}");
+        }
+    }
+    for scheme in ["sha1-3des", "sha1-rc2-40", "sha1-rc2-128", "md5-des"] {
+        let client = format!("keystore.location=ann-{scheme}.pem key.password=key-secret");
+        assert_eq!(
+            meet("client.auth=required", &client, "localhost").await.0,
+            "user CN=Ann,O=Example"
+        );
+    }
+    let server = "keystore.location=two-keys.p12 keystore.password=store-secret";
+    let client = "truststore.location=two-keys.p12 truststore.password=store-secret";
+    assert_eq!(meet(server, client, "second.example").await.1, "served");
+}
+
+#[tokio::test]
+async fn pem_may_be_utf16() {
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let wide = |path: &Path| {
+            let text = String::from_utf8(file(path)?).unwrap().replace('\n', "\r\n");
+            Ok(format!("\u{feff}{text}").encode_utf16().flat_map(order).collect())
+        };
+        let both = TlsSettings::read(|key| value(NODE, key), wide).unwrap();
+        let (server, client) = (ServerTls::new(&both).unwrap(), ClientTls::new(&both).unwrap());
+        assert_eq!(handshake(&server, &client, "localhost").await.1, "served");
+    }
+}
+
+/// Goal: no changed byte makes a reader panic, and no cut truststore counts.
+#[test]
+fn a_damaged_truststore_gets_an_error() {
+    for name in ["ca.der", "ca.p7b", "node.jceks"] {
+        let bytes = file(name).unwrap();
+        let opens = |bytes: &[u8]| {
+            let read = TlsSettings::read(|key| value(TRUST, key), |_| Ok(bytes.to_vec()));
+            ClientTls::new(&read.unwrap()).is_ok()
+        };
+        assert!(opens(&bytes), "{name}");
+        for at in 0..bytes.len() {
+            assert!(!opens(&bytes[..at]), "{name} cut at {at}");
+            let mut changed = bytes.clone();
+            changed[at] ^= 0x81;
+            opens(&changed);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_client_is_named_or_refused_with_the_cure() {
     for (keystore, expected) in [
         ("ann.pem", "user CN=Ann,O=Example"),
@@ -92,8 +158,8 @@ async fn a_client_is_named_or_refused_with_the_cure() {
         ("other-node.pem", "not from a trusted CA"),
         ("server-only.pem", "clientAuth"),
         ("sha1.pem", "SHA-256"),
-        ("version1.pem", "-extfile"),
-        ("ca-as-leaf.pem", "CA:FALSE"),
+        ("version1.pem", "user CN=version1"),
+        ("ca-as-leaf.pem", "user CN=leaf"),
     ] {
         for server in ["client.auth=required", "client.auth=requested protocol=TLSv1.2"] {
             let (served, asked) =
@@ -171,6 +237,9 @@ fn a_mistake_is_named_without_a_secret() {
         ("keystore.location=node.jks keystore.password=secret", "store's password"),
         ("keystore.location=node.jks keystore.password=store-secret", "ssl.key.password"),
         ("keystore.location=node-encrypted.pem key.password=secret", "ssl.key.password"),
+        ("keystore.location=ann-sha1-3des.pem key.password=secret", "ssl.key.password"),
+        ("keystore.location=node.jceks keystore.password=store-secret", "ssl.key.password"),
+        ("keystore.location=node.jceks keystore.password=secret", "store's password"),
         ("keystore.key=secret", "set either"),
         ("keystore.location= keystore.key=secret", "set both"),
         ("keystore.type=PKCS11", "not supported"),

@@ -41,7 +41,7 @@ pub struct DevCertificates {
 
 #[derive(Debug, Args)]
 pub struct CertificateCheck {
-    /// A certificate or a keystore: PEM, PKCS12 or JKS.
+    /// A certificate or a keystore: PEM, DER, PKCS12, JKS or JCEKS.
     file: PathBuf,
     /// The truststore that has to accept it.
     #[arg(long, value_name = "FILE")]

@@ -4,8 +4,8 @@ use std::io::{IsTerminal, stdin, stdout};
 
 use bytes::Bytes;
 use ottla_client::ProducerRecord;
+use ottla_pattern::SeparatorPattern;
 use ottla_protocol::Str;
-use regex::bytes::{Regex, RegexBuilder};
 
 use crate::scripts::call::{ScriptCall, note};
 use crate::scripts::error::{ScriptOutcome, fail};
@@ -112,7 +112,7 @@ struct LineFormat {
     /// The ends of the headers and of the key, if lines have them.
     headers_end: Option<Vec<u8>>,
     key_end: Option<Vec<u8>>,
-    between_headers: Regex,
+    between_headers: SeparatorPattern,
     header_key_end: Vec<u8>,
     null: Option<Vec<u8>>,
     is_lenient: bool,
@@ -130,7 +130,7 @@ impl LineFormat {
         let given = ScriptProperties::of(&call.flags, "reader-config", "reader-property")?;
         let end = |switch, key| given.is_on(switch, false).then(|| given.exact(key, "\t").to_vec());
         let between = String::from_utf8_lossy(given.exact("headers.separator", ","));
-        let between = RegexBuilder::new(&between).unicode(false).build();
+        let between = SeparatorPattern::compile(&between);
         Ok(LineFormat {
             topic: call.flags.needed::<String>("topic")?.into(),
             headers_end: end("parse.headers", "headers.delimiter"),
@@ -159,11 +159,8 @@ impl LineFormat {
         let pairs = field(&self.headers_end, "headers delimiter")?;
         let key = field(&self.key_end, "key separator")?;
         let mut headers = Vec::new();
-        for pair in pairs
-            .iter()
-            .flat_map(|pairs| self.between_headers.split(pairs))
-            .filter(|pair| !pair.is_empty())
-        {
+        let pairs = self.between_headers.split(pairs.as_deref().unwrap_or_default());
+        for pair in pairs.map_err(|_| "headers separator within the limit of backtracking")? {
             let (name, value) = match split_once(pair, &self.header_key_end) {
                 Some((name, value)) => (name, nullable(value)),
                 None if self.is_lenient => (pair, None),

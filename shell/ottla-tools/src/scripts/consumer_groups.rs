@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_client::{CoordinatorKind, Error, Target, TopicPartition};
+use ottla_pattern::NamePattern;
 use ottla_protocol::Str;
 use ottla_protocol::messages::OffsetDeleteRequest;
 use ottla_protocol::messages::offset_delete_request::{
@@ -15,7 +16,7 @@ use crate::scripts::flags::{FlagSyntax, ScriptFlags, parsed};
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::scripts::layout::{longest, or, row, shown, table};
-use crate::scripts::requests::{self, TopicPattern};
+use crate::scripts::requests;
 use crate::scripts::script::{CONFIG, ClientScript, SERVER, ZOOKEEPER};
 
 mod csv;
@@ -73,7 +74,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         "validate-regex",
     ])?;
     if let Some(pattern) = flags.text("validate-regex")? {
-        let verdict = if TopicPattern::new(pattern).is_ok() { "valid" } else { "invalid" };
+        let verdict = if NamePattern::compile(pattern).is_ok() { "valid" } else { "invalid" };
         say!(call, "The regular expression `{pattern}` is {verdict}.");
         return Ok(());
     }

@@ -57,15 +57,16 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         .topics
         .values()
         .filter(|topic| !(topic.is_internal && flags.has("exclude-internal-topics")));
-    let names: Vec<Str> =
-        topics.map(|topic| topic.name.clone()).filter(|name| pattern.matches(name)).collect();
+    let names: Vec<Str> = pattern.select(topics.map(|topic| &topic.name))?.into_iter().collect();
+    let rules = rules.iter().map(|(topics, range)| Ok((topics.select(names.iter())?, range)));
+    let rules = rules.collect::<ScriptOutcome<Vec<_>>>()?;
     let mut partitions = requests::partitions(&admin, &names).await?;
     partitions.retain(|one| indexes.is_empty() || indexes.contains(&one.partition));
     partitions.retain(|one| {
         rules.is_empty()
-            || rules
-                .iter()
-                .any(|(topics, range)| topics.matches(&one.topic) && range.contains(&one.partition))
+            || rules.iter().any(|(topics, range)| {
+                topics.contains(&one.topic) && range.contains(&one.partition)
+            })
     });
     if partitions.is_empty() {
         return fail("Could not match any topic-partitions with the specified filters");

@@ -8,6 +8,7 @@ use hdrhistogram::Histogram;
 use ottla_client::ProducerRecord;
 use ottla_env::Env;
 use ottla_env::MonoTime;
+use ottla_pattern::SeparatorPattern;
 use ottla_protocol::Str;
 
 use crate::schedule::{Payload, SendSchedule};
@@ -188,15 +189,13 @@ fn records(call: &ScriptCall) -> ScriptOutcome<impl Fn(u64) -> ProducerRecord> {
 fn payloads(call: &ScriptCall) -> ScriptOutcome<Vec<Bytes>> {
     let path: String = call.flags.needed("payload-file")?;
     say!(call, "Reading payloads from: {}", std::path::absolute(&path)?.display());
-    let end =
-        regex::bytes::RegexBuilder::new(call.flags.text("payload-delimiter")?.unwrap_or("\r?\n"))
-            .unicode(false)
-            .build();
+    let end = SeparatorPattern::compile(call.flags.text("payload-delimiter")?.unwrap_or("\r?\n"));
     let (end, text) =
         (end.map_err(|error| format!("--payload-delimiter: {error}"))?, files::text(&path)?);
     let values: Vec<_> = end
         .split(text.as_bytes())
-        .filter(|value| !value.is_empty())
+        .map_err(|fault| format!("--payload-delimiter: {fault}"))?
+        .into_iter()
         .map(Bytes::copy_from_slice)
         .collect();
     say!(call, "Number of records read: {}", values.len());

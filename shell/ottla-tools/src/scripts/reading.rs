@@ -175,10 +175,7 @@ impl FollowingConsumer<'_> {
                 let hides = self.call.properties.is_on("exclude.internal.topics", true);
                 let cluster = client.metadata(None).await?;
                 let topics = cluster.topics.values().filter(|topic| !(hides && topic.is_internal));
-                topics
-                    .map(|topic| topic.name.clone())
-                    .filter(|name| pattern.matches(name))
-                    .collect()
+                pattern.select(topics.map(|topic| &topic.name))?.into_iter().collect()
             }
         };
         let has_changed = self.topics.as_ref() != Some(&topics);

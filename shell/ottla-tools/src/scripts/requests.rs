@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::cluster::Partition;
 use ottla_client::{Error, Isolation, OffsetSpec, Target, TopicPartition};
+use ottla_pattern::{JavaPattern, NamePattern};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::describe_log_dirs_response::{
@@ -17,7 +18,6 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::{ErrorCode, Request, Str};
-use regex::bytes::{Regex, RegexBuilder};
 
 use crate::scripts::call::{OsAdmin, note};
 use crate::scripts::error::{ScriptOutcome, fail};
@@ -111,14 +111,17 @@ pub(crate) async fn existing(
 }
 
 /// A regular expression for whole names of topics.
-pub(crate) struct TopicPattern(Regex);
+pub(crate) enum TopicPattern {
+    /// As Kafka's scripts read it.
+    Java(Box<JavaPattern>),
+    /// For kcat, whose classes such as `[[:digit:]]` mean something else in Java.
+    Re2(NamePattern),
+}
 
 impl TopicPattern {
     pub(crate) fn new(text: &str) -> ScriptOutcome<Self> {
-        let build = |text: &str| RegexBuilder::new(text).unicode(false).build();
-        // The text must be valid alone: `a)|(b` would break out of the anchors.
-        let whole = build(text).and_then(|_| build(&format!("^(?:{text})$")));
-        whole.map(Self).or_else(|_| fail(format!("{text} is an invalid regex.")))
+        let compiled = JavaPattern::compile(text).map(Box::new);
+        compiled.map(Self::Java).or_else(|_| fail(format!("{text} is an invalid regex.")))
     }
 
     /// As `--topic` takes it: a comma means "or", and spaces and surrounding quotes are dropped.
@@ -126,8 +129,22 @@ impl TopicPattern {
         Self::new(text.trim().replace(',', "|").replace(' ', "").trim_matches(['"', '\'']))
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
-        self.0.is_match(name.as_bytes())
+    /// The names that match.
+    pub(crate) fn select<'a>(
+        &self,
+        names: impl Iterator<Item = &'a Str>,
+    ) -> ScriptOutcome<BTreeSet<Str>> {
+        let mut selected = BTreeSet::new();
+        for name in names {
+            let matches = match self {
+                Self::Java(pattern) => {
+                    pattern.matches(name).map_err(|fault| format!("topic {name}: {fault}"))?
+                }
+                Self::Re2(pattern) => pattern.matches(name),
+            };
+            selected.extend(matches.then(|| name.clone()));
+        }
+        Ok(selected)
     }
 }
 

@@ -105,8 +105,9 @@ async fn chosen(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<Vec<Topic
         .topics
         .values()
         .filter(|topic| !(topic.is_internal && flags.has("exclude-internal")));
+    let names = pattern.select(topics.clone().map(|topic| &topic.name))?;
     let topics =
-        topics.filter(|topic| id.map_or_else(|| pattern.matches(&topic.name), |id| topic.id == id));
+        topics.filter(|topic| id.map_or_else(|| names.contains(&topic.name), |id| topic.id == id));
     let topics: Vec<Topic> = topics.cloned().collect();
     let is_missing = topics.is_empty() && !flags.any(&["list", "if-exists"]);
     match (id, name) {

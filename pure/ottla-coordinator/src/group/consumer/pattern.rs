@@ -8,7 +8,7 @@ use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::draft::{GroupRefusal, refuse};
-use crate::pattern::NamePattern;
+use ottla_pattern::NamePattern;
 
 /// Compiles an expression.
 pub(super) fn compile(pattern: &str) -> Result<NamePattern, GroupRefusal> {

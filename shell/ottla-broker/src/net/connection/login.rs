@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_sasl::LoginRefusal;
+use ottla_sasl::oauth::{OAUTHBEARER, TOKEN_BYTES_MAX};
 use ottla_sasl::scram::SecretBytes;
 
 use super::{ClientConnection, ConnectionEnd, ConnectionLimits};
@@ -21,7 +22,7 @@ use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
 const LOGIN_MAX: Duration = Duration::from_secs(30);
-/// Largest request before the login.
+/// Largest request before the login, unless it brings an OAuth token.
 const FRAME_MAX: usize = 64 << 10;
 
 /// The login on a listener that wants one.
@@ -39,16 +40,22 @@ impl ConnectionLogin {
         frame_bytes: i32,
         later: ConnectionLimits,
     ) -> ConnectionLogin {
-        let frame_bytes = usize::try_from(frame_bytes).unwrap_or(0).min(FRAME_MAX);
+        let frame_bytes = usize::try_from(frame_bytes).unwrap_or(0);
         ConnectionLogin { session, frame_bytes, later }
     }
 
     /// Limits of the connection before the login.
     pub(super) fn limits(&self) -> ConnectionLimits {
         ConnectionLimits {
-            frame_bytes: self.later.frame_bytes.min(self.frame_bytes),
+            frame_bytes: self.later.frame_bytes.min(self.frame_bytes).min(FRAME_MAX),
             idle: self.later.idle.min(LOGIN_MAX),
         }
+    }
+
+    /// Largest request with an OAuth token. `None` unless one comes next.
+    pub(super) fn token_frame_bytes(&self) -> Option<usize> {
+        self.session.chosen().filter(|chosen| chosen.name() == OAUTHBEARER)?;
+        Some(self.later.frame_bytes.min(self.frame_bytes).min(TOKEN_BYTES_MAX))
     }
 
     pub(super) fn is_done(&self) -> bool {

@@ -3,6 +3,7 @@
 use ottla_env::Env;
 
 use super::{ClientConnection, ConnectionEnd};
+use crate::net::intake::FrameError;
 use crate::net::pending_logins::{PendingLogin, SlotLoss};
 use crate::net::report;
 
@@ -16,7 +17,15 @@ impl<E: Env> ClientConnection<E> {
     ) -> Result<(), ConnectionEnd> {
         let env = self.node.env.clone();
         self.socket.set_anonymous(true);
-        let outcome = slot.during(&env, self.until_logged_in()).await;
+        let mut outcome = slot.during(&env, self.until_logged_in()).await;
+        // The request is still unread, so the login can go on with a higher limit.
+        if let Ok(Err(ConnectionEnd::Frame(FrameError::TooLarge { .. }))) = outcome
+            && let Some(limit) = self.login.as_ref().and_then(|login| login.token_frame_bytes())
+            && let Some(mut large) = slot.large(env.now())
+        {
+            self.limits.frame_bytes = limit;
+            outcome = slot.during(&env, large.during(&env, self.until_logged_in())).await.flatten();
+        }
         if let Err(end) = outcome.map_err(ConnectionEnd::SlotLost).flatten() {
             // The last answer tells the client that its login has failed.
             let _gone = self.socket.send();

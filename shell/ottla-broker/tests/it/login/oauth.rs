@@ -31,12 +31,16 @@ fn key_set(key: u8) -> String {
 fn token(env: &SimEnv, key: u8, life_ms: i64) -> String {
     let expiry = (env.wall_ms() + life_ms) as f64 / 1000.0;
     let claims = json!({"name": "ann", "iss": "i", "aud": "a", "iat": 0, "exp": expiry});
+    signed_token(key, claims)
+}
+
+fn signed_token(key: u8, claims: serde_json::Value) -> String {
     let parts = [json!({"alg": "EdDSA", "kid": key.to_string()}), claims];
     let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
     format!("{signed}.{}", BASE64.encode(pair(key).sign(signed.as_bytes())))
 }
 
-/// A web server with one answer. It hangs while that is empty.
+/// A web server with one answer. It hangs while that is empty. `/moved` redirects to the page.
 #[derive(Default)]
 struct WebPage {
     answer: String,
@@ -50,12 +54,25 @@ async fn serve(place: &Place<SimEnv>) -> (Arc<Mutex<WebPage>>, String) {
     drop(place.env.spawn("issuer", async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             served.lock().requests += 1;
-            let answer = served.lock().answer.clone();
+            let mut head = Vec::new();
+            while !head.ends_with(b"\r\n\r\n")
+                && let Ok(byte) = stream.read_u8().await
+            {
+                head.push(byte);
+            }
+            let answer = match String::from_utf8_lossy(&head).contains(" /moved ") {
+                true => redirect("page"),
+                false => served.lock().answer.clone(),
+            };
             let _gone = stream.write_all(answer.as_bytes()).await;
             let _gone = stream.read_to_end(&mut Vec::new()).await;
         }
     }));
     (page, format!("http://{}/page", place.ip))
+}
+
+fn redirect(location: &str) -> String {
+    format!("HTTP/1.1 307 Moved\r\nlocation: {location}\r\ncontent-length: 0\r\n\r\n")
 }
 
 fn found(body: &str) -> String {
@@ -183,5 +200,63 @@ fn the_client_asks_its_issuer_once_for_each_lifetime() {
         let own = BearerLogin::from_fn(move || token(&place.env, 1, 1000));
         let security = security.with_token(TokenLogin::Bearer(own));
         Connection::open_with(&node.env, &address, &options, &security).await.unwrap();
+    });
+}
+
+#[test]
+fn keys_may_stand_behind_a_redirect_and_tokens_may_be_large() {
+    on_sim(async |place| {
+        let (page, url) = serve(&place).await;
+        page.lock().answer = found(&key_set(1));
+        let node = start(&place, &url.replace("page", "moved")).await;
+        let expiry = node.env.wall_ms() / 1000 + 60;
+        for groups in [6000, 30_000] {
+            let claims = json!({"name": "ann", "iss": "i", "aud": "a", "iat": 0, "exp": expiry, "groups": vec!["a-group"; groups]});
+            let mut client = connect(&node).await;
+            assert!(show(&mut client, &signed_token(1, claims)).await.is_ok(), "{groups}");
+            assert!(is_served(&mut client).await);
+        }
+        let huge = TokenLogin::Bearer(BearerLogin::from_fn(|| "x".repeat(600 << 10)));
+        let address = node.broker.local_addrs()[1].1.to_string();
+        let (options, security) =
+            (ClientOptions::new(&address), ClientSecurity::default().with_token(huge));
+        let error =
+            Connection::open_with(&node.env, &address, &options, &security).await.err().unwrap();
+        assert!(matches!(error, ottla_client::Error::Disconnected { .. }), "{error}");
+    });
+}
+
+#[test]
+fn the_client_shows_the_error_of_its_issuer_and_keeps_its_secret() {
+    on_sim(async |place| {
+        let node = start(&place, put_keys(&place, &key_set(1))).await;
+        let (page, url) = serve(&place).await;
+        let value = |key: &str| match key.rsplit('.').next()? {
+            "mechanism" => Some("OAUTHBEARER".to_owned()),
+            "url" => Some(url.replace("page", "moved")),
+            "id" | "secret" => Some("canary".to_owned()),
+            _ => None,
+        };
+        let security = ClientSecurity::default().with_sasl(value, place.env.disk()).unwrap();
+        let address = node.broker.local_addrs()[1].1.to_string();
+        let options = ClientOptions::new(&address);
+        let refusal =
+            json!({"error": "invalid_scope", "error_description": "not for canary\u{1b}"});
+        for (answer, expected) in [
+            (
+                found(&refusal.to_string()).replace("200 OK", "400 Bad"),
+                r#"400 "invalid_scope: not for [hidden]\u{1b}""#,
+            ),
+            (redirect(&format!("http://{}:81/", place.ip)), "the secret goes to no other"),
+            (redirect("/moved"), "more than 10 times"),
+            ("SSH-2.0\r\n".to_owned(), "not HTTP"),
+        ] {
+            page.lock().answer = answer;
+            let error = Connection::open_with(&node.env, &address, &options, &security)
+                .await
+                .err()
+                .unwrap();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
     });
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_client::TopicPartition;
 use ottla_env::Env;
+use ottla_pattern::NamePattern;
 use ottla_protocol::Str;
 
 use super::printer::CatPrinter;
@@ -71,9 +72,12 @@ async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<ReadScope>
     }
     if flags.words.iter().any(|word| word.starts_with('^')) {
         let patterns = flags.words.iter().map(|word| {
-            if word.starts_with('^') { format!("(?:{word}).*") } else { regex::escape(word) }
+            if word.starts_with('^') { format!("(?:{word}).*") } else { format!(r"\Q{word}\E") }
         });
-        return Ok(ReadScope::Matching(TopicPattern::new(&joined(patterns, "|"))?));
+        let text = joined(patterns, "|");
+        let pattern =
+            NamePattern::compile(&text).map_err(|_| format!("{text} is an invalid regex."))?;
+        return Ok(ReadScope::Matching(TopicPattern::Re2(pattern)));
     }
     let names: Vec<Str> = flags.words.iter().map(Str::from).collect();
     admin.client().topics(&names, false).await?;

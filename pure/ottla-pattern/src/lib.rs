@@ -1,0 +1,11 @@
+//! Regular expressions in the two dialects of Kafka. Operators write Java's, in settings and for scripts. Clients send
+//! that of RE2/J. Both are translated, because the same text often means something else to Rust's libraries.
+//!
+//! A module uses only those listed above it.
+
+mod syntax;
+mod java;
+mod re2;
+
+pub use java::{JavaPattern, SeparatorPattern};
+pub use re2::NamePattern;

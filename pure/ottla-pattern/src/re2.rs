@@ -1,0 +1,30 @@
+//! Regular expressions of clients. Matching takes linear time, and the size of a compiled expression is limited.
+
+use regex::{Regex, RegexBuilder};
+
+use crate::syntax::{self, Dialect};
+
+/// Memory limit of one compiled expression.
+const COMPILED_BYTES_MAX: usize = 1 << 20;
+
+/// An expression in the dialect of RE2/J. It must match a whole name.
+#[derive(Debug, Clone)]
+pub struct NamePattern(Regex);
+
+impl NamePattern {
+    /// # Errors
+    /// The reason why the expression is invalid.
+    pub fn compile(pattern: &str) -> Result<NamePattern, String> {
+        let whole = format!(r"\A(?:{})\z", syntax::translate(pattern, Dialect::Re2)?);
+        let compiled = RegexBuilder::new(&whole).size_limit(COMPILED_BYTES_MAX).build();
+        compiled.map(NamePattern).map_err(|error| {
+            let error = error.to_string();
+            let reason = error.lines().last().unwrap_or_default();
+            reason.strip_prefix("error: ").unwrap_or(reason).to_owned()
+        })
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}

@@ -1,0 +1,238 @@
+//! One request over HTTP, by hyper on the environment's sockets, and its redirects.
+
+use std::error::Error as _;
+use std::pin::pin;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1;
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION,
+    TRANSFER_ENCODING, USER_AGENT,
+};
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use ottla_env::Env;
+use ottla_tls::{ClientTls, TlsSettings};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::DOCUMENT_BYTES_MAX;
+use crate::options::host_and_port;
+
+const REDIRECTS_MAX: usize = 10;
+
+/// A URL of the scheme http or https.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct WebAddress {
+    pub(super) is_secure: bool,
+    authority: String,
+    host: String,
+    port: u16,
+    /// Path and query.
+    target: String,
+}
+
+/// An address, and the settings for https. A URL with http needs these only after a redirect.
+#[derive(Clone, PartialEq, Eq)]
+pub struct WebEndpoint {
+    pub(super) address: WebAddress,
+    pub(super) tls: Result<TlsSettings, String>,
+}
+
+impl WebEndpoint {
+    /// Returns the status and the document. The login and our certificate go to the first origin alone.
+    pub(super) async fn fetch<E: Env>(
+        &self,
+        env: &E,
+        mut post: Option<(&str, &str)>,
+    ) -> io::Result<(u16, Vec<u8>)> {
+        let mut address = self.address.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let answer = self.ask(env, &address, post).await?;
+            let status = answer.status().as_u16();
+            let location = answer.headers().get(LOCATION).map(|text| text.to_str().unwrap_or(" "));
+            let (301..=303 | 307 | 308, Some(location)) = (status, location) else {
+                return Ok((status, answer.into_body()));
+            };
+            post = post.filter(|_| status != 303);
+            address = address.redirected(location, post.is_some()).map_err(io::Error::other)?;
+        }
+        Err(io::Error::other(format!("it redirects more than {REDIRECTS_MAX} times")))
+    }
+
+    async fn ask<E: Env>(
+        &self,
+        env: &E,
+        address: &WebAddress,
+        post: Option<(&str, &str)>,
+    ) -> io::Result<Response<Vec<u8>>> {
+        let head = Request::builder().uri(&address.target).header(HOST, &address.authority);
+        let head =
+            head.header(USER_AGENT, "ottla").header(ACCEPT, "*/*").header(CONNECTION, "close");
+        let request = match post {
+            None => head.body(Full::default()),
+            Some((authorization, form)) => head
+                .method("POST")
+                .header(AUTHORIZATION, authorization)
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Full::from(form.to_owned())),
+        };
+        let request = request.map_err(io::Error::other)?;
+        let mut stream = Err(io::Error::other("the host name has no address"));
+        for socket in env.resolve(&address.host, address.port).await? {
+            stream = env.connect(socket).await;
+            if stream.is_ok() {
+                break;
+            }
+        }
+        if !address.is_secure {
+            return exchange(stream?, request).await;
+        }
+        let mut settings = self.tls.clone().map_err(io::Error::other)?;
+        if !address.has_origin_of(&self.address) {
+            settings = settings.without_keystore();
+        }
+        let tls = ClientTls::new(&settings).map_err(io::Error::other)?;
+        exchange(tls.connect(&address.host, stream?).await?, request).await
+    }
+}
+
+impl WebAddress {
+    /// `None` if the URL has another form, or names a user.
+    pub(super) fn parse(url: &str) -> Option<WebAddress> {
+        let (scheme, rest) = url.split('#').next()?.split_once("://")?;
+        let (is_secure, usual_port) = match scheme.to_ascii_lowercase().as_str() {
+            "http" => (false, 80),
+            "https" => (true, 443),
+            _ => return None,
+        };
+        let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (host, port) = host_and_port(authority)?;
+        if host.is_empty()
+            || authority.contains('@')
+            || !rest.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return None;
+        }
+        let has_port = authority.contains(':') && !authority.ends_with(']');
+        Some(WebAddress {
+            is_secure,
+            authority: authority.to_owned(),
+            host: host.to_ascii_lowercase(),
+            port: if has_port { port } else { usual_port },
+            target: format!("/{}", target.strip_prefix('/').unwrap_or(target)),
+        })
+    }
+
+    /// The address behind a `Location`, if it is safe to follow.
+    fn redirected(&self, location: &str, has_login: bool) -> Result<WebAddress, String> {
+        let scheme = if self.is_secure { "https" } else { "http" };
+        let (origin, path) = (format!("{scheme}://{}", self.authority), self.path());
+        let url = match location.find([':', '/', '?']).map(|at| location.split_at(at)) {
+            Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
+            Some(("", rest)) if rest.starts_with("//") => format!("{scheme}:{location}"),
+            Some(("", rest)) if rest.starts_with('/') => format!("{origin}{location}"),
+            Some(("", _)) => format!("{origin}{path}{location}"),
+            _ => format!("{origin}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
+        };
+        match WebAddress::parse(&url) {
+            None => Err("it redirects to something that is not an http or https URL".to_owned()),
+            Some(next) if self.is_secure && !next.is_secure => {
+                Err(format!("it redirects to {next} without TLS, which is not followed"))
+            }
+            Some(next) if has_login && !next.has_origin_of(self) => Err(format!(
+                "it redirects to {next}, and the secret goes to no other scheme, host or port; set that URL if you trust it"
+            )),
+            Some(next) => Ok(next),
+        }
+    }
+
+    fn has_origin_of(&self, other: &WebAddress) -> bool {
+        (self.is_secure, &self.host, self.port) == (other.is_secure, &other.host, other.port)
+    }
+
+    fn path(&self) -> &str {
+        self.target.split('?').next().unwrap_or_default()
+    }
+}
+
+/// Leaves out the query, which may hold a secret.
+impl fmt::Display for WebAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.authority, self.path())
+    }
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Full<Bytes>>,
+) -> io::Result<Response<Vec<u8>>> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(fault)?;
+    let mut answer = pin!(async {
+        let (head, mut body) = sender.send_request(request).await.map_err(fault)?.into_parts();
+        let has_length =
+            [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| head.headers.contains_key(name));
+        let mut document = Vec::new();
+        while let Some(frame) = body.frame().await {
+            match frame.map_err(fault) {
+                // Many servers close without ending TLS. A document that is cut short is not valid JSON.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !has_length => break,
+                frame => document.extend_from_slice(&frame?.into_data().unwrap_or_default()),
+            }
+            if document.len() as u64 > DOCUMENT_BYTES_MAX {
+                return Err(io::Error::other("the answer is larger than 1 MiB"));
+            }
+        }
+        Ok(Response::from_parts(head, document))
+    });
+    // The connection moves the bytes. When it ends, the answer has them all, or gets its error.
+    tokio::select! {
+        biased;
+        answer = &mut answer => return answer,
+        _ended = connection => {}
+    }
+    answer.await
+}
+
+fn fault(error: hyper::Error) -> io::Error {
+    match error.source().and_then(|source| source.downcast_ref::<io::Error>()) {
+        Some(cause) => {
+            let text = ottla_tls::handshake_failure(cause).unwrap_or_else(|| cause.to_string());
+            io::Error::new(cause.kind(), text)
+        }
+        None if error.is_parse() => {
+            io::Error::other("the answer is not HTTP; check the scheme and the port")
+        }
+        None => io::Error::other(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_is_followed_only_if_it_is_safe() {
+        let first = WebAddress::parse("https://id.example/a/keys?x=/1").unwrap();
+        for (location, has_login, expected) in [
+            ("/b?u=http://c", true, Ok("https://id.example/b?u=http://c")),
+            ("new", true, Ok("https://id.example/a/new")),
+            ("?y", true, Ok("https://id.example/a/keys?y")),
+            ("https://id.example:443/b#c", true, Ok("https://id.example:443/b")),
+            ("//cdn.example/b", false, Ok("https://cdn.example/b")),
+            ("//cdn.example/b", true, Err("the secret")),
+            ("https://id.example:444/b", true, Err("the secret")),
+            ("http://id.example/b", false, Err("without TLS")),
+            ("file:///keys", false, Err("not an http")),
+            ("https://ann@id.example/b", false, Err("not an http")),
+        ] {
+            match (first.redirected(location, has_login), expected) {
+                (Err(fault), Err(part)) => assert!(fault.contains(part), "{location}: {fault}"),
+                (found, _) => {
+                    assert_eq!(found.ok(), expected.ok().and_then(WebAddress::parse), "{location}")
+                }
+            }
+        }
+    }
+}
