@@ -10,7 +10,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::name;
-use crate::trust::{self, PeerRole};
+use crate::trust::{self, HandshakeRole};
 
 /// At least one key, each with its chain. Certificates from a CA come first, and among equals those that last longest.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl OwnIdentities {
     /// The key that fits best. `is_wanted` tells whether the peer has asked for it.
     pub(crate) fn choose(
         &self,
-        role: PeerRole,
+        role: HandshakeRole,
         now: UnixTime,
         schemes: Option<&[SignatureScheme]>,
         is_wanted: impl Fn(&CertifiedKey) -> bool,
@@ -66,7 +66,7 @@ impl ResolvesServerCert for OwnIdentities {
             host.as_ref().is_none_or(|host| trust::check_host(&key.cert[0], host).is_ok())
         };
         let schemes = Some(hello.signature_schemes());
-        Some(Arc::clone(self.choose(PeerRole::Server, UnixTime::now(), schemes, has_host)))
+        Some(Arc::clone(self.choose(HandshakeRole::Server, UnixTime::now(), schemes, has_host)))
     }
 }
 
@@ -79,7 +79,12 @@ impl ResolvesClientCert for OwnIdentities {
                     || trusted.contains(&one.subject().as_raw())
             })
         };
-        Some(Arc::clone(self.choose(PeerRole::Client, UnixTime::now(), Some(schemes), is_trusted)))
+        Some(Arc::clone(self.choose(
+            HandshakeRole::Client,
+            UnixTime::now(),
+            Some(schemes),
+            is_trusted,
+        )))
     }
 
     fn has_certs(&self) -> bool {

@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 
 use crate::store::{CertificateStore, StoreUse};
-use crate::trust::{self, PeerRole};
+use crate::trust::{self, HandshakeRole};
 use crate::{advice, name};
 
 /// The content of a keystore, a truststore or a file of certificates.
@@ -46,7 +46,7 @@ pub fn inspect(
     let store = CertificateStore::open(&file.bytes, password, StoreUse::Keys { password })
         .map_err(in_file)?;
     let has_key = !store.keys.is_empty();
-    let role = if hosts.is_empty() { PeerRole::Client } else { PeerRole::Server };
+    let role = if hosts.is_empty() { HandshakeRole::Client } else { HandshakeRole::Server };
     let now = UnixTime::since_unix_epoch(now);
     let named = hosts.iter().map(|host| {
         ServerName::try_from(host.as_str()).map_err(|_| format!("{host:?} is not a host name"))

@@ -31,7 +31,7 @@ pub(crate) struct TrustedCertificates {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PeerRole {
+pub(crate) enum HandshakeRole {
     Server,
     Client,
 }
@@ -60,7 +60,7 @@ impl TrustedCertificates {
         &self,
         own: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
-        role: PeerRole,
+        role: HandshakeRole,
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = leaf_copy(own)?;
@@ -79,8 +79,8 @@ impl TrustedCertificates {
         let checks: Vec<_> =
             checks.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
         let usage = match role {
-            PeerRole::Server => KeyUsage::server_auth(),
-            PeerRole::Client => KeyUsage::client_auth(),
+            HandshakeRole::Server => KeyUsage::server_auth(),
+            HandshakeRole::Client => KeyUsage::client_auth(),
         };
         let copy = EndEntityCert::try_from(&leaf.copy).map_err(fault)?;
         copy.verify_for_usage(&checks, &self.authorities, &issuers, now, usage, None, None)
@@ -107,8 +107,8 @@ pub(crate) fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> R
 }
 
 /// Whether the extensions let the key sign handshakes in this role.
-pub(crate) fn suits(certificate: &X509Certificate<'_>, role: PeerRole) -> bool {
-    let is_server = role == PeerRole::Server;
+pub(crate) fn suits(certificate: &X509Certificate<'_>, role: HandshakeRole) -> bool {
+    let is_server = role == HandshakeRole::Server;
     certificate.key_usage().is_ok()
         && certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
             ParsedExtension::KeyUsage(usage) => usage.digital_signature(),

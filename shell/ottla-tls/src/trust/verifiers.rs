@@ -5,7 +5,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
 
-use super::{PeerRole, TrustedCertificates, check_host, leaf_copy};
+use super::{HandshakeRole, TrustedCertificates, check_host, leaf_copy};
 use crate::curves::algorithms;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trusted.check(own, issuers, PeerRole::Server, now)?;
+        self.trusted.check(own, issuers, HandshakeRole::Server, now)?;
         if self.checks_host {
             check_host(own, host)?;
         }
@@ -76,7 +76,7 @@ impl ClientCertVerifier for ClientVerifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.check(own, issuers, PeerRole::Client, now)?;
+        self.trusted.check(own, issuers, HandshakeRole::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
