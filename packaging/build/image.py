@@ -42,6 +42,7 @@ SETTINGS = """etc/kafka/kafka etc/kafka/server etc/kafka/zookeeper opt/kafka/con
 opt/kafka/config/zookeeper opt/bitnami/kafka/config/server opt/bitnami/kafka/config/kraft/server"""
 LINKS = {
     "usr/bin/sh": "usr/bin/bash",
+    "usr/bin/schema-registry-start": "usr/bin/ottla",
     "usr/bin/nc": "usr/bin/nc.openbsd",
     "etc/kafka/docker": "etc/confluent/docker",
     "opt/kafka/bin": "usr/bin",

@@ -48,6 +48,13 @@ def kafkajs_uses_a_file_for_bitnami(host: Host) -> None:
     expect(re.findall("value: '(.*)'", printed.read_text()), ["Hello KafkaJS user!", "hello world"])
 
 
+def the_image_stands_in_for_the_schema_registry(host: Host) -> None:
+    project = Project(host, SHAPES / "with-schema-registry.yml").up()
+    register = """wget -q -O - --post-data '{"schema": "\\"int\\""}' http://schema-registry:8081/subjects/a/versions"""
+    expect(re.findall(r'"id":(\d+)', project.containers["kafka"].shell(register)), ["1"])
+    project.down()
+
+
 def brokers_that_name_only_zookeeper_are_one_cluster(host: Host) -> None:
     project = Project(host, SHAPES / "three-with-zookeeper.yml").up()
     project.containers["green"].shell("echo one | ottla produce orders")
@@ -206,6 +213,7 @@ CASES: list[Callable[[Host], str | None]] = [
     brokers_that_name_only_zookeeper_are_one_cluster,
     brokers_never_become_separate_clusters,
     the_refusal_of_brokers_with_logins_has_settings_that_work,
+    the_image_stands_in_for_the_schema_registry,
     a_cluster_survives_a_node,
     any_user_runs_it_read_only_in_64_mib_as_process_1,
     a_volume_keeps_its_cluster_and_names_its_owner,

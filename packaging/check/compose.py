@@ -29,7 +29,7 @@ READY = "Kafka Server started"
 TAGS = {
     r"ottla/ottla:bitnami|bitnami\w*/(kafka|zookeeper)": "bitnami",
     r"ottla/ottla:zookeeper|zookeeper": "zookeeper",
-    r"ottla/ottla|kafka|kafka-native|confluent-local|cp-(kafka|enterprise-kafka|server|zookeeper)": "latest",
+    r"ottla/ottla|kafka|kafka-native|confluent-local|cp-(kafka|enterprise-kafka|server|zookeeper|schema-registry)": "latest",
 }
 
 
@@ -115,7 +115,7 @@ class Project:
             if container.exit_code():
                 raise Failed(f"{name} ended with code {container.exit_code()}: {container.log()[-600:]}")
         running = [one.log() for one in self.containers.values() if one.exit_code() != 0]
-        return all(READY in log or "stands in for ZooKeeper" in log for log in running)
+        return all(READY in log or "Ottla stands in for" in log for log in running)
 
     def _wait_for_health(self, name: str) -> None:
         test = self.services[name].get("healthcheck", {}).get("test", ["NONE"])

@@ -77,7 +77,12 @@ pub fn topic_key(layers: &Layers, overrides: &Overrides, name: &str) -> Option<R
 
 /// All topic keys that clients may see.
 pub fn topic_keys(layers: &Layers, overrides: &Overrides) -> Vec<Resolved> {
-    visible(Scope::Topic).filter_map(|name| topic_key(layers, overrides, name)).collect()
+    // Apache Kafka lacks the keys of schema validation, so they are visible only while they are set.
+    let is_own = |name: &str| name.starts_with("confluent.") || name.starts_with("ottla.");
+    let shown = keys::keys(Scope::Topic)
+        .iter()
+        .filter(|def| !def.internal || is_own(def.name) && overrides.contains_key(def.name));
+    shown.filter_map(|def| topic_key(layers, overrides, def.name)).collect()
 }
 
 /// A group key: the group's own value, or that of the broker key behind it.

@@ -37,13 +37,16 @@ pub fn validate(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// The topic of the schema registry. Clients may read and write it, so it is not an internal one.
+pub const SCHEMAS: &str = "_schemas";
+
 pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
 /// Whether the last record of each key must stay. Kafka's share coordinator trims its topic itself.
 pub(crate) fn has_compacted_state(name: &str) -> bool {
-    is_internal(name) && name != SHARE_GROUP_STATE
+    is_internal(name) && name != SHARE_GROUP_STATE || name == SCHEMAS
 }
 
 /// The name with `_` for every `.`, as metrics show it. Two topics must not have the same. `None` if the

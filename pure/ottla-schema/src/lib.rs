@@ -21,6 +21,8 @@ mod parsed;
 
 mod level;
 
+pub mod registry;
+
 pub use error::{PayloadError, SchemaError};
 pub use format::{JsonStyle, SchemaFormat};
 pub use incompatibility::Incompatibility;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
 use ottla_env::{Disk, Env};
+use ottla_registry::SchemaRegistry;
 
 use crate::callers::CallerGateway;
 use crate::drivers::audit;
@@ -61,6 +62,8 @@ pub struct Broker<E: Env> {
     controller_phase: PhaseSender,
     bound: Vec<(String, SocketAddr)>,
     tasks: NodeTasks<E>,
+    /// The node has only a weak reference, so this one keeps the registry.
+    schemas: Option<Arc<SchemaRegistry>>,
 }
 
 /// Source of a node's id. This decides how long it waits if another live broker has the same id.
@@ -157,7 +160,7 @@ impl<E: Env> Broker<E> {
         tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
-        Ok(Broker { node, listening, phase, controller_phase, bound, tasks })
+        Ok(Broker { node, listening, phase, controller_phase, bound, tasks, schemas: None })
     }
 
     /// The name and address of each listener, with its real port. If it has several addresses, the first.
@@ -178,6 +181,18 @@ impl<E: Env> Broker<E> {
     /// Lets clients read and change the levels of this log. Only the first call has an effect.
     pub fn attach_loggers(&self, loggers: Box<dyn crate::Loggers>) {
         let _first_stays = self.node.loggers.set(loggers);
+    }
+
+    /// Gives this node the registry with which it validates records. Only the first call has an effect.
+    pub fn attach_schemas(&mut self, schemas: Arc<SchemaRegistry>) {
+        if self.node.schemas.set(Arc::downgrade(&schemas)).is_ok() {
+            self.schemas = Some(schemas);
+        }
+    }
+
+    /// The registry of [`Broker::attach_schemas`].
+    pub fn schemas(&self) -> Option<&Arc<SchemaRegistry>> {
+        self.schemas.as_ref()
     }
 
     /// The id of this node's cluster.

@@ -1,9 +1,10 @@
 //! `Node`: the parts of this node, for request handlers.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
+use ottla_registry::SchemaRegistry;
 
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
@@ -38,6 +39,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) meters: Arc<NodeMeters>,
     /// Empty if the program that runs this node keeps its log to itself.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
+    /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
+    pub(crate) schemas: OnceLock<Weak<SchemaRegistry>>,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.

@@ -83,13 +83,20 @@ impl HttpDispatcher {
             peer,
             head,
         };
-        self.rules.admit(route.right, &mut call).await?;
+        match &self.table.lone {
+            Some(_) => self.rules.sites.check_host(&call.head.headers)?,
+            None => self.rules.admit(route.right, &mut call).await?,
+        }
         let mut _held = None;
         if route.takes_stream {
             call.stream = Some(body);
         } else if !matches!(route.right, RouteRight::Open | RouteRight::Metrics) {
+            let memory = match &self.table.lone {
+                Some(lone) => &lone.memory,
+                None => &call.node()?.memory,
+            };
             let (bytes, memory) =
-                request_body::read(call.node()?, &call.head.headers, body).await?;
+                request_body::read(&self.env, memory, &call.head.headers, body).await?;
             (call.body, _held) = (bytes, Some(memory));
         }
         let accepts_gzip = call.accepts_gzip();

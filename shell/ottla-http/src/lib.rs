@@ -15,6 +15,8 @@ mod idle;
 
 mod started;
 
+mod lone;
+
 mod places;
 
 mod peer;
@@ -30,6 +32,8 @@ mod sites;
 mod admission;
 
 mod monitoring;
+
+mod schemas;
 
 mod openapi;
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::error::{HttpError, HttpResult};
+use crate::lone::LoneRegistry;
 use crate::memory::HeldMemory;
 use crate::started::StartedNode;
 
@@ -36,7 +37,7 @@ pub(crate) struct ConnectionPlace {
     strangers: Arc<Strangers>,
     arrival: u64,
     displaced: Arc<Notify>,
-    own: Mutex<Option<(LentPlace, HeldMemory)>>,
+    own: Mutex<Option<(Option<LentPlace>, HeldMemory)>>,
 }
 
 impl Strangers {
@@ -81,10 +82,18 @@ impl ConnectionPlace {
         if own.is_none() {
             let full = "the node has too many HTTP connections; try again, or raise its limit of open files";
             let place = node.gateway.lend_place().ok_or_else(|| HttpError::new(503, full))?;
-            *own = Some((place, node.memory.hold(CONNECTION_BYTES)?));
+            *own = Some((Some(place), node.memory.hold(CONNECTION_BYTES)?));
             self.leave();
         }
         Ok(())
+    }
+
+    /// The same in a lone registry, whose open files are all for HTTP. Without memory it stays a stranger.
+    pub(crate) fn settle_alone(&self, lone: &LoneRegistry) {
+        if let Ok(memory) = lone.memory.hold(CONNECTION_BYTES) {
+            *self.own.lock() = Some((None, memory));
+            self.leave();
+        }
     }
 
     fn leave(&self) {

@@ -1,6 +1,7 @@
 //! Reads the body of a request, within limits of size, time and memory.
 
 use std::io::Read as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,9 +11,10 @@ use hyper::HeaderMap;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::CONTENT_ENCODING;
 use ottla_env::Env;
+use ottla_env::os::OsEnv;
 
 use crate::error::{HttpError, HttpResult};
-use crate::memory::HeldMemory;
+use crate::memory::{HeldMemory, HttpMemory};
 use crate::started::StartedNode;
 
 /// Largest body, also after gzip is undone. A small memory budget lowers it.
@@ -25,7 +27,11 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) fn bytes_max(node: &StartedNode) -> usize {
-    BODY_BYTES_MAX.min(node.memory.limit_bytes / (BODY_COPIES + 1))
+    bytes_within(&node.memory)
+}
+
+fn bytes_within(memory: &HttpMemory) -> usize {
+    BODY_BYTES_MAX.min(memory.limit_bytes / (BODY_COPIES + 1))
 }
 
 pub(crate) fn too_large(limit: usize) -> HttpError {
@@ -33,7 +39,8 @@ pub(crate) fn too_large(limit: usize) -> HttpError {
 }
 
 pub(crate) async fn read(
-    node: &StartedNode,
+    env: &OsEnv,
+    memory: &Arc<HttpMemory>,
     headers: &HeaderMap,
     body: Incoming,
 ) -> HttpResult<(Bytes, HeldMemory)> {
@@ -44,11 +51,11 @@ pub(crate) async fn read(
             return Err(HttpError::new(415, "Content-Encoding must be gzip, or be left out"));
         }
     };
-    let (limit, mut held) = (bytes_max(node), node.memory.hold(0)?);
+    let (limit, mut held) = (bytes_within(memory), memory.hold(0)?);
     if body.is_end_stream() {
         return Ok((Bytes::new(), held));
     }
-    let received = node.env.timeout(BODY_TIME_MAX, receive(body, limit, &mut held)).await;
+    let received = env.timeout(BODY_TIME_MAX, receive(body, limit, &mut held)).await;
     let bytes = received.map_err(|_| HttpError::new(408, "the body did not arrive in time"))??;
     let bytes = if is_packed { unpack(&bytes, limit, &mut held)? } else { bytes };
     Ok((bytes.into(), held))

@@ -11,10 +11,12 @@ use ottla_broker::callers::login_listener;
 use ottla_config::{BrokerConfig, HttpAddress, http_addresses};
 use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
+use ottla_registry::SchemaRegistry;
 
 use crate::admission::AdmissionRules;
 use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
+use crate::lone::LoneRegistry;
 use crate::places::Strangers;
 use crate::sites::SiteRules;
 use crate::table::RouteTable;
@@ -37,6 +39,26 @@ impl HttpServer {
     /// # Errors
     /// The reason why a configured address cannot be used.
     pub async fn start(env: &OsEnv, config: &BrokerConfig) -> Result<Option<Self>, String> {
+        Self::open(env, config, None).await
+    }
+
+    /// Serves only a schema registry, to everybody. `config` has the addresses, the keystore and the allowed sites.
+    ///
+    /// # Errors
+    /// See [`HttpServer::start`].
+    pub async fn start_lone_registry(
+        env: &OsEnv,
+        config: &BrokerConfig,
+        schemas: Arc<SchemaRegistry>,
+    ) -> Result<Option<Self>, String> {
+        Self::open(env, config, Some(LoneRegistry::new(schemas))).await
+    }
+
+    async fn open(
+        env: &OsEnv,
+        config: &BrokerConfig,
+        lone: Option<LoneRegistry>,
+    ) -> Result<Option<Self>, String> {
         let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
         let listeners = match bind_all(env, config, &wanted).await {
             Ok(listeners) if listeners.is_empty() => return Ok(None),
@@ -63,7 +85,7 @@ impl HttpServer {
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
         let dispatcher =
-            Arc::new(HttpDispatcher { env: env.clone(), table: RouteTable::new(), rules });
+            Arc::new(HttpDispatcher { env: env.clone(), table: RouteTable::new(lone), rules });
         let strangers = Arc::new(Strangers::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
@@ -146,6 +168,7 @@ async fn accept(
         match listener.accept().await {
             Ok((stream, address)) => {
                 let place = strangers.enter(dispatcher.table.started.get().map(|node| &**node));
+                dispatcher.table.lone.iter().for_each(|lone| place.settle_alone(lone));
                 let tls = keys.as_deref().map(HttpsKeys::get);
                 let accepted = AcceptedPeer { stream, address, is_private, tls, place };
                 drop(env.spawn(

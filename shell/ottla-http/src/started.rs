@@ -7,7 +7,9 @@ use ottla_broker::callers::{CallerGateway, HttpCaller};
 use ottla_client::Client;
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
+use ottla_registry::SchemaRegistry;
 
+use crate::error::{HttpError, HttpResult};
 use crate::idle::IdleTable;
 use crate::memory::HttpMemory;
 use crate::scrapes::Scrapes;
@@ -19,6 +21,7 @@ pub(crate) struct StartedNode {
     pub(crate) env: OsEnv,
     pub(crate) gateway: CallerGateway<OsEnv>,
     pub(crate) scrapes: Scrapes,
+    schemas: Option<Arc<SchemaRegistry>>,
     pub(crate) memory: Arc<HttpMemory>,
     clients: IdleTable<HttpCaller, Client<OsEnv>>,
 }
@@ -29,6 +32,7 @@ impl StartedNode {
         StartedNode {
             env: env.clone(),
             scrapes: Scrapes::start(env, broker.monitor()),
+            schemas: broker.schemas().cloned(),
             memory: HttpMemory::new(gateway.memory_bytes()),
             clients: IdleTable::new(CLIENTS_MAX.min(gateway.places_max() / 8).max(1)),
             gateway,
@@ -38,6 +42,11 @@ impl StartedNode {
     /// A client that acts as `caller` on every broker. With [`HttpCaller::node`] no ACL limits it.
     pub(crate) fn client(&self, caller: &HttpCaller) -> Client<OsEnv> {
         self.clients.get(caller, self.env.now(), || ottla_on_os::client_of(&self.gateway, caller))
+    }
+
+    /// The node's schema registry. It checks no rights.
+    pub(crate) fn schemas(&self) -> HttpResult<&Arc<SchemaRegistry>> {
+        self.schemas.as_ref().ok_or_else(|| HttpError::new(404, "this node has no schema registry"))
     }
 
     /// Closes the connections of callers who have left.

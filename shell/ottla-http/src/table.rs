@@ -7,23 +7,30 @@ use ottla_broker::Broker;
 use ottla_env::os::OsEnv;
 
 use crate::answer::{self, JSON};
+use crate::lone::LoneRegistry;
 use crate::route::{HttpRoute, RouteRight};
 use crate::started::StartedNode;
-use crate::{monitoring, openapi};
+use crate::{monitoring, openapi, schemas};
 
 pub(crate) struct RouteTable {
     /// The first row that fits a request serves it.
     pub(crate) routes: Vec<HttpRoute>,
     /// Empty while the node starts.
     pub(crate) started: OnceLock<Arc<StartedNode>>,
+    /// Set in a process that is only a schema registry. No node starts there.
+    pub(crate) lone: Option<LoneRegistry>,
 }
 
 impl RouteTable {
-    pub(crate) fn new() -> Arc<RouteTable> {
+    pub(crate) fn new(lone: Option<LoneRegistry>) -> Arc<RouteTable> {
         Arc::new_cyclic(|table| {
             let mut routes = monitoring::routes();
+            routes.extend(schemas::routes(None));
+            if let Some(lone) = &lone {
+                routes = schemas::routes(Some(&lone.schemas));
+            }
             routes.push(document_route(table.clone()));
-            RouteTable { routes, started: OnceLock::new() }
+            RouteTable { routes, started: OnceLock::new(), lone }
         })
     }
 

@@ -5,12 +5,14 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
 use ottla_broker::{Broker, Claim, StartError};
 use ottla_client::Client;
 use ottla_config::Layers;
 use ottla_env::os::{OsEnv, OsStream};
+use ottla_registry::{RegistryOptions, SchemaRegistry};
 
 /// A node that starts.
 pub type StartingOsNode = Pin<Box<dyn Future<Output = Result<Broker<OsEnv>, StartError>> + Send>>;
@@ -20,10 +22,21 @@ pub fn start(env: OsEnv, layers: Layers) -> StartingOsNode {
     start_as(Claim::Own, env, layers)
 }
 
-/// Starts a node: see [`Broker::start_as`].
+/// Starts a node with its schema registry: see [`Broker::start_as`].
 #[inline(never)]
 pub fn start_as(claim: Claim, env: OsEnv, layers: Layers) -> StartingOsNode {
-    Box::pin(Broker::start_as(claim, env, layers))
+    Box::pin(async move {
+        let mut broker = Broker::start_as(claim, env, layers).await?;
+        let client = client_of(&broker.callers(), &HttpCaller::node());
+        broker.attach_schemas(schemas_of(client, RegistryOptions::default()));
+        Ok(broker)
+    })
+}
+
+/// A schema registry: see [`SchemaRegistry::new`].
+#[inline(never)]
+pub fn schemas_of(client: Client<OsEnv>, options: RegistryOptions) -> Arc<SchemaRegistry> {
+    Arc::new(SchemaRegistry::new(client, options))
 }
 
 /// Stops a node: see [`Broker::shutdown`].

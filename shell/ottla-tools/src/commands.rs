@@ -34,6 +34,7 @@ pub mod user;
 
 pub use connection::ClusterFlags;
 use failure::Failure;
+pub use login::security as client_security;
 
 /// How the program ends, or why the command failed.
 type CommandResult<T = Exit> = Result<T, Failure>;

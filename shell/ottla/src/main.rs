@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
-    if let Some(exit) = server_scripts::run() {
+    if let Some(exit) = server_scripts::run().or_else(drop_in::schema_registry::run) {
         return exit.into();
     }
     manuals::complete();

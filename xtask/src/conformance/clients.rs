@@ -29,7 +29,7 @@ const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.
 pub(crate) const CHURN: &str = "churn";
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 18] = [
+pub(crate) const CLIENTS: [ConformanceClient; 19] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -144,6 +144,13 @@ pub(crate) const CLIENTS: [ConformanceClient; 18] = [
         folder: ".",
         install: OTHER_CLIENTS,
         run: "python/.venv/bin/python -m security certificates && python/.venv/bin/python monitoring/renewal.py",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: "schemas",
+        folder: "schemas",
+        install: "./install",
+        run: ".venv/bin/python clients.py && .venv/bin/python broker.py && .venv/bin/python kills.py",
         nodes: 1,
     },
     ConformanceClient {

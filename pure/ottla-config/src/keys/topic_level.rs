@@ -6,6 +6,12 @@ use crate::keys::reason::{NO_SHARE, NO_TIERS};
 use crate::replication::ThrottledReplicas;
 use crate::value::{CleanupPolicy, CompressionType, TimestampType};
 
+const SUBJECT_STRATEGIES: &[&str] = &[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
 keys! {
     /// Settings of one topic.
     TopicConfig in Topic;
@@ -112,6 +118,29 @@ keys! {
         unclean_leader_election_enable: bool = "false", Check::Any,
             "unclean.leader.election.enable", ClusterWide, Medium,
             from &[Synonym { name: "unclean.leader.election.enable", factor: 1 }];
+        /// Whether a key must name a schema of its subject in the schema registry.
+        key_schema_validation: bool = "false", Check::Any, "confluent.key.schema.validation",
+            ClusterWide, Medium internal;
+        /// Whether a value must name a schema of its subject in the schema registry.
+        value_schema_validation: bool = "false", Check::Any, "confluent.value.schema.validation",
+            ClusterWide, Medium internal;
+        /// Whether a key must name a schema of its subject, and decode with it.
+        key_payload_validation: bool = "false", Check::Any, "ottla.key.payload.validation",
+            ClusterWide, Medium internal;
+        /// Whether a value must name a schema of its subject, and decode with it.
+        value_payload_validation: bool = "false", Check::Any, "ottla.value.payload.validation",
+            ClusterWide, Medium internal;
+        /// The subject of a key, for its validation.
+        key_subject_strategy: String = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+            Check::OneOf(SUBJECT_STRATEGIES), "confluent.key.subject.name.strategy",
+            ClusterWide, Medium internal;
+        /// The subject of a value, for its validation.
+        value_subject_strategy: String = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+            Check::OneOf(SUBJECT_STRATEGIES), "confluent.value.subject.name.strategy",
+            ClusterWide, Medium internal;
+        /// The context of the schema registry in which validation looks for subjects and ids.
+        schema_context: String = "default", Check::Any, "confluent.schema.validation.context.name",
+            ClusterWide, Medium internal;
     }
     shared {
     }

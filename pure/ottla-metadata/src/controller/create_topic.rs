@@ -29,6 +29,8 @@ pub(super) fn create(
     topic: &CreatableTopic,
 ) -> Result<Created, Refusal> {
     validate_name(image, &topic.name)?;
+    let shaped = internal_topics::shape_schemas(image, soft, topic)?;
+    let topic = shaped.as_ref().unwrap_or(topic);
     let overrides = validate_configs(soft, topic)?;
     let partitions = partitions(image, soft, topic)?;
     let topic_id = unused_id(image, soft);

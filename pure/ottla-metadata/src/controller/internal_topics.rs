@@ -67,6 +67,7 @@ fn creatable(
     brokers: usize,
 ) -> CreatableTopic {
     let configured = match topic.replication_factor {
+        -1 if topic.name == topic_name::SCHEMAS => brokers.clamp(1, REPLICAS_EXPECTED_MAX) as i16,
         -1 => soft.config.topic.default_replication_factor as i16,
         factor => factor,
     };
@@ -84,8 +85,39 @@ fn creatable(
     }
 }
 
+/// Gives the topic of the schema registry its shape where the request leaves that to the defaults. `None` for other topics.
+pub(super) fn shape_schemas(
+    image: &MetadataImage,
+    soft: &ControllerSoftState,
+    asked: &CreatableTopic,
+) -> Result<Option<CreatableTopic>, Refusal> {
+    if asked.name != topic_name::SCHEMAS {
+        return Ok(None);
+    }
+    if asked.num_partitions > 1 || asked.assignments.len() > 1 {
+        return Err(only_one_partition());
+    }
+    let mut topic = asked.clone();
+    if topic.assignments.is_empty() && topic.num_partitions == -1 {
+        topic.num_partitions = 1;
+    }
+    if topic.assignments.is_empty() && topic.replication_factor == -1 {
+        topic.replication_factor =
+            brokers_expected(image, soft).clamp(1, REPLICAS_EXPECTED_MAX) as i16;
+    }
+    Ok(Some(topic))
+}
+
+fn only_one_partition() -> Refusal {
+    let message = "The topic _schemas must have one partition: the order of its records decides the ids of schemas.";
+    Refusal::new(ErrorCode::InvalidPartitions, message)
+}
+
 /// The number of partitions decides which partition has a group or a transactional id, so it must never change.
 pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
+    if topic.name == topic_name::SCHEMAS {
+        return Err(only_one_partition());
+    }
     if !topic.is_internal() {
         return Ok(());
     }
@@ -134,6 +166,11 @@ pub(super) fn check_cleanup(
     let is_safe = policy.is_some_and(|policy| policy.split(',').all(|word| word.trim() == COMPACT));
     if !topic_name::has_compacted_state(name) || is_safe || policy == current.get(CLEANUP_POLICY) {
         return Ok(());
+    }
+    if name == topic_name::SCHEMAS {
+        return Err(Refusal::invalid_config(
+            "The topic _schemas needs cleanup.policy=compact: retention would delete schemas that are in use.",
+        ));
     }
     Err(Refusal::invalid_config(format!(
         "The internal topic {name} needs cleanup.policy=compact: retention would delete offsets and \

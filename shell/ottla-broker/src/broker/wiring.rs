@@ -87,6 +87,7 @@ pub(super) async fn create_parts<E: Env>(
         sessions,
         meters,
         loggers: Default::default(),
+        schemas: Default::default(),
         telemetry: Default::default(),
         record_times: Default::default(),
         refusals: Refusals::default(),

@@ -20,6 +20,7 @@ use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
 mod effects;
 mod log_config;
 mod settings;
+mod validation;
 mod strays;
 
 use effects::RecordEffects;

@@ -328,8 +328,18 @@ impl<E: Env> ClientConnection<E> {
             socket.drive(work, limits.frame_bytes, false).await?;
         }
         self.uncommitted = true;
-        while append.step(&self.node, &self.context) == AppendStep::Busy {
-            self.wait_for_log().await?;
+        loop {
+            match append.step(&self.node, &self.context) {
+                AppendStep::Done => break,
+                AppendStep::Busy => self.wait_for_log().await?,
+                AppendStep::NeedsSchemas => {
+                    self.commit().await;
+                    let ClientConnection { node, socket, limits, .. } = self;
+                    let work = pin!(Box::pin(append.read_schemas(node)));
+                    socket.drive(work, limits.frame_bytes, false).await?;
+                    self.uncommitted = true;
+                }
+            }
             self.active_at = self.node.env.now();
         }
         let appended = append.finish(&self.node, &self.context, &self.replicated);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::image;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_registry::TopicValidation;
 use ottla_replica::PartitionState;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -30,8 +31,9 @@ use reach::Reach;
 pub(crate) struct HostedTopic<E: Env> {
     pub(crate) name: Str,
     pub(crate) id: Uuid,
-    /// Only brokers write to this topic.
-    pub(crate) is_internal: bool,
+    /// Only brokers write to this topic, or it has a validation. One flag, so that Produce tests only one.
+    pub(crate) is_guarded: bool,
+    pub(crate) validation: Option<Arc<TopicValidation>>,
     pub(crate) meters: Arc<TopicMeters>,
     /// By index. `None` for partitions without a replica here.
     partitions: Vec<Option<Arc<HostedPartition<E>>>>,
@@ -42,9 +44,10 @@ impl<E: Env> HostedTopic<E> {
         name: Str,
         id: Uuid,
         partitions: Vec<Option<Arc<HostedPartition<E>>>>,
+        validation: Option<Arc<TopicValidation>>,
     ) -> HostedTopic<E> {
-        let is_internal = is_internal(&name);
-        HostedTopic { name, id, is_internal, meters: Arc::default(), partitions }
+        let is_guarded = is_internal(&name) || validation.is_some();
+        HostedTopic { name, id, is_guarded, validation, meters: Arc::default(), partitions }
     }
 
     /// A partition by its index, which may be any number that a client sent.
@@ -202,7 +205,7 @@ impl<E: Env> PartitionRegistry<E> {
             }
             partitions[at] = Some(partition);
         }
-        self.publish(HostedTopic::new(name, topic.id, partitions));
+        self.publish(HostedTopic::new(name, topic.id, partitions, settings.validation.clone()));
         Ok(assigned)
     }
 
@@ -293,6 +296,12 @@ impl<E: Env> PartitionRegistry<E> {
         let Some(topic) = self.topic_by_id(topic_id) else { return };
         for partition in topic.partitions() {
             partition.configure(settings);
+        }
+        if topic.validation != settings.validation {
+            let _changing = self.changing.lock();
+            let Some(topic) = self.topic_by_id(topic_id) else { return };
+            let (name, partitions) = (topic.name.clone(), topic.partitions.clone());
+            self.publish(HostedTopic::new(name, topic_id, partitions, settings.validation.clone()));
         }
     }
 

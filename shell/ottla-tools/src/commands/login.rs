@@ -42,7 +42,11 @@ pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     Ok(security)
 }
 
-pub(super) fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, String> {
+/// TLS and login by the keys of a Java client.
+///
+/// # Errors
+/// If a setting is missing or wrong.
+pub fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity, String> {
     let name = value("security.protocol").unwrap_or_else(|| "PLAINTEXT".to_owned());
     let protocol = SecurityProtocol::parse(&name).ok_or_else(|| {
         format!(

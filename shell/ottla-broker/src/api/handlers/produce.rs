@@ -38,11 +38,13 @@ use crate::partition::refused::{ProducerPartition, is_retried};
 use crate::partition::registry::{HostedPartition, HostedTopic};
 
 mod batch;
+mod guarded;
 mod leaders;
 mod measure;
 mod transaction;
 mod unacknowledged;
 
+use guarded::RegistryWait;
 use transaction::Confirmed;
 use unacknowledged::ReplicaWait;
 pub(crate) use unacknowledged::Unacknowledged;
@@ -50,8 +52,6 @@ pub(crate) use unacknowledged::Unacknowledged;
 /// Least time that a request waits for its records to be committed. A shorter `timeout.ms` would fail requests whose
 /// records the next group commit makes durable.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// Client id of Kafka's own tools. They may write to internal topics.
-const ADMIN_CLIENT: &str = "__admin_client";
 /// Stands for no offset and no timestamp.
 const NONE: i64 = -1;
 /// First version that names topics by id.
@@ -66,6 +66,8 @@ pub(crate) enum AppendStep {
     Done,
     /// The write-ahead log is full. Wait for space, then call `step` again.
     Busy,
+    /// A topic validates its records. Call [`Append::read_schemas`], then `step` again.
+    NeedsSchemas,
 }
 
 /// A Produce request that is being appended, partition by partition.
@@ -93,6 +95,7 @@ pub(crate) struct Append<E: Env> {
 #[derive(Clone, Copy)]
 struct ProduceTerms {
     acks: i16,
+    registry: RegistryWait,
 }
 
 /// Decodes the request. [`Append::step`] appends its records.
@@ -105,7 +108,7 @@ pub(crate) fn begin<E: Env>(
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let responses = Vec::with_capacity(request.topic_data.len());
     Ok(Append {
-        terms: ProduceTerms { acks: request.acks },
+        terms: ProduceTerms { acks: request.acks, registry: RegistryWait::None },
         transactional_id: request.transactional_id,
         confirmed: None,
         deadline: now + timeout.max(TIMEOUT_MIN),
@@ -151,6 +154,11 @@ impl<E: Env> Append<E> {
         self.confirmed = Some(transaction::confirm(node, context, id, &topics).await);
     }
 
+    /// Waits until the schema registry has read its topic.
+    pub(crate) async fn read_schemas(&mut self, node: &Node<E>) {
+        self.terms.registry = guarded::wait(node.schemas.get(), self.terms.registry).await;
+    }
+
     /// Appends until all partitions are done or the log is full. The caller then has the log written.
     pub(crate) fn step(&mut self, node: &Node<E>, context: &RequestContext) -> AppendStep {
         let now_ms = node.env.wall_ms();
@@ -172,9 +180,9 @@ impl<E: Env> Append<E> {
                     }
                     Err(error) => Err((*error).into()),
                 };
-                if matches!(&outcome, Err(FailedAppend { error: AppendError::Busy, .. })) {
+                if let Err(FailedAppend { error: AppendError::Busy, needs_schemas, .. }) = outcome {
                     self.waiting = Some(data);
-                    return AppendStep::Busy;
+                    return if needs_schemas { AppendStep::NeedsSchemas } else { AppendStep::Busy };
                 }
                 let error = outcome.as_ref().err().map(|failed| failed.error.kafka_code());
                 if error.map_or_else(|| node.refusals.any(), is_retried) {
@@ -318,6 +326,8 @@ fn check_rights(
 struct FailedAppend {
     error: AppendError,
     log_start_offset: i64,
+    /// The append is busy because of the schema registry, not the log.
+    needs_schemas: bool,
 }
 
 impl From<ErrorCode> for FailedAppend {
@@ -329,7 +339,7 @@ impl From<ErrorCode> for FailedAppend {
 impl From<(ErrorCode, String)> for FailedAppend {
     fn from((code, message): (ErrorCode, String)) -> Self {
         let error = AppendError::Refused { code, message, record_errors: Vec::new() };
-        FailedAppend { error, log_start_offset: NONE }
+        FailedAppend { error, log_start_offset: NONE, needs_schemas: false }
     }
 }
 
@@ -359,8 +369,8 @@ fn append<E: Env>(
         error_without_replica(image.topics.by_id(topic.id), batch.index)
     })?;
     let term = partition.term()?;
-    if topic.is_internal && context.client_id() != ADMIN_CLIENT {
-        return Err(ErrorCode::InvalidTopicException.into());
+    if topic.is_guarded {
+        guarded::check(node, (topic, partition), batch, context, terms.registry)?;
     }
     let records = match &batch.header {
         Ok(header) if batch::is_one_batch(batch.records, header, context.version) => {
@@ -397,7 +407,7 @@ fn append<E: Env>(
     };
     let appended = partition.log.append(records, &options).map_err(|error| {
         let log_start_offset = log_start_beside(partition, error.kafka_code());
-        FailedAppend { error, log_start_offset }
+        FailedAppend { error, log_start_offset, needs_schemas: false }
     })?;
     Ok((appended, awaits_others.then(|| (Arc::clone(partition), term.epoch))))
 }
@@ -445,7 +455,7 @@ fn answered(index: i32, outcome: Result<Appended, FailedAppend>) -> PartitionPro
             log_start_offset: appended.log_start_offset,
             ..PartitionProduceResponse::default()
         },
-        Err(FailedAppend { error, log_start_offset }) => {
+        Err(FailedAppend { error, log_start_offset, .. }) => {
             let code = error.kafka_code();
             let AppendError::Refused { message, record_errors, .. } = error else {
                 return failure(index, code, log_start_offset, None);

@@ -9,6 +9,7 @@ use ottla_metadata::image::{MetadataImage, TopicImage};
 
 use super::ReplicaDriver;
 use super::log_config::log_config;
+use super::validation::validation;
 use crate::partition::registry::TopicSettings;
 use crate::security::users;
 
@@ -62,6 +63,7 @@ impl<E: Env> ReplicaDriver<E> {
         }
         TopicSettings {
             log: Arc::new(log),
+            validation: validation(&topic.name, &config),
             throttled_leaders: config.leader_replication_throttled_replicas,
             throttled_followers: config.follower_replication_throttled_replicas,
         }

@@ -68,7 +68,12 @@ impl<E: Env> PartitionRegistry<E> {
         let mut partitions = topic.partitions.clone();
         let at = usize::try_from(old.index()).expect("the partition was found by this index");
         partitions[at] = Some(Arc::clone(&partition));
-        self.publish(HostedTopic::new(topic.name.clone(), topic.id, partitions));
+        self.publish(HostedTopic::new(
+            topic.name.clone(),
+            topic.id,
+            partitions,
+            topic.validation.clone(),
+        ));
         self.bound_for.lock().remove(&(topic.id, old.index()));
         self.swaps.send_replace(());
         Ok(Some(Replaced { partition, lsn }))

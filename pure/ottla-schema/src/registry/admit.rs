@@ -1,0 +1,169 @@
+//! Decides whether a topic accepts a key or a value: its schema must be a version of the right subject, and the payload
+//! may have to decode.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use super::naming::record_names;
+use super::queries::SubjectVersion;
+use super::state::Registry;
+use super::stored::{SchemaGuid, StoredSchema};
+use super::subject::Subject;
+use crate::{ParsedSchema, framing};
+
+/// The demands of a topic on its keys, or on its values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubjectRule {
+    pub is_key: bool,
+    pub strategy: SubjectStrategy,
+    /// The context of the subjects and the ids.
+    pub context: String,
+    /// Whether the payload must decode.
+    pub decodes: bool,
+}
+
+/// The subject of a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// `orders-key` or `orders-value`.
+    TopicName,
+    /// `shop.Order`.
+    RecordName,
+    /// `orders-shop.Order`.
+    TopicRecordName,
+}
+
+/// Why a key or a value is refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Unfit {
+    /// Records of the registry that were not replayed yet could change this.
+    Unregistered(String),
+    Malformed(String),
+}
+
+/// Checks the keys or the values of one batch. It looks each schema up once.
+pub struct SchemaCheck<'a> {
+    registry: &'a Registry,
+    topic: &'a str,
+    rule: &'a SubjectRule,
+    seen: BTreeMap<SchemaTag, SeenSchema>,
+}
+
+/// The way in which a record names its schema.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SchemaTag {
+    Id(i32),
+    Guid(SchemaGuid),
+}
+
+struct SeenSchema {
+    stored: Arc<StoredSchema>,
+    /// Only if the rule looks behind the id.
+    parsed: Option<Arc<ParsedSchema>>,
+    /// The message paths whose subject has this schema.
+    admitted: BTreeSet<Vec<i32>>,
+}
+
+impl<'a> SchemaCheck<'a> {
+    pub fn new(registry: &'a Registry, topic: &'a str, rule: &'a SubjectRule) -> Self {
+        SchemaCheck { registry, topic, rule, seen: BTreeMap::new() }
+    }
+
+    /// Checks a key or a value. `header` is the record's header with the guid, if it has one.
+    ///
+    /// # Errors
+    /// The reason for the producer.
+    pub fn admit(&mut self, header: Option<&[u8]>, bytes: &[u8]) -> Result<(), Unfit> {
+        let malformed = |error: &dyn fmt::Display| Unfit::Malformed(error.to_string());
+        let named = match header {
+            Some(header) => framing::header_guid(header)
+                .map(|(guid, rest)| (SchemaTag::Guid(SchemaGuid(guid)), rest)),
+            None => framing::schema_id(bytes).map(|(id, rest)| (SchemaTag::Id(id), rest)),
+        };
+        let (tag, rest) = named.ok_or_else(|| {
+            malformed(&"it names no schema; write it with a serializer of the schema registry")
+        })?;
+        let SchemaCheck { registry, topic, rule, seen } = self;
+        let seen = match seen.entry(tag) {
+            Entry::Occupied(seen) => seen.into_mut(),
+            Entry::Vacant(place) => place.insert(SeenSchema::find(registry, rule, tag)?),
+        };
+        let (path, rest) = match seen.parsed.as_ref().map(|parsed| parsed.format()) {
+            Some(format) => {
+                framing::message_path(format, rest).map_err(|error| malformed(&error))?
+            }
+            None => (Vec::new(), rest),
+        };
+        if !seen.admitted.contains(&path) {
+            let subject = registry.resolve(&seen.subject(topic, rule, &path)?);
+            let versions = registry.subjects.get(&subject).into_iter().flatten();
+            let mut live = versions.rev().filter(|(_, entry)| !entry.is_deleted);
+            if !live.any(|(_, entry)| match tag {
+                SchemaTag::Id(id) => entry.id == id && subject.context() == rule.scope().context(),
+                SchemaTag::Guid(guid) => entry.schema.guid == guid,
+            }) {
+                return Err(Unfit::Unregistered(format!(
+                    "{tag} is not a version of subject '{subject}'; register it there"
+                )));
+            }
+            seen.admitted.insert(path.clone());
+        }
+        let Some(parsed) = seen.parsed.as_ref().filter(|_| rule.decodes) else { return Ok(()) };
+        let decoded = parsed.validate(&path, if header.is_some() { bytes } else { rest });
+        decoded.map_err(|error| malformed(&format_args!("it does not fit {tag}: {error}")))
+    }
+}
+
+impl SeenSchema {
+    fn find(registry: &Registry, rule: &SubjectRule, tag: SchemaTag) -> Result<SeenSchema, Unfit> {
+        let found = match tag {
+            SchemaTag::Id(id) => {
+                let mut uses = registry.uses(rule.scope().context(), id);
+                uses.next().map(|(key, entry)| SubjectVersion::new(key, entry))
+            }
+            SchemaTag::Guid(guid) => registry.with_guid(guid).next(),
+        };
+        let found = found.ok_or_else(|| Unfit::Unregistered(format!("{tag} is not registered")))?;
+        let is_needed = rule.decodes || rule.strategy != SubjectStrategy::TopicName;
+        let parsed = is_needed.then(|| registry.parsed(&found)).transpose();
+        Ok(SeenSchema {
+            parsed: parsed.map_err(|error| Unfit::Unregistered(error.message))?,
+            admitted: BTreeSet::new(),
+            stored: found.schema,
+        })
+    }
+
+    fn subject(&self, topic: &str, rule: &SubjectRule, path: &[i32]) -> Result<Subject, Unfit> {
+        let record = || {
+            let names = |parsed: &Arc<_>| self.stored.names.get_or_init(|| record_names(parsed));
+            let name = self.parsed.as_ref().and_then(|parsed| names(parsed).get(path));
+            name.cloned().ok_or_else(|| {
+                Unfit::Malformed("the topic's strategy needs a schema with a name".to_owned())
+            })
+        };
+        let name = match rule.strategy {
+            SubjectStrategy::TopicName if rule.is_key => format!("{topic}-key"),
+            SubjectStrategy::TopicName => format!("{topic}-value"),
+            SubjectStrategy::RecordName => record()?,
+            SubjectStrategy::TopicRecordName => format!("{topic}-{}", record()?),
+        };
+        Ok(Subject::in_context(&rule.context, &name))
+    }
+}
+
+impl SubjectRule {
+    fn scope(&self) -> Subject {
+        Subject::in_context(&self.context, "")
+    }
+}
+
+impl fmt::Display for SchemaTag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SchemaTag::Id(id) => write!(f, "the schema with id {id}"),
+            SchemaTag::Guid(guid) => write!(f, "the schema with guid {guid}"),
+        }
+    }
+}

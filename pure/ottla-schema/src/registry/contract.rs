@@ -1,0 +1,113 @@
+//! Metadata and rules of a schema. The registry stores them, and clients carry the rules out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use md5::{Digest, Md5};
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// The `metadata` of a schema.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ContractMetadata {
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, BTreeSet<String>>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    pub properties: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    pub sensitive: BTreeSet<String>,
+}
+
+/// The `ruleSet` of a schema.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ContractRules {
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    migration_rules: Vec<ContractRule>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    domain_rules: Vec<ContractRule>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    encoding_rules: Vec<ContractRule>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enable_at: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ContractRule {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    doc: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mode: Option<String>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    executor: Option<String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    tags: BTreeSet<String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    params: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expr: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_success: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_failure: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    disabled: bool,
+}
+
+impl ContractMetadata {
+    /// These entries, and over them those of `later`.
+    pub(super) fn merged(mut self, later: Self) -> Self {
+        self.tags.extend(later.tags);
+        self.properties.extend(later.properties);
+        self.sensitive.extend(later.sensitive);
+        self
+    }
+
+    pub(super) fn hash_into(&self, digest: &mut Md5) {
+        let tags = self.tags.iter().flat_map(|(path, tags)| std::iter::once(path).chain(tags));
+        let properties = self.properties.iter().flat_map(|(key, value)| [key, value]);
+        tags.chain(properties).chain(&self.sensitive).for_each(|text| digest.update(text));
+    }
+}
+
+impl ContractRules {
+    /// These rules, and behind them those of `later`, which replace rules of the same name.
+    pub(super) fn merged(mut self, later: Self) -> Self {
+        for (rules, later) in [
+            (&mut self.migration_rules, later.migration_rules),
+            (&mut self.domain_rules, later.domain_rules),
+            (&mut self.encoding_rules, later.encoding_rules),
+        ] {
+            let replaced: BTreeSet<&String> = later.iter().map(|rule| &rule.name).collect();
+            rules.retain(|rule| !replaced.contains(&rule.name));
+            rules.extend(later);
+        }
+        self.enable_at = later.enable_at.or(self.enable_at);
+        self
+    }
+
+    pub(super) fn hash_into(&self, digest: &mut Md5) {
+        let rules = self.migration_rules.iter().chain(&self.domain_rules);
+        for rule in rules.chain(&self.encoding_rules) {
+            let head = [&rule.doc, &rule.kind, &rule.mode, &rule.executor].into_iter().flatten();
+            let params = rule.params.iter().flat_map(|(key, value)| [key, value]);
+            let tail = [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().flatten();
+            let texts = std::iter::once(&rule.name).chain(head).chain(&rule.tags).chain(params);
+            texts.chain(tail).for_each(|text| digest.update(text));
+            digest.update([u8::from(rule.disabled)]);
+        }
+        self.enable_at.iter().for_each(|text| digest.update(text));
+    }
+}
+
+/// Reads `null` like a missing field, as Confluent's registry does.
+pub(super) fn or_default<'de, D, T>(from: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}

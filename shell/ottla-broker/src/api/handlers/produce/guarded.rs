@@ -1,0 +1,108 @@
+//! The part of Produce for topics that do not take every record: Kafka's internal ones, and those that validate their
+//! records against the schema registry. Other topics pay nothing for this.
+
+use std::sync::Weak;
+
+use bytes::Bytes;
+use ottla_env::{Env, contained};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::records::BatchError;
+use ottla_registry::{BatchVerdict, SchemaRegistry, TopicValidation};
+
+use super::batch::only_batch;
+use super::{FailedAppend, NONE, ProducedBatch};
+use crate::api::context::RequestContext;
+use crate::log::{AppendError, RecordError};
+use crate::node::Node;
+use crate::partition::registry::{HostedPartition, HostedTopic};
+
+/// Client id of Kafka's own tools. They may write to internal topics.
+const ADMIN_CLIENT: &str = "__admin_client";
+
+/// The last thing that the schema registry did for one request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RegistryWait {
+    None,
+    Refreshed,
+    CaughtUp,
+    Failed,
+}
+
+/// Checks a batch for a topic that [`HostedTopic::is_guarded`].
+#[cold]
+pub(super) fn check<E: Env>(
+    node: &Node<E>,
+    (topic, partition): (&HostedTopic<E>, &HostedPartition<E>),
+    batch: &ProducedBatch<'_>,
+    context: &RequestContext,
+    waited: RegistryWait,
+) -> Result<(), FailedAppend> {
+    let Some(validation) = &topic.validation else {
+        let is_tool = context.client_id() == ADMIN_CLIENT;
+        return if is_tool { Ok(()) } else { Err(ErrorCode::InvalidTopicException.into()) };
+    };
+    let limit = || partition.log.config().max_message_bytes;
+    let records = contained(|| only_batch(batch.records, &batch.header, context.version, limit))??;
+    validate(node.schemas.get(), (&topic.name, validation), &records, waited)
+}
+
+fn validate(
+    registry: Option<&Weak<SchemaRegistry>>,
+    topic: (&str, &TopicValidation),
+    records: &Bytes,
+    waited: RegistryWait,
+) -> Result<(), FailedAppend> {
+    let Some(registry) = registry.and_then(Weak::upgrade) else { return Err(unavailable()) };
+    let done = (waited != RegistryWait::None, waited == RegistryWait::CaughtUp);
+    match contained(|| registry.check_batch(topic, records, done))? {
+        BatchVerdict::Accepted => Ok(()),
+        BatchVerdict::NeedsRefresh | BatchVerdict::NeedsCatchUp => Err(match waited {
+            RegistryWait::None | RegistryWait::Refreshed => FailedAppend {
+                error: AppendError::Busy,
+                log_start_offset: NONE,
+                needs_schemas: true,
+            },
+            RegistryWait::CaughtUp | RegistryWait::Failed => unavailable(),
+        }),
+        BatchVerdict::Refused(faults) => {
+            let message = faults.first().map(|(_, text)| text.clone()).unwrap_or_default();
+            let faults = faults.into_iter();
+            let record_errors =
+                faults.map(|(batch_index, message)| RecordError { batch_index, message }).collect();
+            let error =
+                AppendError::Refused { code: ErrorCode::InvalidRecord, message, record_errors };
+            Err(FailedAppend { error, log_start_offset: NONE, needs_schemas: false })
+        }
+        BatchVerdict::Unreadable(error) => {
+            let code = match error {
+                BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
+                BatchError::UnknownCompression(_) => ErrorCode::UnsupportedCompressionType,
+                _ if ottla_protocol::records::verify_crc(records).is_err() => {
+                    ErrorCode::CorruptMessage
+                }
+                _ => ErrorCode::InvalidRecord,
+            };
+            Err((code, error.to_string()).into())
+        }
+    }
+}
+
+/// Lets the registry read its topic: briefly if its state is only old, and to the end if that was not enough.
+pub(super) async fn wait(
+    registry: Option<&Weak<SchemaRegistry>>,
+    waited: RegistryWait,
+) -> RegistryWait {
+    let Some(registry) = registry.and_then(Weak::upgrade) else { return RegistryWait::Failed };
+    if waited == RegistryWait::None && registry.is_due() {
+        registry.refresh().await;
+        return RegistryWait::Refreshed;
+    }
+    registry.catch_up().await.map_or(RegistryWait::Failed, |()| RegistryWait::CaughtUp)
+}
+
+/// Producers of all versions retry after this error.
+fn unavailable() -> FailedAppend {
+    let text =
+        "The topic validates its records, and the broker cannot read the schema registry yet.";
+    (ErrorCode::NotEnoughReplicas, text.to_owned()).into()
+}

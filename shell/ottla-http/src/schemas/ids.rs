@@ -1,0 +1,103 @@
+//! `/schemas`: schemas by id and by guid.
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_schema::registry::{Registry, RegistryCode, RegistryError, SchemaGuid, SubjectVersion};
+use serde_json::json;
+
+use super::request::SchemaCall;
+use super::shown::{ShownSchema, show};
+use crate::answer::HttpResponse;
+use crate::error::{HttpError, HttpResult};
+
+pub(super) async fn schema(call: SchemaCall) -> HttpResult<HttpResponse> {
+    show(&first(&call).await?.without_version())
+}
+
+pub(super) async fn text(call: SchemaCall) -> HttpResult<HttpResponse> {
+    Ok(first(&call).await?.text_alone())
+}
+
+pub(super) async fn subjects(call: SchemaCall) -> HttpResult<HttpResponse> {
+    let found = every(&call).await?;
+    let shown = found.iter().filter(|one| call.deleted().shows(one.is_deleted));
+    show(&call.page(shown.map(|one| one.subject.as_str()).collect::<BTreeSet<_>>())?)
+}
+
+pub(super) async fn versions(call: SchemaCall) -> HttpResult<HttpResponse> {
+    let found = every(&call).await?;
+    let shown = found.iter().filter(|one| call.deleted().shows(one.is_deleted));
+    show(
+        &call.page(
+            shown.map(|one| json!({"subject": one.subject.as_str(), "version": one.version})),
+        )?,
+    )
+}
+
+pub(super) async fn of_guid(call: SchemaCall) -> HttpResult<HttpResponse> {
+    let found = every(&call).await?;
+    let ids: BTreeSet<_> = found.iter().map(|one| (one.subject.context(), one.id)).collect();
+    show(&call.page(ids.into_iter().map(|(context, id)| json!({"context": context, "id": id})))?)
+}
+
+pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
+    let (prefix, deleted, is_latest) = (call.prefix(), call.deleted(), call.flag("latestOnly"));
+    let found = call.registry.read(|registry| {
+        let mut shown = Vec::new();
+        for subject in registry.subjects(&prefix, deleted).iter().filter(|one| call.may_see(one)) {
+            let versions = registry.versions(subject, deleted)?;
+            let skipped = if is_latest { versions.len() - 1 } else { 0 };
+            for version in versions.into_iter().skip(skipped) {
+                shown.push(ShownSchema::new(registry, version, false)?);
+            }
+        }
+        Ok(shown)
+    });
+    show(&call.page(found.await?)?)
+}
+
+async fn first(call: &SchemaCall) -> HttpResult<ShownSchema> {
+    let found = call.registry.read_known(|registry| {
+        let first = visible(call, registry, 1)?.pop();
+        first.map(|version| call.shown(registry, version)).transpose()
+    });
+    found.await?.ok_or_else(|| denied(call))
+}
+
+async fn every(call: &SchemaCall) -> HttpResult<Vec<SubjectVersion>> {
+    let found = call.registry.read(|registry| visible(call, registry, usize::MAX)).await?;
+    if found.is_empty() { Err(denied(call)) } else { Ok(found) }
+}
+
+/// The versions with the id or the guid of the path that the caller may see.
+fn visible(
+    call: &SchemaCall,
+    registry: &Registry,
+    most: usize,
+) -> Result<Vec<SubjectVersion>, RegistryError> {
+    let (id, guid) = (call.http.parameter("id"), call.http.parameter("guid"));
+    let hint = call.in_context(&call.http.queries("subject").next().unwrap_or_default());
+    let by_id = id.parse().into_iter().flat_map(|id| registry.with_id(id, &hint));
+    let by_guid = SchemaGuid::parse(guid).into_iter().flat_map(|guid| registry.with_guid(guid));
+    let mut found = by_id.chain(by_guid).peekable();
+    if found.peek().is_none() {
+        return Err(RegistryCode::NoSchema.because(format!("Schema {id}{guid} not found")));
+    }
+    Ok(found.filter(|version| call.may_see(&version.subject)).take(most).collect())
+}
+
+/// Names no subject: the caller may not know it.
+fn denied(call: &SchemaCall) -> HttpError {
+    let http = &call.http;
+    let name = format!("schema {}{}", http.parameter("id"), http.parameter("guid"));
+    if let Some(node) = &http.started {
+        let (api, resource) = (format!("GET {}", http.pattern), (AclResourceType::Topic, &*name));
+        node.gateway.report_denial(&http.caller, &api, AclOperation::Describe, resource);
+    }
+    let user = http.caller.name();
+    HttpError::new(
+        40301,
+        format!("User:{user} may not DESCRIBE the topic of any subject with {name}"),
+    )
+}

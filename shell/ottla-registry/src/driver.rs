@@ -1,0 +1,140 @@
+//! The registry of a process: answers from memory, after it has read what the answer needs.
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use ottla_client::{Client, Error};
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::{Str, Uuid};
+use ottla_schema::registry::{Registry, RegistryCode, RegistryError};
+use parking_lot::{Mutex, RwLock};
+
+use crate::options::RegistryOptions;
+use crate::topic::{SchemaTopic, TopicByClient};
+
+mod read;
+
+mod write;
+
+mod parsed;
+
+pub use parsed::ParsedVersion;
+
+/// A schema registry. It sends no request and holds no schema before its first use.
+///
+/// Every call may be cancelled at any point.
+pub struct SchemaRegistry {
+    topic: Box<dyn SchemaTopic>,
+    options: RegistryOptions,
+    /// `None` before the topic was first read to its end.
+    replayed: RwLock<Option<Replayed>>,
+    reader: tokio::sync::Mutex<read::SchemaReader>,
+    /// The number of rounds of reading that have begun.
+    rounds: AtomicU64,
+    /// Until this time, known schemas are served without a look at the topic.
+    trusted_until: Mutex<MonoTime>,
+    /// The writers of this process take turns, so that they do not fence each other.
+    writer: tokio::sync::Mutex<()>,
+    /// Whether the last look found a registry of another maker.
+    has_seen_others: AtomicBool,
+}
+
+/// The machine, and the part of the topic that it has replayed.
+struct Replayed {
+    registry: Registry,
+    /// `None` if the topic does not exist.
+    topic_id: Option<Uuid>,
+    next_offset: i64,
+}
+
+/// Pause before a failed request is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+impl SchemaRegistry {
+    /// A registry on the cluster of `client`.
+    pub fn new<E: Env>(client: Client<E>, options: RegistryOptions) -> SchemaRegistry {
+        SchemaRegistry {
+            trusted_until: Mutex::new(client.env().now()),
+            topic: Box::new(TopicByClient { client, options: options.clone() }),
+            options,
+            replayed: RwLock::new(None),
+            reader: tokio::sync::Mutex::default(),
+            rounds: AtomicU64::new(0),
+            writer: tokio::sync::Mutex::new(()),
+            has_seen_others: AtomicBool::new(false),
+        }
+    }
+
+    pub fn options(&self) -> &RegistryOptions {
+        &self.options
+    }
+
+    /// Known from the first request on.
+    pub fn cluster_id(&self) -> Option<Str> {
+        self.topic.cluster_id()
+    }
+
+    /// Answers a question with every change that any node has acknowledged before the call. While the topic cannot be
+    /// read, it answers with the known state, but never says that something does not exist.
+    ///
+    /// # Errors
+    /// The question's, or the reason why the topic cannot be read.
+    pub async fn read<T>(
+        &self,
+        question: impl Fn(&Registry) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        let caught_up = self.catch_up().await;
+        match self.peek(question) {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(error)) => Err(caught_up.err().unwrap_or(error)),
+            None => Err(caught_up.err().unwrap_or_else(|| unavailable(&Error::Closed))),
+        }
+    }
+
+    /// Like [`Self::read`], for answers that only a delete can change: they may be a second old, and then cost no
+    /// request.
+    ///
+    /// # Errors
+    /// See [`Self::read`].
+    pub async fn read_known<T>(
+        &self,
+        question: impl Fn(&Registry) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        if self.is_due() {
+            Box::pin(self.refresh()).await;
+        }
+        if let Some(Ok(answer)) = self.peek(&question) {
+            return Ok(answer);
+        }
+        Box::pin(self.read(question)).await
+    }
+
+    /// Asks the state as it is. `None` before it is loaded.
+    pub(crate) fn peek<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<T> {
+        self.replayed.read().as_ref().map(|replayed| question(&replayed.registry))
+    }
+
+    /// Whether the state is too old to be used without [`Self::refresh`].
+    pub fn is_due(&self) -> bool {
+        self.topic.now() >= *self.trusted_until.lock()
+    }
+
+    /// Waits before the next attempt.
+    ///
+    /// # Errors
+    /// If another attempt cannot help, or would come after the deadline.
+    async fn pause_after(&self, error: &Error, deadline: MonoTime) -> Result<(), RegistryError> {
+        // A cluster that is starting may have too few brokers for the topic.
+        let passes = error.is_retriable()
+            || error.code() == Some(ottla_protocol::ErrorCode::InvalidReplicationFactor);
+        if !passes || self.topic.now() >= deadline {
+            return Err(unavailable(error));
+        }
+        self.topic.sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+}
+
+fn unavailable(error: &Error) -> RegistryError {
+    RegistryCode::Store.because(format!("The schema registry is not available: {error}"))
+}

@@ -1,0 +1,73 @@
+//! Parsed schemas, for code that encodes or decodes records. The caller checks rights.
+
+use std::sync::Arc;
+
+use ottla_schema::ParsedSchema;
+use ottla_schema::registry::{
+    Registry, RegistryCode, RegistryError, SchemaGuid, SoftDeleted, Subject, SubjectVersion,
+    VersionChoice,
+};
+
+use super::SchemaRegistry;
+
+/// A version, and its schema.
+pub type ParsedVersion = (SubjectVersion, Arc<ParsedSchema>);
+
+impl SchemaRegistry {
+    /// The schema with an id, in the first subject that `is_visible`. `hint` is as in [`Registry::with_id`].
+    ///
+    /// # Errors
+    /// [`RegistryCode::NoSchema`] if there is none.
+    pub async fn schema_by_id(
+        &self,
+        id: i32,
+        hint: &Subject,
+        is_visible: impl Fn(&Subject) -> bool,
+    ) -> Result<ParsedVersion, RegistryError> {
+        self.read_known(|registry| {
+            parsed(registry, registry.with_id(id, hint).find(|one| is_visible(&one.subject)), &id)
+        })
+        .await
+    }
+
+    /// The schema with a guid, in the first subject that `is_visible`.
+    ///
+    /// # Errors
+    /// [`RegistryCode::NoSchema`] if there is none.
+    pub async fn schema_by_guid(
+        &self,
+        guid: SchemaGuid,
+        is_visible: impl Fn(&Subject) -> bool,
+    ) -> Result<ParsedVersion, RegistryError> {
+        self.read_known(|registry| {
+            parsed(registry, registry.with_guid(guid).find(|one| is_visible(&one.subject)), &guid)
+        })
+        .await
+    }
+
+    /// A version of a subject, such as the latest.
+    ///
+    /// # Errors
+    /// If the subject or the version does not exist.
+    pub async fn version(
+        &self,
+        subject: &Subject,
+        choice: VersionChoice,
+    ) -> Result<ParsedVersion, RegistryError> {
+        self.read(|registry| {
+            let version = registry.version(subject, choice, SoftDeleted::Hidden)?;
+            registry.parsed(&version).map(|parsed| (version, parsed))
+        })
+        .await
+    }
+}
+
+fn parsed(
+    registry: &Registry,
+    found: Option<SubjectVersion>,
+    name: &dyn std::fmt::Display,
+) -> Result<ParsedVersion, RegistryError> {
+    let version =
+        found.ok_or_else(|| RegistryCode::NoSchema.because(format!("Schema {name} not found")))?;
+    registry.parsed(&version).map(|parsed| (version, parsed))
+}

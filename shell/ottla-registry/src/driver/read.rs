@@ -1,0 +1,204 @@
+//! Reads the topic up to its end. Requests that arrive during one round share the next.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::Error;
+use ottla_protocol::Uuid;
+use ottla_protocol::records::{BatchError, Record, batches, records, verify_crc};
+use ottla_schema::registry::{Registry, RegistryError};
+
+use super::{Replayed, SchemaRegistry};
+
+/// The state between two rounds.
+#[derive(Default)]
+pub(super) struct SchemaReader {
+    /// A machine that is reading the topic from its start. The old one answers meanwhile.
+    loading: Option<Replayed>,
+    /// The number of the last round that has ended, and its failure.
+    last_round: (u64, Option<RegistryError>),
+    is_failing: bool,
+}
+
+/// The records of one fetch.
+pub(super) struct FetchedSchemas {
+    pub(super) records: Vec<Record>,
+    next_offset: i64,
+    /// The offsets that the batches account for, with those of transaction markers.
+    present: i64,
+}
+
+/// A round retries for this long.
+const ROUND_PATIENCE: Duration = Duration::from_secs(5);
+/// The age up to which known schemas are served without a look at the topic.
+const TRUSTED_FOR: Duration = Duration::from_secs(1);
+/// The same after a failed look. A topic without a leader must not slow down every request.
+const TRUSTED_AFTER_FAILURE: Duration = Duration::from_secs(15);
+/// Time limit for a look that the answer can do without.
+const REFRESH_MAX: Duration = Duration::from_secs(1);
+const UNPACKED_BYTES_MAX: usize = 64 << 20;
+/// Most skipped records of one fetch that are logged.
+const WARNINGS_MAX: usize = 5;
+
+impl SchemaRegistry {
+    /// Reads every record that was committed before the call.
+    ///
+    /// # Errors
+    /// If the topic cannot be read for some seconds.
+    pub async fn catch_up(&self) -> Result<(), RegistryError> {
+        let begun = self.rounds.load(Ordering::SeqCst);
+        let mut reader = self.reader.lock().await;
+        if reader.last_round.0 <= begun {
+            let round = self.rounds.fetch_add(1, Ordering::SeqCst) + 1;
+            let failure = self.round(&mut reader).await.err();
+            match &failure {
+                Some(error) if !reader.is_failing => tracing::warn!("{error}"),
+                _ => {}
+            }
+            reader.is_failing = failure.is_some();
+            self.trust_for(if reader.is_failing { TRUSTED_AFTER_FAILURE } else { TRUSTED_FOR });
+            reader.last_round = (round, failure);
+        }
+        reader.last_round.1.clone().map_or(Ok(()), Err)
+    }
+
+    /// Catches up if that is quick. Nothing is loaded by it.
+    pub async fn refresh(&self) {
+        if self.replayed.read().is_none() {
+            return;
+        }
+        tokio::select! {
+            biased;
+            _logged = self.catch_up() => {}
+            () = self.topic.sleep(REFRESH_MAX) => self.trust_for(TRUSTED_AFTER_FAILURE),
+        }
+    }
+
+    fn trust_for(&self, time: Duration) {
+        *self.trusted_until.lock() = self.topic.now() + time;
+    }
+
+    async fn round(&self, reader: &mut SchemaReader) -> Result<(), RegistryError> {
+        let deadline = self.topic.now() + ROUND_PATIENCE;
+        while let Err(error) = self.read_to_end(reader).await {
+            self.pause_after(&error, deadline).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_to_end(&self, reader: &mut SchemaReader) -> Result<(), Error> {
+        let Some((id, end)) = self.topic.end().await? else {
+            reader.loading = None;
+            *self.replayed.write() = Some(self.empty(None, 0));
+            return Ok(());
+        };
+        // The topic may have been created anew, or have lost records in an unclean election.
+        let continues = |known: &Replayed| known.topic_id == Some(id) && known.next_offset <= end;
+        reader.loading.take_if(|loading| !continues(loading));
+        if reader.loading.is_none() {
+            let known = self
+                .replayed
+                .read()
+                .as_ref()
+                .filter(|known| continues(known))
+                .map(|known| known.next_offset);
+            if let Some(from) = known
+                && self.follow(from, end).await?
+            {
+                return Ok(());
+            }
+            reader.loading = Some(self.empty(Some(id), self.topic.start().await?));
+        }
+        while let Some(loading) = reader.loading.as_mut().filter(|one| one.next_offset < end) {
+            let fetched = self.fetch(loading.next_offset).await?;
+            match fetched {
+                Some(fetched) => loading.replay(&fetched),
+                // Compaction has removed the last records.
+                None if self.topic.end().await? == Some((id, end)) => loading.next_offset = end,
+                None => return Err(self.behind()),
+            }
+        }
+        let _old = std::mem::replace(&mut *self.replayed.write(), reader.loading.take());
+        Ok(())
+    }
+
+    /// Replays the new records. False if compaction has taken some: a tombstone may be among them, so the topic must be
+    /// read from its start.
+    async fn follow(&self, mut from: i64, end: i64) -> Result<bool, Error> {
+        while from < end {
+            let fetched = match self.fetch(from).await {
+                Err(error) if error.code() == Some(ottla_protocol::ErrorCode::OffsetOutOfRange) => {
+                    None
+                }
+                fetched => fetched?,
+            };
+            let Some(fetched) = fetched.filter(|one| one.present == one.next_offset - from) else {
+                return Ok(false);
+            };
+            self.replayed.write().iter_mut().for_each(|replayed| replayed.replay(&fetched));
+            from = fetched.next_offset;
+        }
+        Ok(true)
+    }
+
+    /// `None` if no committed batch is at or behind the offset.
+    pub(super) async fn fetch(&self, from: i64) -> Result<Option<FetchedSchemas>, Error> {
+        let fetched = decode(&self.topic.fetch(from).await?, from).map_err(|error| {
+            let topic = &self.options.topic;
+            Error::Invalid(format!("topic {topic} is damaged behind offset {from}: {error}"))
+        })?;
+        Ok(Some(fetched).filter(|fetched| fetched.next_offset > from))
+    }
+
+    /// A retriable error: the leader does not serve records yet that it will have.
+    pub(super) fn behind(&self) -> Error {
+        let code = ottla_protocol::ErrorCode::OffsetNotAvailable.code();
+        Error::answer(code, format!("read topic {}", self.options.topic), None)
+    }
+
+    fn empty(&self, topic_id: Option<Uuid>, next_offset: i64) -> Replayed {
+        Replayed { registry: Registry::new(self.options.default_level), topic_id, next_offset }
+    }
+}
+
+impl Replayed {
+    fn replay(&mut self, fetched: &FetchedSchemas) {
+        let mut skipped = 0;
+        for Record { offset, key, value, .. } in &fetched.records {
+            let key = key.as_deref().unwrap_or_default();
+            if let Err(reason) = self.registry.replay(key, value.as_deref()) {
+                skipped += 1;
+                if skipped <= WARNINGS_MAX {
+                    tracing::warn!(
+                        offset,
+                        reason,
+                        "the schema registry skips a record of its topic"
+                    );
+                }
+            }
+        }
+        self.next_offset = fetched.next_offset;
+    }
+}
+
+fn decode(bytes: &Bytes, from: i64) -> Result<FetchedSchemas, BatchError> {
+    let mut fetched = FetchedSchemas { records: Vec::new(), next_offset: from, present: 0 };
+    for batch in batches(bytes) {
+        let (header, batch) = match batch {
+            // Brokers cut an answer at its size limit.
+            Err(BatchError::Truncated { .. }) if fetched.next_offset > from => break,
+            batch => batch?,
+        };
+        verify_crc(&batch)?;
+        for record in records(&header, &batch, UNPACKED_BYTES_MAX)? {
+            let record = record?;
+            if record.offset >= from {
+                fetched.present += 1;
+                fetched.records.extend((!header.is_control()).then_some(record));
+            }
+        }
+        fetched.next_offset = fetched.next_offset.max(header.next_offset());
+    }
+    Ok(fetched)
+}

@@ -1,0 +1,20 @@
+//! Drives the schema registry's machine on the topic `_schemas`, by Kafka's protocol alone. Begin to read in `driver`.
+//!
+//! There is no leader and no task. A request reads the topic up to its end, and a change is an append that the log
+//! accepts only at the offset up to which its writer has read (ADR 38).
+//!
+//! A module uses only modules that stand before it in this file.
+
+mod options;
+
+mod fence;
+
+mod topic;
+
+mod driver;
+
+mod validation;
+
+pub use driver::{ParsedVersion, SchemaRegistry};
+pub use options::RegistryOptions;
+pub use validation::{BatchVerdict, TopicValidation};

@@ -1,0 +1,27 @@
+//! The settings of a registry.
+
+use ottla_protocol::Str;
+use ottla_schema::CompatibilityLevel;
+
+/// The default is that of a registry inside a node.
+#[derive(Debug, Clone)]
+pub struct RegistryOptions {
+    pub topic: Str,
+    /// The group in which registries of other makers elect their writer.
+    pub group: Str,
+    /// Replicas of a new topic, if the cluster has so many brokers. `None` leaves it to Ottla's controller.
+    pub replication_factor: Option<i16>,
+    /// The level where no record sets one.
+    pub default_level: CompatibilityLevel,
+}
+
+impl Default for RegistryOptions {
+    fn default() -> RegistryOptions {
+        RegistryOptions {
+            topic: Str::from_static("_schemas"),
+            group: Str::from_static("schema-registry"),
+            replication_factor: None,
+            default_level: CompatibilityLevel::Backward,
+        }
+    }
+}

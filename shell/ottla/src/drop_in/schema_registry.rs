@@ -1,0 +1,193 @@
+//! `schema-registry-start`: a process that is only a schema registry, for the brokers that it is given. It takes the
+//! file and the variables of Confluent's registry.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{Client, ClientOptions};
+use ottla_config::{BrokerConfig, Layers, Setting, SettingOrigin, list};
+use ottla_env::Env;
+use ottla_env::os::{self, OsEnv};
+use ottla_http::HttpServer;
+use ottla_registry::RegistryOptions;
+use ottla_schema::CompatibilityLevel;
+use ottla_tools::commands::client_security;
+use ottla_tools::exit::Exit;
+use ottla_tools::output::{self, announce};
+
+use crate::{loading, logging};
+
+const SCRIPT: &str = "schema-registry-start";
+const PREFIX: &str = "SCHEMA_REGISTRY_";
+/// Pause between two attempts to read the topic at the start.
+const START_PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs the registry if this process was called as [`SCRIPT`], by its name or by its first argument.
+pub(crate) fn run() -> Option<Exit> {
+    let words: Vec<_> = std::env::args_os().collect();
+    let at = words
+        .iter()
+        .take(2)
+        .position(|word| Path::new(word).file_name() == Some(SCRIPT.as_ref()))?;
+    logging::start();
+    let served = match &words[at + 1..] {
+        [] => start(None),
+        [file] if !file.to_string_lossy().starts_with('-') => start(Some(Path::new(file))),
+        _ => Err(format!("USAGE: {SCRIPT} [schema-registry.properties]")),
+    };
+    Some(served.map_or_else(
+        |message| {
+            output::complain(&format!("error: {message}"));
+            Exit::Failed
+        },
+        |()| Exit::Done,
+    ))
+}
+
+fn start(file: Option<&Path>) -> Result<(), String> {
+    let read = file.map(|file| loading::file_settings(file, &mut Vec::new())).transpose();
+    let from_file = read.map_err(|errors| errors.join("\n"))?.unwrap_or_default();
+    let variables = std::env::vars_os().filter_map(|(name, value)| {
+        let key = name.to_str()?.strip_prefix(PREFIX)?.to_ascii_lowercase().replace('_', ".");
+        Some((key, value.into_string().ok()?))
+    });
+    let given = from_file.into_iter().map(|one| (one.key, one.value)).chain(variables);
+    let given = LoneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
+    let (http, options, brokers) = (given.http()?, given.options()?, given.brokers()?);
+    let security =
+        client_security(|key| given.get(&[&format!("kafkastore.{key}")]).map(str::to_owned));
+    let security = security.map_err(|fault| format!("{PREFIX}KAFKASTORE_*: {fault}"))?;
+    os::raise_file_limit();
+    let served = os::run(None, async |env| {
+        let client = Client::with_security(env.clone(), brokers, security);
+        serve(&env, &http, ottla_on_os::schemas_of(client, options)).await
+    });
+    served.map_err(|error| format!("cannot start threads: {error}"))?
+}
+
+async fn serve(
+    env: &OsEnv,
+    http: &BrokerConfig,
+    registry: Arc<ottla_registry::SchemaRegistry>,
+) -> Result<(), String> {
+    let mut signals =
+        os::shutdown_signal().map_err(|error| format!("cannot listen for signals: {error}"))?;
+    let _server = HttpServer::start_lone_registry(env, http, Arc::clone(&registry)).await?;
+    let running = async {
+        // The brokers of a compose file may start later. The registry logs why it waits.
+        while registry.catch_up().await.is_err() {
+            env.sleep(START_PAUSE).await;
+        }
+        // Scripts wait for Confluent's words.
+        announce(
+            "Ottla stands in for the schema registry. Server started, listening for requests...\n",
+        );
+        env.node_failed().await
+    };
+    tokio::select! {
+        biased;
+        _ = signals.next() => Ok(()),
+        reason = running => Err(reason),
+    }
+}
+
+/// Confluent's keys with their values.
+struct LoneSettings(BTreeMap<String, String>);
+
+impl LoneSettings {
+    /// The value of the first of these keys that has one.
+    fn get(&self, keys: &[&str]) -> Option<&str> {
+        keys.iter().find_map(|key| self.0.get(*key)).map(|value| value.trim())
+    }
+
+    fn brokers(&self) -> Result<ClientOptions, String> {
+        let servers = self.get(&["kafkastore.bootstrap.servers"]).ok_or_else(|| {
+            format!("set {PREFIX}KAFKASTORE_BOOTSTRAP_SERVERS to the brokers, such as kafka:9092")
+        })?;
+        let protocol = self.get(&["kafkastore.security.protocol"]).unwrap_or("PLAINTEXT");
+        let addresses = list::elements(servers).into_iter().filter_map(|server| {
+            match server.split_once("://") {
+                Some((own, address)) => own.eq_ignore_ascii_case(protocol).then_some(address),
+                None => Some(server),
+            }
+        });
+        let bootstrap: Vec<String> = addresses.map(str::to_owned).collect();
+        if bootstrap.is_empty() {
+            return Err(format!(
+                "no broker in {servers} speaks {protocol}; set {PREFIX}KAFKASTORE_SECURITY_PROTOCOL"
+            ));
+        }
+        // The registry retries by itself, and reports the cause.
+        let (client_id, api_timeout) = ("ottla-schema-registry".to_owned(), Duration::from_secs(2));
+        Ok(ClientOptions { bootstrap, client_id, api_timeout, ..ClientOptions::default() })
+    }
+
+    fn options(&self) -> Result<RegistryOptions, String> {
+        let usual = RegistryOptions::default();
+        let level = self
+            .get(&["schema.compatibility.level", "avro.compatibility.level"])
+            .unwrap_or("BACKWARD");
+        let replicas = self.get(&["kafkastore.topic.replication.factor"]).unwrap_or("3");
+        Ok(RegistryOptions {
+            topic: self.get(&["kafkastore.topic"]).map_or(usual.topic, |name| name.to_owned().into()),
+            group: self.get(&["schema.registry.group.id"]).map_or(usual.group, |name| name.to_owned().into()),
+            replication_factor: Some(replicas.parse().ok().filter(|count| *count > 0).ok_or_else(|| {
+                format!("kafkastore.topic.replication.factor is {replicas:?}; it takes a number from 1 on")
+            })?),
+            default_level: CompatibilityLevel::from_name(&level.to_ascii_uppercase()).ok_or_else(|| {
+                format!("schema.compatibility.level is {level:?}; it takes a level such as BACKWARD or NONE")
+            })?,
+        })
+    }
+
+    /// The settings of the HTTP server, as those of a node.
+    fn http(&self) -> Result<BrokerConfig, String> {
+        // Without these checks, an unchanged file would open a registry that was closed.
+        for (key, open) in [
+            ("authentication.method", "NONE"),
+            ("schema.registry.resource.extension.class", ""),
+            ("resource.extension.class", ""),
+            ("rest.servlet.initializor.classes", ""),
+        ] {
+            if self.get(&[key]).is_some_and(|value| !value.eq_ignore_ascii_case(open)) {
+                return Err(format!(
+                    "{key} is set, but a lone registry has no users and no plugins; remove it, or use the \
+                     registry of an Ottla broker, which has the broker's users and ACLs"
+                ));
+            }
+        }
+        let usual = format!("http://0.0.0.0:{}", self.get(&["port"]).unwrap_or("8081"));
+        let listeners = list::elements(self.get(&["listeners"]).unwrap_or(&usual));
+        let listeners = listeners.iter().map(|url| {
+            url.trim_end_matches('/').replace("://:", "://0.0.0.0:").replace("http://", "")
+        });
+        let mut pairs: Vec<(String, String)> =
+            vec![("ottla.http.listen".to_owned(), listeners.collect::<Vec<_>>().join(","))];
+        let hosts = [self.get(&["host.name"]), self.get(&["allowed.hosts"])];
+        pairs.push((
+            "ottla.http.allowed.hosts".into(),
+            hosts.into_iter().flatten().collect::<Vec<_>>().join(","),
+        ));
+        let origins = self.get(&["access.control.allow.origin"]);
+        pairs.extend(
+            origins.map(|origins| ("ottla.http.allowed.origins".into(), origins.to_owned())),
+        );
+        let stores = self
+            .0
+            .iter()
+            .filter(|(key, _)| key.starts_with("ssl.") && !key.starts_with("ssl.client.auth"));
+        pairs.extend(stores.map(|(key, value)| (key.clone(), value.clone())));
+        if let Some(wish) = self.get(&["ssl.client.authentication", "ssl.client.auth"]) {
+            let wish =
+                wish.to_ascii_lowercase().replace("true", "required").replace("false", "none");
+            pairs.push(("ssl.client.auth".into(), wish));
+        }
+        let origin = SettingOrigin::Environment { variable: format!("{PREFIX}*") };
+        let settings =
+            pairs.into_iter().map(|(key, value)| Setting { key, value, origin: origin.clone() });
+        BrokerConfig::build(Layers::new(settings))
+            .map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+    }
+}
