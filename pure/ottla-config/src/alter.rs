@@ -8,6 +8,7 @@ use crate::group_limits;
 use crate::invalid::Invalid;
 use crate::keys;
 use crate::list;
+use crate::providers::needs_lookup;
 use crate::resolve::{self, Overrides};
 use crate::snapshot::BrokerConfig;
 use crate::value;
@@ -272,15 +273,21 @@ pub fn check_broker(
             "Cannot update these configs at default cluster level, broker id must be specified",
         )?;
     }
+    // Only a node that has resolved a placeholder can check its value.
+    let mut settings = settings.clone();
+    settings.retain(|name, text| !needs_lookup(name, text));
     for (name, text) in changed {
+        if needs_lookup(name, text) && text.len() <= VALUE_BYTES_MAX {
+            continue;
+        }
         verify(Scope::Broker, name, text)
             .map_err(|invalid| AlterRefusal::InvalidRequest(invalid.message))?;
         check_age(name, text)?;
     }
     let (own, all) = if of_all {
-        (config.layers.dynamic_broker().clone(), settings.clone())
+        (config.layers.dynamic_broker().clone(), settings)
     } else {
-        (settings.clone(), config.layers.dynamic_default().clone())
+        (settings, config.layers.dynamic_default().clone())
     };
     match config.with_dynamic(own, all) {
         Ok(_) => Ok(()),

@@ -2,8 +2,10 @@
 
 /// The most similar of `names`, if the difference is small enough for a typing error.
 pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let allowed = 1 + word.chars().count() / 6;
+    let length = word.chars().count();
+    let allowed = 1 + length / 6;
     names
+        .filter(|name| name.chars().count().abs_diff(length) <= allowed)
         .map(|name| (distance(word, name), name))
         .filter(|(distance, _)| *distance <= allowed)
         .min()

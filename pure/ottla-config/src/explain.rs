@@ -8,7 +8,9 @@ use crate::keys;
 use crate::keys::removed;
 use crate::layers::Layers;
 use crate::resolve;
+use crate::secured::PeerListener;
 use crate::setting::Setting;
+use crate::snapshot::{BrokerConfig, data_dir};
 
 /// A key, its value and the value's source.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,7 +20,7 @@ pub struct Explanation {
     pub value: Option<String>,
     /// Source of the value, for users.
     pub source: String,
-    /// All settings of the key. The first one wins.
+    /// All settings of the key, with their values as they may be shown. The first one wins.
     pub settings: Vec<Setting>,
 }
 
@@ -29,7 +31,11 @@ pub fn explain(name: &str, layers: &Layers) -> Result<Explanation, String> {
             [] => resolve::broker_text(layers, name),
             _ => resolve::broker_text_of_all_units(layers, def),
         };
-        return Ok(explained(def, layers, name, value));
+        let mut explanation = explained(def, layers, name, value);
+        if let Some((value, source)) = derived(name, layers) {
+            (explanation.value, explanation.source) = (Some(value), source);
+        }
+        return Ok(explanation);
     }
     for scope in [Scope::Topic, Scope::Group, Scope::ClientMetrics] {
         if let Some(def) = keys::find(scope, name) {
@@ -51,11 +57,17 @@ fn explained(
     name: &str,
     value: Option<String>,
 ) -> Explanation {
-    let hidden = |text: String| if def.sensitive() { "[hidden]".to_owned() } else { text };
+    let shown = |key: &str, text: &str| match def.sensitive() {
+        true => "[hidden]".to_owned(),
+        false => layers.shown(key, text),
+    };
     // A key of the broker is among its own synonyms. The first one that is set wins.
     let own = Some(name).filter(|name| def.synonyms.iter().all(|synonym| synonym.name != *name));
-    let names = own.into_iter().chain(def.synonyms.iter().map(|synonym| synonym.name));
-    let settings: Vec<Setting> = names.flat_map(|name| layers.settings_of(name)).cloned().collect();
+    let names = own.into_iter().chain(keys::listener_base(name));
+    let names = names.chain(def.synonyms.iter().map(|synonym| synonym.name));
+    let settings = names.flat_map(|name| layers.settings_of(name));
+    let settings: Vec<Setting> =
+        settings.map(|set| Setting { value: shown(&set.key, &set.value), ..set.clone() }).collect();
     let source = if layers.dynamic_broker().contains_key(name) {
         "set dynamically for this broker".to_owned()
     } else if layers.dynamic_default().contains_key(name) {
@@ -65,7 +77,41 @@ fn explained(
             .first()
             .map_or("default".to_owned(), |setting| format!("{} ({})", setting.origin, setting.key))
     };
-    Explanation { def, value: value.map(hidden), source, settings }
+    Explanation { def, value: value.map(|text| shown(name, &text)), source, settings }
+}
+
+/// The value and its source, for keys at which a node does not use the set value or the default as it stands.
+fn derived(name: &str, layers: &Layers) -> Option<(String, String)> {
+    let of = |key: &str| {
+        let Explanation { value, source, .. } =
+            explained(keys::find_broker(key)?, layers, key, resolve::broker_text(layers, key));
+        Some((value?, if layers.is_set(key) { source } else { format!("default of {key}") }))
+    };
+    let is_alone = || BrokerConfig::build(layers.clone()).is_ok_and(|config| !config.has_peers());
+    let alone = |value: &str| {
+        is_alone().then(|| (value.to_owned(), "while this node is the only broker".to_owned()))
+    };
+    let peer = || PeerListener::of_brokers(layers);
+    match name {
+        "offsets.topic.replication.factor" | "transaction.state.log.replication.factor" => {
+            alone("1").filter(|_| layers.set_value(name).map(str::trim) != Some("1"))
+        }
+        "log.dir" if layers.is_set("log.dirs") || !layers.is_set(name) => of("log.dirs"),
+        _ if layers.is_set(name) => None,
+        "node.id" => of("broker.id").filter(|(id, _)| !id.trim().starts_with('-')),
+        "broker.id" => of("node.id"),
+        "log.dirs" if layers.is_set("log.dir") => of("log.dir"),
+        "metadata.log.dir" => Some((data_dir(layers), "the first of log.dirs".to_owned())),
+        "group.initial.rebalance.delay.ms" => alone("0"),
+        "inter.broker.listener.name" => {
+            Some((peer().name, "the listener with security.inter.broker.protocol".to_owned()))
+        }
+        "security.inter.broker.protocol" if layers.is_set("inter.broker.listener.name") => Some((
+            peer().protocol.name().to_owned(),
+            "the protocol of inter.broker.listener.name".to_owned(),
+        )),
+        _ => None,
+    }
 }
 
 fn unknown(name: &str) -> String {
@@ -93,9 +139,14 @@ impl fmt::Display for Explanation {
         writeln!(f)?;
         writeln!(f, "  value        {}", or_null(self.value.as_deref()))?;
         writeln!(f, "  source       {}", self.source)?;
-        for setting in self.settings.iter().skip(1) {
-            let shown = if def.sensitive() { "[hidden]" } else { setting.value.as_str() };
-            writeln!(f, "  overridden   {}={} ({})", setting.key, shown, setting.origin)?;
+        let wins = |first: &Setting| {
+            self.source.starts_with("set dynamically")
+                || self.source == format!("{} ({})", first.origin, first.key)
+        };
+        for Setting { key, value, origin } in
+            self.settings.iter().skip(usize::from(self.settings.first().is_some_and(wins)))
+        {
+            writeln!(f, "  overridden   {key}={value} ({origin})")?;
         }
         writeln!(f, "  default      {}", or_null(def.default))?;
         writeln!(f, "  type         {}", def.value_type.name())?;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::concealed::{ProvidedValue, ProvidedValues, without_url_secrets};
+use crate::outside::Outside;
 use crate::setting::Setting;
 
 /// The settings from the start of the node, and the dynamic ones from the cluster's metadata. Cheap to clone.
@@ -12,6 +14,10 @@ pub struct Layers {
     fixed: Arc<BTreeMap<String, Vec<Setting>>>,
     dynamic_broker: Arc<BTreeMap<String, String>>,
     dynamic_default: Arc<BTreeMap<String, String>>,
+    /// The values above that come from config providers.
+    provided: Arc<ProvidedValues>,
+    /// For placeholders in dynamic settings. `None` if the node must resolve none.
+    outside: Option<&'static Outside>,
 }
 
 impl Layers {
@@ -35,10 +41,60 @@ impl Layers {
         default: BTreeMap<String, String>,
     ) -> Self {
         Self {
-            fixed: Arc::clone(&self.fixed),
             dynamic_broker: Arc::new(broker),
             dynamic_default: Arc::new(default),
+            ..self.clone()
         }
+    }
+
+    /// The same layers with other startup settings.
+    #[must_use]
+    pub fn with_fixed(&self, settings: impl IntoIterator<Item = Setting>) -> Self {
+        Self { fixed: Self::new(settings).fixed, ..self.clone() }
+    }
+
+    /// Names the values that config providers have returned, so that they are not shown.
+    #[must_use]
+    pub fn with_provided(self, provided: ProvidedValues) -> Self {
+        Self { provided: Arc::new(provided), ..self }
+    }
+
+    /// Lets the node resolve placeholders in dynamic settings.
+    #[must_use]
+    pub fn with_outside(self, outside: &'static Outside) -> Self {
+        Self { outside: Some(outside), ..self }
+    }
+
+    pub(crate) fn outside(&self) -> Option<&'static Outside> {
+        self.outside
+    }
+
+    pub(crate) fn provided(&self, key: &str, value: &str) -> Option<&ProvidedValue> {
+        self.provided.find(key, value)
+    }
+
+    /// The keys whose values in effect come from config providers.
+    pub(crate) fn provided_keys(&self) -> impl Iterator<Item = (&str, &ProvidedValue)> {
+        let keys = self.provided.0.keys();
+        keys.filter_map(|key| Some((key.as_str(), self.provided(key, self.set_value(key)?)?)))
+    }
+
+    /// The provided values, without the dynamic ones that have been replaced.
+    pub(crate) fn provided_in_use(&self) -> ProvidedValues {
+        let mut provided = ProvidedValues::clone(&self.provided);
+        provided.0.retain(|key, values| {
+            let held = [self.dynamic_broker.get(key), self.dynamic_default.get(key)];
+            values.retain(|one| !one.is_dynamic || held.contains(&Some(&one.value)));
+            !values.is_empty()
+        });
+        provided
+    }
+
+    /// A value of a key that is no password, as it may be printed or described. Free text from a config provider appears
+    /// as its placeholder.
+    pub fn shown(&self, key: &str, value: &str) -> String {
+        let hidden = self.provided(key, value).filter(|provided| !provided.is_public(key));
+        without_url_secrets(hidden.map_or(value, |provided| &provided.written))
     }
 
     /// The same settings with one more, which wins for its key.

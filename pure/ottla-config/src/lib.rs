@@ -4,6 +4,8 @@
 //! - [`keys`]: the definitions, one row per key. Parsing, DescribeConfigs, AlterConfigs, CreateTopics,
 //!   `ottla config explain` and `docs/reference/configs.md` are based on them.
 //! - [`parse`]: turns `.properties`, TOML, environment variables and `key=value` arguments into [`Setting`]s.
+//! - [`providers`]: replaces placeholders like `${env:NAME}`, by calls that the caller supplies.
+//! - [`review`]: finds valid settings that do not do what their author meant.
 //! - [`implied`]: derives `listeners` from old keys and from variables of container images.
 //! - [`Layers`]: settings and their sources: flags > environment > file > default, and the dynamic layers.
 //! - [`BrokerConfig`], [`TopicConfig`], [`GroupConfig`]: typed snapshots, built from the layers.
@@ -20,6 +22,8 @@ mod invalid;
 mod check;
 mod definition;
 mod edit_distance;
+mod outside;
+mod placeholder;
 mod setting;
 mod value;
 
@@ -34,12 +38,15 @@ mod declare;
 
 pub mod keys;
 
+mod concealed;
 mod layers;
 mod listener;
 pub mod resolve;
 pub mod secured;
 
 pub mod parse;
+pub mod providers;
+pub mod review;
 
 mod group_limits;
 mod snapshot;
@@ -51,6 +58,7 @@ pub mod reference;
 
 pub use address::{HostPort, VoterAddress, is_loopback, is_wildcard};
 pub use check::{Check, HttpAddress, http_addresses, listen_address};
+pub use concealed::without_url_secrets;
 pub use definition::{
     ConfigSourceCode, ConfigType, Importance, KeyDef, KeyEffect, Scope, Synonym, UpdateMode,
 };

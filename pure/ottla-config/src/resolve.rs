@@ -47,7 +47,7 @@ pub fn cluster_default_key(layers: &Layers, name: &str) -> Option<Resolved> {
     let mut synonyms = broker_synonyms(layers, name);
     synonyms.retain(|synonym| synonym.source == ConfigSourceCode::DynamicDefaultBroker);
     let mut resolved = broker_entry(layers, name, synonyms);
-    resolved.value = (!resolved.sensitive).then(|| stored.clone());
+    resolved.value = (!resolved.sensitive).then(|| layers.shown(name, stored));
     Some(resolved)
 }
 
@@ -206,7 +206,7 @@ fn scoped_key(
 fn broker_entry(layers: &Layers, name: &str, synonyms: Vec<ConfigSynonym>) -> Resolved {
     let def = keys::find_broker(name);
     let sensitive = def.is_none_or(KeyDef::sensitive);
-    let text = broker_text(layers, name);
+    let text = broker_text(layers, name).map(|text| layers.shown(name, &text));
     let value = text.map(|text| def.map_or_else(|| text.clone(), |def| shown(def, &text)));
     Resolved {
         name: name.to_owned(),
@@ -225,7 +225,7 @@ fn broker_synonyms(layers: &Layers, name: &str) -> Vec<ConfigSynonym> {
     let mut found = Vec::new();
     let mut push = |name: &str, value: Option<&str>, source| {
         let sensitive = keys::find_broker(name).is_none_or(KeyDef::sensitive);
-        let value = value.filter(|_| !sensitive).map(str::to_owned);
+        let value = value.filter(|_| !sensitive).map(|value| layers.shown(name, value));
         found.push(ConfigSynonym { name: name.to_owned(), value, source });
     };
     for name in &names {

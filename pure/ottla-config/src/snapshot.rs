@@ -1,13 +1,18 @@
 //! Typed configuration of a node. A snapshot never changes: a new dynamic value leads to a new one.
 
 mod dynamic;
+mod remarks;
 mod rules;
 
 use std::fmt;
 
+pub use remarks::{Remark, remarks};
+
 use crate::address::{HostPort, is_loopback, is_wildcard};
-use crate::definition::{ConfigSourceCode, KeyEffect, Scope};
+use crate::concealed::without_url_secrets;
+use crate::definition::{ConfigSourceCode, Scope};
 use crate::invalid::Invalid;
+use crate::keys;
 use crate::keys::group::GroupCoordinatorConfig;
 use crate::keys::group_level::GroupConfig;
 use crate::keys::listener::ListenerConfig;
@@ -22,7 +27,6 @@ use crate::keys::security::SecurityConfig;
 use crate::keys::topic::TopicDefaults;
 use crate::keys::topic_level::TopicConfig;
 use crate::keys::transaction::TransactionConfig;
-use crate::keys::{self, removed};
 use crate::layers::Layers;
 use crate::list;
 use crate::listener::{self, Advertised, ListenerTexts, NodeListener};
@@ -94,6 +98,12 @@ impl std::error::Error for ConfigError {}
 impl BrokerConfig {
     /// Builds a snapshot, or returns all errors in the settings.
     pub fn build(layers: Layers) -> Result<Self, Vec<ConfigError>> {
+        let concealing = layers.clone();
+        let conceal = |error| concealed(&concealing, error);
+        Self::checked(layers).map_err(|errors| errors.into_iter().map(conceal).collect())
+    }
+
+    fn checked(layers: Layers) -> Result<Self, Vec<ConfigError>> {
         let mut errors = bad_values(&layers);
         if !errors.is_empty() {
             return Err(errors);
@@ -350,6 +360,21 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
     }
 }
 
+/// Messages repeat values or parts of them, and a placeholder at the wrong key may stand for a password.
+fn concealed(layers: &Layers, error: ConfigError) -> ConfigError {
+    let secret = layers.provided_keys().find(|(key, provided)| {
+        let def = keys::find_broker(key).filter(|def| !def.sensitive());
+        let def = def.filter(|def| *key == error.key || def.name == error.key);
+        def.is_some_and(|def| {
+            !provided.is_public(key) || value::verify(def, key, Some(&provided.value)).is_err()
+        })
+    });
+    let message = secret.map_or(error.message.clone(), |(key, provided)| {
+        format!("{key}: the value of {} is invalid", provided.written)
+    });
+    ConfigError { message: without_url_secrets(&message), ..error }
+}
+
 fn located(layers: &Layers, invalid: &Invalid) -> ConfigError {
     ConfigError {
         key: invalid.key.clone(),
@@ -459,59 +484,6 @@ fn bad_value(setting: &Setting) -> Result<(), ConfigError> {
             expected: Some(expected),
         }
     })
-}
-
-/// A remark about a setting. It does not prevent the start.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Remark {
-    /// The key is unknown.
-    Unknown { setting: Setting, nearest: Option<&'static str> },
-    /// Kafka has removed the key, or it belongs to another product.
-    Removed { setting: Setting, reason: &'static str },
-    /// The key has no effect in Ottla.
-    NoEffect { setting: Setting, reason: &'static str },
-}
-
-impl fmt::Display for Remark {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Remark::Unknown { setting, nearest } => {
-                write!(f, "{}: unknown configuration {}", setting.origin, setting.key)?;
-                match nearest {
-                    Some(nearest) => write!(f, "; did you mean {nearest}?"),
-                    None => Ok(()),
-                }
-            }
-            Remark::Removed { setting, reason } | Remark::NoEffect { setting, reason } => {
-                write!(f, "{}: {} has no effect: {reason}", setting.origin, setting.key)
-            }
-        }
-    }
-}
-
-/// Remarks about the startup settings.
-pub fn remarks(layers: &Layers) -> Vec<Remark> {
-    layers.fixed_settings().filter_map(remark).collect()
-}
-
-fn remark(setting: &Setting) -> Option<Remark> {
-    let setting = setting.clone();
-    let Some(def) = keys::find_broker(&setting.key) else {
-        let names = keys::keys(Scope::Broker).iter().map(|def| def.name);
-        return Some(match removed::removed(&setting.key) {
-            Some(reason) => Remark::Removed { setting, reason },
-            None => {
-                let nearest = crate::edit_distance::nearest(&setting.key, names);
-                Remark::Unknown { setting, nearest }
-            }
-        });
-    };
-    match def.effect {
-        KeyEffect::Accepted(reason) if def.default != Some(setting.value.trim()) => {
-            Some(Remark::NoEffect { setting, reason })
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -41,6 +41,34 @@ impl LoginModule {
         self.set(&format!("{USER}{user}"), password);
     }
 
+    /// Replaces each `${name}` in the values by a property of Java, as Java does in login files.
+    ///
+    /// # Errors
+    /// A property is not set, or is empty. The message names only the option: the text may be part of a password.
+    pub fn expand<'a>(&mut self, property: impl Fn(&str) -> Option<&'a str>) -> Result<(), String> {
+        for (option, value) in &mut self.options {
+            let (mut expanded, mut rest) = (String::new(), value.as_str());
+            while let Some((before, after)) = rest.split_once("${")
+                && let Some((name, after)) = after.split_once('}')
+            {
+                let found = match name {
+                    "/" => Some("/"),
+                    // Java leaves `${{…}}` as it is.
+                    _ if name.starts_with('{') => {
+                        Some(&rest[before.len()..rest.len() - after.len()])
+                    }
+                    _ => property(name).filter(|text| !text.is_empty()),
+                };
+                let missing =
+                    || format!("{option} refers to a Java property by ${{…}} that is not set");
+                expanded.extend([before, found.ok_or_else(missing)?]);
+                rest = after;
+            }
+            *value = expanded + rest;
+        }
+        Ok(())
+    }
+
     /// Whether this is Kafka's module for the mechanism.
     pub fn serves(&self, mechanism: &str) -> bool {
         let family = mechanism.split('-').next().unwrap_or_default();

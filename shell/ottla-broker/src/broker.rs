@@ -281,12 +281,13 @@ async fn stop_parts<E: Env>(node: &Node<E>, phase: &PhaseSender, mut tasks: Node
     node.data_dirs.close().await;
 }
 
-/// Checks users, keystores and truststores as the start of a node does.
+/// Checks users, keystores, truststores and the audit log as the start of a node does. Leaves no file behind.
 ///
 /// # Errors
 /// The faults that would prevent the start.
 pub fn check_security<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
-    open_keyring(env, config).map(drop)
+    open_keyring(env, config)?;
+    audit::check_only(env, config)
 }
 
 fn open_keyring<E: Env>(env: &E, config: &BrokerConfig) -> Result<Arc<Keyring>, Vec<ConfigError>> {

@@ -202,7 +202,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn exists(&self, path: &Path) -> bool {
         self.metadata(path).is_ok()
     }
-    /// Reads a whole file of at most `limit` bytes.
+    /// Reads a whole file of at most `limit` bytes. On a real disk it may be a pipe, which then gives the same bytes to
+    /// every call.
     ///
     /// # Errors
     /// Those of open(2) and pread(2), and `InvalidData` if the file is longer than `limit`.

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use ottla_client::{Admin, Client, ClientOptions, NewTopic};
-use ottla_config::{Layers, Remark, Setting, remarks};
+use ottla_config::{Layers, Remark, Setting, providers, remarks};
 use ottla_env::Disk;
 use ottla_env::os::{self, OsDisk, OsEnv};
 use tokio::sync::oneshot;
@@ -90,6 +90,15 @@ impl TestBroker {
             remarks(&layers).iter().find(|remark| matches!(remark, Remark::Unknown { .. }))
         {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, unknown.to_string()));
+        }
+        if let Some(set) =
+            layers.fixed_settings().find(|set| providers::needs_lookup(&set.key, &set.value))
+        {
+            let text = format!(
+                "{} has a placeholder, and a test broker resolves none; pass the value",
+                set.key
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let (ready, address) = mpsc::sync_channel(1);
         let (keep, released) = oneshot::channel();

@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use ottla_config::parse::text::{self, Unmarked};
+use ottla_config::providers::java_property;
 use ottla_env::Disk;
 use ottla_env::os::OsDisk;
 use ottla_sasl::jaas::{self, LoginModule};
 
+use crate::outside::SETTINGS_BYTES_MAX;
+
 pub const JAAS: &str = "sasl.jaas.config";
-const FILE_BYTES_MAX: u64 = 4 << 20;
 pub const OPTIONS: &str = "KAFKA_OPTS";
 
 /// The module for a mechanism in the section `KafkaClient`, as a value of `sasl.jaas.config`.
@@ -20,18 +22,15 @@ pub fn client_module(mechanism: &str) -> Result<Option<String>, String> {
     let module = modules.iter().find(|module| module.serves(mechanism)).or(modules.first());
     let module = module
         .ok_or_else(|| format!("{JAAS} is missing, and {path} has no section KafkaClient"))?;
-    setting_of(path, module).map(Some)
+    setting_of(path, module, &options).map(Some)
 }
 
-/// Java would replace a reference to a property. Taken as it stands, it would be a password that everybody can guess.
-pub fn setting_of(path: &str, module: &LoginModule) -> Result<String, String> {
-    let refers = |value: &str| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}'));
-    match module.prefixed("").find(|(_, value)| refers(value)) {
-        Some((name, _)) => Err(format!(
-            "{path}: {name} refers to a Java property by ${{…}}; write the value itself"
-        )),
-        None => Ok(module.reveal()),
-    }
+/// A module as a value of `sasl.jaas.config`. `options` are those of the JVM, whose `-Dname=value` replace `${name}`.
+pub fn setting_of(path: &str, module: &LoginModule, options: &str) -> Result<String, String> {
+    let mut module = module.clone();
+    let expanded = module.expand(|name| java_property(options, name));
+    expanded.map_err(|fault| format!("{path}: {fault}; add -DNAME=VALUE to {OPTIONS}"))?;
+    Ok(module.reveal())
 }
 
 pub struct LoginFile(Vec<(String, Vec<LoginModule>)>);
@@ -53,7 +52,7 @@ impl LoginFile {
 
 /// The text of a file that an environment variable names.
 pub fn read_text(disk: &impl Disk, variable: &str, path: &str) -> Result<String, String> {
-    let bytes = disk.read_file(Path::new(path), FILE_BYTES_MAX);
+    let bytes = disk.read_file(Path::new(path), SETTINGS_BYTES_MAX);
     let bytes = bytes
         .map_err(|error| format!("environment variable {variable}: cannot read {path}: {error}"))?;
     text::decode(path, &bytes, Unmarked::Latin1).map_err(|error| error.to_string())

@@ -7,6 +7,8 @@ pub mod exit;
 pub mod output;
 pub mod units;
 
+pub mod outside;
+
 pub mod jaas_file;
 pub mod position;
 pub mod schedule;

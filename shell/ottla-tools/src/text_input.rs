@@ -1,7 +1,7 @@
 //! Splits standard input into lines. PowerShell writes UTF-16 with a byte order mark, which is converted to UTF-8.
 //! Input without a mark is passed on as bytes.
 
-use std::io::BufRead;
+use std::io::Read;
 
 const MARKS: [(&[u8], Encoding); 3] = [
     (b"\xef\xbb\xbf", Encoding::Bytes),
@@ -10,7 +10,7 @@ const MARKS: [(&[u8], Encoding); 3] = [
 ];
 
 /// Longest line. No broker accepts a record of this size, and without a limit an endless line would fill the memory.
-const LINE_BYTES_MAX: usize = 128 << 20;
+pub(crate) const LINE_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Encoding {
@@ -92,6 +92,10 @@ impl TextInput {
 /// Removes the complete lines from the buffer, and returns them without line ends. There is none in the first `searched`
 /// bytes: searching them again for every piece would make a long line slow.
 fn take_lines(buffer: &mut Vec<u8>, searched: usize) -> Vec<Vec<u8>> {
+    // `contains` is many times faster than the search from the end.
+    if !buffer[searched..].contains(&b'\n') {
+        return Vec::new();
+    }
     let end = buffer[searched..].iter().rposition(|byte| *byte == b'\n');
     let Some(end) = end.map(|end| searched + end) else { return Vec::new() };
     let rest = buffer.split_off(end + 1);
@@ -103,9 +107,9 @@ fn take_lines(buffer: &mut Vec<u8>, searched: usize) -> Vec<Vec<u8>> {
 /// Reads the input that is available, or waits for at least one byte; empty at the end. Lines typed by hand are sent at
 /// once, and pipes are read in large pieces.
 pub fn read_some() -> std::io::Result<Vec<u8>> {
-    let mut input = std::io::stdin().lock();
-    let some = input.fill_buf()?.to_vec();
-    input.consume(some.len());
+    let mut some = vec![0; 64 << 10];
+    let count = std::io::stdin().read(&mut some)?;
+    some.truncate(count);
     Ok(some)
 }
 

@@ -1,9 +1,9 @@
 //! `ottla config`: explains, lists and checks a node's settings. Starts no node and contacts no broker.
 
-use ottla_config::explain::explain;
-use ottla_config::keys::keys;
-use ottla_config::resolve::{Overrides, broker_text, scoped_text};
-use ottla_config::{BrokerConfig, KeyDef, Layers, Remark, Scope, remarks};
+use ottla_config::explain::{Explanation, explain};
+use ottla_config::keys::{find_broker, keys, listener_base};
+use ottla_config::resolve::{Overrides, scoped_text};
+use ottla_config::{BrokerConfig, KeyDef, Layers, Remark, Scope, UpdateMode, remarks};
 
 use ottla_tools::commands::Format;
 use ottla_tools::exit::Exit;
@@ -15,7 +15,9 @@ use crate::loading::{self, Loaded};
 
 pub(crate) fn run(command: &ConfigCommand) -> Exit {
     match command {
-        ConfigCommand::Explain { key, sources } => with(sources, |loaded| explain_key(key, loaded)),
+        ConfigCommand::Explain { key, sources } => {
+            with(sources, |loaded| explain_key(key, loaded, sources))
+        }
         ConfigCommand::List { changed, topics, groups, output, sources } => {
             with(sources, |loaded| {
                 let scope = match (topics, groups) {
@@ -42,10 +44,39 @@ fn with(sources: &ServerFlags, then: impl FnOnce(&Loaded) -> Exit) -> Exit {
     }
 }
 
-fn explain_key(key: &str, loaded: &Loaded) -> Exit {
-    match explain(key, &loaded.layers) {
+/// Adds the defaults that depend on this machine.
+fn explained(key: &str, layers: &Layers) -> Result<Explanation, String> {
+    let mut explanation = explain(key, layers)?;
+    match key {
+        _ if layers.is_set(key) => {}
+        "num.io.threads" => {
+            explanation.value = Some(ottla_env::os::processors().to_string());
+            explanation.source = "the number of processors".to_owned();
+        }
+        "ottla.wal.size.max" => {
+            explanation.source = "default, or an eighth of a small disk".to_owned()
+        }
+        _ => {}
+    }
+    Ok(explanation)
+}
+
+fn explain_key(key: &str, loaded: &Loaded, sources: &ServerFlags) -> Exit {
+    match explained(key, &loaded.layers) {
         Ok(explanation) => {
             print(&explanation.to_string());
+            if sources.config.is_none() && explanation.source == "default" {
+                print(
+                    "  note         no file was read; for a node that has one, add --config FILE\n",
+                );
+            }
+            if explanation.def.scope != Scope::Broker
+                || explanation.def.update != UpdateMode::ReadOnly
+            {
+                print(
+                    "  note         a running cluster may have another value; `ottla config get` asks it\n",
+                );
+            }
             Exit::Done
         }
         Err(message) => {
@@ -61,13 +92,19 @@ fn list(scope: Scope, only_set: bool, output: Format, layers: &Layers) -> Exit {
         layers.is_set(def.name) || (scope != Scope::Broker && behind)
     };
     let rows = keys(scope).iter().filter(|def| !def.internal);
-    let rows: Vec<&&KeyDef> = rows.filter(|def| !only_set || is_set(def)).collect();
-    let width = rows.iter().map(|def| def.name.len()).max().unwrap_or(0);
-    let json = || rows.iter().map(|def| json(def, layers));
+    let rows = rows.filter(|def| !only_set || is_set(def)).map(|def| (def.name, *def));
+    let of_listeners = layers.fixed_settings().map(|set| set.key.as_str());
+    let of_listeners =
+        of_listeners.filter(|key| scope == Scope::Broker && listener_base(key).is_some());
+    let mut rows: Vec<(&str, &KeyDef)> =
+        rows.chain(of_listeners.filter_map(|key| Some((key, find_broker(key)?)))).collect();
+    rows.sort_by_key(|(name, _)| *name);
+    let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let json = || rows.iter().map(|(name, def)| json(name, def, layers));
     let text = match output {
         Format::Text => rows
             .iter()
-            .map(|def| format!("{:width$}  {}\n", def.name, value_of(def, layers)))
+            .map(|(name, def)| format!("{name:width$}  {}\n", value_of(name, def, layers)))
             .collect(),
         Format::Json => format!("{:#}\n", Value::Array(json().collect())),
         Format::Jsonl => json().map(|row| format!("{row}\n")).collect(),
@@ -77,27 +114,27 @@ fn list(scope: Scope, only_set: bool, output: Format, layers: &Layers) -> Exit {
 }
 
 /// A key as JSON. The value is null if there is none, or if it is a secret.
-fn json(def: &KeyDef, layers: &Layers) -> Value {
+fn json(name: &str, def: &KeyDef, layers: &Layers) -> Value {
     let shown = |text: Option<String>| text.filter(|_| !def.sensitive());
-    let source = explain(def.name, layers).map_or_else(|message| message, |key| key.source);
+    let source = explained(name, layers).map_or_else(|message| message, |key| key.source);
     json!({
-        "key": def.name,
-        "value": shown(text_of(def, layers)),
+        "key": name,
+        "value": shown(text_of(name, def, layers)),
         "source": source,
         "default": shown(def.default.map(str::to_owned)),
         "sensitive": def.sensitive(),
     })
 }
 
-fn text_of(def: &KeyDef, layers: &Layers) -> Option<String> {
+fn text_of(name: &str, def: &KeyDef, layers: &Layers) -> Option<String> {
     match def.scope {
-        Scope::Broker => broker_text(layers, def.name),
+        Scope::Broker => explained(name, layers).ok()?.value,
         scope => scoped_text(scope, layers, &Overrides::new(), def.name),
     }
 }
 
-fn value_of(def: &KeyDef, layers: &Layers) -> String {
-    match text_of(def, layers) {
+fn value_of(name: &str, def: &KeyDef, layers: &Layers) -> String {
+    match text_of(name, def, layers) {
         Some(_) if def.sensitive() => "[hidden]".into(),
         Some(text) => text,
         None => "null".into(),
@@ -108,15 +145,23 @@ fn check(loaded: &Loaded) -> Exit {
     let remarks = remarks(&loaded.layers);
     let unknown = remarks.iter().filter(|remark| matches!(remark, Remark::Unknown { .. })).count();
     let lines = remarks.iter().map(ToString::to_string).chain(loaded.notes.iter().cloned());
-    let lines = lines.chain(loaded.warnings.iter().cloned());
+    let lines = lines.chain(loaded.warnings.iter().map(|line| format!("warning: {line}")));
     let text: String = lines.map(|line| format!("{line}\n")).collect();
     print(&text);
+    loaded.mistakes.iter().for_each(|mistake| complain(mistake));
     let checked = ottla_env::os::run(Some(1), async |env| {
         ottla_broker::check_security(&env, &BrokerConfig::build(loaded.layers.clone())?)
     });
     match checked {
         Err(error) => {
             complain(&format!("cannot start threads: {error}"));
+            Exit::Failed
+        }
+        Ok(Ok(())) if !loaded.mistakes.is_empty() => {
+            complain(&format!(
+                "a node would start, but not as meant (mistakes: {})",
+                loaded.mistakes.len()
+            ));
             Exit::Failed
         }
         Ok(Ok(())) => {

@@ -57,5 +57,5 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
 fn configured(flags: &HealthFlags) -> Result<String, (Exit, String)> {
     let sources = ServerFlags { config: flags.config.clone(), ..ServerFlags::default() };
     let loaded = loading::load(&sources).map_err(|errors| (Exit::Failed, errors.join("\n")))?;
-    Ok(resolve::broker_key(&loaded.layers, KEY).value.unwrap_or_default())
+    Ok(resolve::broker_text(&loaded.layers, KEY).unwrap_or_default())
 }

@@ -6,17 +6,17 @@ use std::path::Path;
 use ottla_broker::find_metadata;
 use ottla_config::parse::text::{self, Unmarked};
 use ottla_config::parse::{self, environment, environment::Environment};
-use ottla_config::{Layers, Setting, SettingOrigin, implied};
+use ottla_config::providers::{ProvidedValues, Providers};
+use ottla_config::{Layers, Setting, SettingOrigin, implied, review, without_url_secrets};
+use ottla_env::Disk as _;
 use ottla_env::os::OsDisk;
-use ottla_env::{File, open_read};
+use ottla_tools::jaas_file::OPTIONS;
+use ottla_tools::outside;
 
 use crate::cli::ServerFlags;
 use crate::drop_in::container;
 use crate::drop_in::logins;
 use crate::join::{self, Joining};
-
-/// Largest configuration file that is read.
-const FILE_BYTES_MAX: usize = 4 << 20;
 
 /// Settings, and remarks about them.
 pub(crate) struct Loaded {
@@ -26,6 +26,8 @@ pub(crate) struct Loaded {
     /// Settings that probably do not mean what the user intended, mostly addresses. Logged at WARN after the node's
     /// addresses.
     pub(crate) warnings: Vec<String>,
+    /// Settings that are almost certainly wrong. A node warns about them, and `config check` fails.
+    pub(crate) mistakes: Vec<String>,
     pub(crate) joining: Joining,
     /// The node stands in for a process of Apache Kafka: in the image, or as `kafka-server-start`.
     pub(crate) as_kafka: bool,
@@ -35,6 +37,12 @@ pub(crate) struct Loaded {
 
 /// Loads all settings, or returns all errors.
 pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
+    let conceal = |lines: Vec<String>| lines.iter().map(|line| without_url_secrets(line)).collect();
+    let loaded = collect(flags).map_err(conceal)?;
+    Ok(Loaded { notes: conceal(loaded.notes), warnings: conceal(loaded.warnings), ..loaded })
+}
+
+fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     let mut errors = Vec::new();
     let mut settings = Vec::new();
     let mut notes = Vec::new();
@@ -44,12 +52,15 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
             Err(found) => errors.extend(found),
         }
     }
-    let environment = environment_settings(&mut errors);
+    let mut environment = environment_settings(&mut errors);
     settings.extend(environment.settings.iter().cloned());
     flag_settings(flags, &mut settings, &mut errors);
     if !errors.is_empty() {
         return Err(errors);
     }
+    let provided = resolve(&mut settings, &mut environment.security)?;
+    let written = Layers::new(settings.clone()).with_provided(provided);
+    let mistakes = mistakes(&written)?;
     let of_image = container::complete(&mut settings).map_err(|error| vec![error])?;
     let secured = logins::add_settings(&OsDisk, &environment.security, &mut settings);
     notes.extend(secured.map_err(|error| vec![error])?);
@@ -68,14 +79,41 @@ pub(crate) fn load(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
         .chain(implied.warnings)
         .chain(quoted)
         .chain(of_image)
+        .chain(review::warnings(&written))
+        .chain(review::jvm_warnings(&std::env::var(OPTIONS).unwrap_or_default()))
         .collect();
-    let layers = find_metadata(&OsDisk, Layers::new(implied.settings));
+    let layers = written.with_fixed(implied.settings).with_outside(&outside::WHILE_RUNNING);
+    let layers = find_metadata(&OsDisk, layers);
     let as_kafka = flags.as_kafka || image.is_some();
     let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
     if zookeeper.is_some() {
         notes.retain(|note| !note.contains("ZOOKEEPER_CONNECT is not needed"));
     }
-    Ok(Loaded { layers, notes, warnings, joining, as_kafka, zookeeper })
+    Ok(Loaded { layers, notes, warnings, mistakes, joining, as_kafka, zookeeper })
+}
+
+/// Replaces the placeholders in the settings, and in the images' variables, whose values become settings.
+fn resolve(
+    settings: &mut [Setting],
+    variables: &mut [(String, String)],
+) -> Result<ProvidedValues, Vec<String>> {
+    let mut providers = Providers::of_node(&outside::AT_START, &Layers::new(settings.to_vec()));
+    let provided = providers.resolve_node(settings)?;
+    for (variable, value) in variables.iter_mut().filter(|(variable, _)| variable != OPTIONS) {
+        let resolved = providers.resolve(value, variable.contains("PASSWORD"));
+        *value =
+            resolved.map_err(|fault| vec![format!("environment variable {variable}: {fault}")])?;
+    }
+    Ok(provided)
+}
+
+/// Fails if the node would create a file or directory under a mistaken name. One that exists may have data.
+fn mistakes(layers: &Layers) -> Result<Vec<String>, Vec<String>> {
+    let found = review::mistakes(layers);
+    let mut paths = found.iter().filter_map(|mistake| mistake.path.as_deref());
+    let creates = paths.any(|path| matches!(OsDisk.try_exists(Path::new(path)), Ok(false)));
+    let messages = found.into_iter().map(|mistake| mistake.message).collect();
+    if creates { Err(messages) } else { Ok(messages) }
 }
 
 /// `zookeeper.connect`, unless the settings are those of a KRaft node.
@@ -105,6 +143,14 @@ fn environment_settings(errors: &mut Vec<String>) -> Environment {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let mut environment = environment::parse(variables);
+    // Bitnami's login file needs no option that names it, but may refer to properties.
+    if let Ok(options) = std::env::var(OPTIONS)
+        && environment.security.iter().all(|(name, _)| name != OPTIONS)
+        && options.contains("-D")
+    {
+        environment.security.push((OPTIONS.to_owned(), options));
+        environment.ignored.retain(|name| name != OPTIONS);
+    }
     for file in std::mem::take(&mut environment.files) {
         let text = read(Path::new(&file.path)).and_then(|bytes| {
             text::decode(&file.path, &bytes, Unmarked::Latin1).map_err(|error| error.to_string())
@@ -151,21 +197,6 @@ fn flag_settings(flags: &ServerFlags, settings: &mut Vec<Setting>, errors: &mut 
     }
 }
 
-/// Reads a whole file without relying on its length: it may be a pipe.
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let file = open_read(&OsDisk, path).map_err(|error| error.to_string())?;
-    let mut bytes = Vec::new();
-    let mut chunk = vec![0; 64 << 10];
-    loop {
-        let read =
-            file.read_at(&mut chunk, bytes.len() as u64).map_err(|error| error.to_string())?;
-        if read == 0 {
-            break;
-        }
-        bytes.extend_from_slice(&chunk[..read]);
-        if bytes.len() > FILE_BYTES_MAX {
-            return Err(format!("it is larger than {FILE_BYTES_MAX} bytes"));
-        }
-    }
-    Ok(bytes)
+    outside::read_settings(path).map_err(|error| error.to_string())
 }

@@ -46,7 +46,8 @@ pub(crate) fn run(flags: &ServerFlags) -> Exit {
         let config = match BrokerConfig::build(loaded.layers.clone()) {
             Ok(config) => config,
             Err(errors) => {
-                let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
+                let texts: Vec<String> =
+                    errors.iter().map(ToString::to_string).chain(loaded.mistakes).collect();
                 return refuse(&texts);
             }
         };
@@ -183,8 +184,8 @@ async fn serve(
     announce(&banner(&broker, &config, (env.now() - started).as_millis()));
     readiness::ready(config.node_id, loaded.as_kafka);
     container::address_notes(&config).iter().for_each(|note| tracing::info!("{note}"));
-    for warning in loaded.warnings.iter().chain(&exposure::warnings(&config, broker.local_addrs()))
-    {
+    let exposed = exposure::warnings(&config, broker.local_addrs());
+    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
         tracing::warn!("{warning}");
     }
     let failed = tokio::select! {

@@ -34,6 +34,9 @@ keys! {
         telemetry_max_bytes: i32 = "1048576", at_least(1), "telemetry.max.bytes", ReadOnly, Low;
     }
     shared {
+        /// Names of the providers that replace `${NAME:path:key}` in values. `config.providers.NAME.class` is Kafka's
+        /// class for variables, files or directories.
+        List "config.providers" = "", Check::Any, ClusterWide, Low;
     }
     accepted {
         /// How long a start may take.
@@ -43,8 +46,6 @@ keys! {
         Int "background.threads" = "10", at_least(1), ClusterWide, High => OWN_THREADS;
         /// Threads that read from and write to sockets.
         Int "num.network.threads" = "3", at_least(1), ClusterWide, High => OWN_THREADS;
-        /// Classes that look up values written as ${provider:key}.
-        List "config.providers" = "", Check::Any, ClusterWide, Low => NO_JVM;
         /// Interval at which Java metrics reporters poll.
         Int "kafka.metrics.polling.interval.secs" = "10", at_least(1), ReadOnly, Low => NO_JVM;
         /// Java classes that report Yammer metrics.

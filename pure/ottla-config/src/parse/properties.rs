@@ -3,11 +3,18 @@
 use super::ParseError;
 use crate::setting::{Setting, SettingOrigin};
 
+/// Most entries of a file. An entry takes far more memory than its shortest line.
+const ENTRIES_MAX: usize = 200_000;
+
 /// All entries, in the order of the file. As in Java, the last entry of a key wins.
 pub fn parse(path: &str, text: &str) -> Result<Vec<Setting>, Vec<ParseError>> {
     let mut settings = Vec::new();
     let mut errors = Vec::new();
     for (line, logical) in logical_lines(text.strip_prefix('\u{feff}').unwrap_or(text)) {
+        if settings.len() + errors.len() == ENTRIES_MAX {
+            let message = format!("the file has more than {ENTRIES_MAX} entries");
+            return Err(vec![ParseError { path: path.to_owned(), line, message }]);
+        }
         let (key, value) = split(&logical);
         match (unescape(key), unescape(value)) {
             // The other lines of a private key would appear in the log, as unknown keys.

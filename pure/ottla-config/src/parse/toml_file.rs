@@ -12,7 +12,8 @@ use crate::setting::{Setting, SettingOrigin};
 pub fn parse(path: &str, text: &str) -> Result<Vec<Setting>, Vec<ParseError>> {
     let text = &with_line_feeds(text);
     let (table, errors) = DeTable::parse_recoverable(text);
-    let mut found = TomlSettings { path, text, settings: Vec::new(), errors: Vec::new() };
+    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+    let mut found = TomlSettings { path, line_ends, settings: Vec::new(), errors: Vec::new() };
     for error in errors {
         let at = error.span().map_or(0, |span| span.start);
         match text.get(at..).and_then(correction) {
@@ -55,15 +56,15 @@ fn correction(rest: &str) -> Option<String> {
 
 struct TomlSettings<'a> {
     path: &'a str,
-    text: &'a str,
+    /// The position of each line feed.
+    line_ends: Vec<usize>,
     settings: Vec<Setting>,
     errors: Vec<ParseError>,
 }
 
 impl TomlSettings<'_> {
     fn line(&self, at: usize) -> usize {
-        let before = &self.text.as_bytes()[..at.min(self.text.len())];
-        1 + before.iter().filter(|byte| **byte == b'\n').count()
+        1 + self.line_ends.partition_point(|end| *end < at)
     }
 
     fn fault(&mut self, at: usize, message: impl Into<String>) {

@@ -119,7 +119,8 @@ impl BrokerConfig {
             self.reject("broker.id", message, errors);
         }
         let all = || std::iter::once(&self.data_dir).chain(&self.more_data_dirs);
-        if let Some(twice) = all().find(|dir| all().filter(|other| other == dir).count() > 1) {
+        let mut seen = std::collections::BTreeSet::new();
+        if let Some(twice) = all().find(|dir| !seen.insert(*dir)) {
             let message = format!("{twice} is listed twice; each data directory must be different");
             self.reject("log.dirs", message, errors);
         }

@@ -11,5 +11,7 @@ mod facts;
 mod implied;
 mod layers;
 mod properties;
+mod providers;
 mod reference;
+mod review;
 mod startup;

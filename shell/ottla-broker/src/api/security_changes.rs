@@ -1,13 +1,16 @@
-//! A broker tries a change of its own `ssl.*` and `sasl.*` settings before it forwards AlterConfigs or
-//! IncrementalAlterConfigs: the controller cannot open this broker's files. The other resources of the request go on.
+//! A broker tries a change of its own `ssl.*` and `sasl.*` settings, and values with placeholders, before it forwards
+//! AlterConfigs or IncrementalAlterConfigs: the controller cannot open this broker's files. The other resources of the
+//! request go on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_config::alter::{self, AlterOp, Alteration};
+use ottla_config::providers::{look_up_dynamic, needs_lookup};
+use ottla_config::resolve::Overrides;
 use ottla_config::secured::listener_prefix;
-use ottla_config::{Scope, keys};
+use ottla_config::{BrokerConfig, Scope, keys};
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::ResourceType;
@@ -23,6 +26,7 @@ use super::body;
 use super::context::RequestContext;
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
+use crate::security::keyring::Keyring;
 use crate::security::users;
 
 /// Has `forward` answer the request, without a change that this broker could not put into force.
@@ -57,39 +61,97 @@ async fn fault<R: SettingsRequest, E: Env>(
     context: &RequestContext,
     own: &R,
 ) -> Option<String> {
-    let (alterations, config) = (own.alterations()?, node.config.get());
-    let (stored, none) = (config.layers.dynamic_broker(), BTreeMap::new());
+    let ((alterations, of_all), config) = (own.alterations()?, node.config.get());
+    let stored =
+        if of_all { config.layers.dynamic_default() } else { config.layers.dynamic_broker() };
+    let none = BTreeMap::new();
     let (kept, dropped) =
         if R::KEY == ApiKey::AlterConfigs { (&none, stored) } else { (stored, &none) };
     let names = alterations.iter().map(|one| one.name).chain(dropped.keys().map(String::as_str));
-    let names: Vec<String> = names.filter(|name| is_of_security(name)).map(str::to_owned).collect();
+    let secured: Vec<String> =
+        names.filter(|name| is_of_security(name)).map(str::to_owned).collect();
+    let provided =
+        alterations.iter().filter(|one| one.value.is_some_and(|text| needs_lookup(one.name, text)));
+    let provided: Vec<String> = provided.map(|one| one.name.to_owned()).collect();
     // A client without the right must not make this node open a file.
     let may = RequestAccess::of(node, context, R::KEY)
         .is_none_or(|access| access.allows(AclResourceType::Cluster, CLUSTER_NAME));
-    if names.is_empty() || !may {
+    if secured.is_empty() && provided.is_empty() || !may {
         return None;
     }
     let settings = alter::altered(Scope::Broker, kept, &alterations).ok()?;
-    let changed = alterations
-        .iter()
-        .filter_map(|one| Some((one.name.to_owned(), settings.get(one.name)?.clone())));
-    let checked = alter::check_broker(&config, false, &changed.collect(), &settings);
-    if let Err(refusal) = checked {
-        return Some(refusal.message().to_owned());
-    }
-    let next = config.with_dynamic(settings, config.layers.dynamic_default().clone()).ok()?;
-    if let Err(mut errors) = users::check(&next) {
-        return errors.pop().map(|error| error.message);
-    }
-    let affects = move |listener: &str| {
-        names.iter().any(|name| {
-            keys::listener_base(name).is_none() || name.starts_with(&listener_prefix(listener))
-        })
-    };
+    let changed = alterations.iter().map(|one| one.name.to_owned()).collect();
+    let trial = SettingsTrial { of_all, settings, changed, secured, provided };
     let (keyring, env) = (Arc::clone(node.config.keyring()), node.env.clone());
-    let tried =
-        node.env.run_blocking(move || keyring.try_settings(&env, &next.layers, affects)).await;
+    let tried = node.env.run_blocking(move || trial.run(&env, &keyring, &config)).await;
     tried.unwrap_or_else(|_| Err("the broker is stopping".to_owned())).err()
+}
+
+/// A change of dynamic settings that is not stored yet.
+struct SettingsTrial {
+    of_all: bool,
+    /// All settings of the resource after the change.
+    settings: Overrides,
+    changed: Vec<String>,
+    /// The changed or dropped keys of TLS and SASL.
+    secured: Vec<String>,
+    /// The changed keys with placeholders.
+    provided: Vec<String>,
+}
+
+impl SettingsTrial {
+    /// Waits for the disk.
+    fn run<E: Env>(&self, env: &E, keyring: &Keyring, config: &BrokerConfig) -> Result<(), String> {
+        let (layers, settings) = (&config.layers, self.settings.clone());
+        let found = match self.of_all {
+            true => look_up_dynamic(layers, layers.dynamic_broker().clone(), settings),
+            false => look_up_dynamic(layers, settings, layers.dynamic_default().clone()),
+        };
+        if let Some((_, fault)) =
+            found.faults.into_iter().find(|(key, _)| self.provided.contains(key))
+        {
+            return Err(fault);
+        }
+        // Errors repeat all values but passwords, and the client must not learn the contents of this node's files.
+        let is_password = |key: &String| keys::find_broker(key).is_some_and(|def| def.sensitive());
+        self.check(env, keyring, config, [found.broker, found.default]).map_err(|fault| match self
+            .provided
+            .iter()
+            .all(is_password)
+        {
+            true => fault,
+            false => format!(
+                "this broker cannot use {} with the values that the config providers return",
+                self.provided.join(", ")
+            ),
+        })
+    }
+
+    fn check<E: Env>(
+        &self,
+        env: &E,
+        keyring: &Keyring,
+        config: &BrokerConfig,
+        [own, all]: [Overrides; 2],
+    ) -> Result<(), String> {
+        let settings = if self.of_all { &all } else { &own };
+        let changed = self
+            .changed
+            .iter()
+            .filter_map(|name| Some((name.clone(), settings.get(name)?.clone())));
+        alter::check_broker(config, self.of_all, &changed.collect(), settings)
+            .map_err(|refusal| refusal.message().to_owned())?;
+        let Ok(next) = config.with_dynamic(own, all) else { return Ok(()) };
+        if let Some(error) = users::check(&next).err().and_then(|mut errors| errors.pop()) {
+            return Err(error.message);
+        }
+        let affects = |listener: &str| {
+            self.secured.iter().any(|name| {
+                keys::listener_base(name).is_none() || name.starts_with(&listener_prefix(listener))
+            })
+        };
+        keyring.try_settings(env, &next.layers, affects)
+    }
 }
 
 fn is_of_security(name: &str) -> bool {
@@ -99,11 +161,11 @@ fn is_of_security(name: &str) -> bool {
 
 /// The parts that the two requests have in common.
 pub(super) trait SettingsRequest: ControllerRequest {
-    /// Moves the resources that name this broker into a request of their own.
+    /// Moves the resources that name this broker, or all brokers and have placeholders, into a request of their own.
     fn take_broker(&mut self, node_id: i32) -> Self;
 
-    /// The changes of the only resource.
-    fn alterations(&self) -> Option<Vec<Alteration<'_>>>;
+    /// The changes of the only resource, and whether they are for all brokers.
+    fn alterations(&self) -> Option<(Vec<Alteration<'_>>, bool)>;
 
     fn join(response: &mut Self::Response, more: Self::Response);
 }
@@ -113,13 +175,17 @@ macro_rules! settings_request {
         impl SettingsRequest for $request {
             fn take_broker(&mut self, node_id: i32) -> Self {
                 let own = self.resources.extract_if(.., |one| {
+                    let mut values =
+                        one.configs.iter().filter_map(|set| Some((&set.name, set.value.as_ref()?)));
                     ResourceType::from_code(one.resource_type) == Some(ResourceType::Broker)
-                        && one.resource_name.parse() == Ok(node_id)
+                        && (one.resource_name.parse() == Ok(node_id)
+                            || one.resource_name.is_empty()
+                                && values.any(|(name, text)| needs_lookup(name, text)))
                 });
                 Self { resources: own.collect(), ..Default::default() }
             }
 
-            fn alterations(&self) -> Option<Vec<Alteration<'_>>> {
+            fn alterations(&self) -> Option<(Vec<Alteration<'_>>, bool)> {
                 let [only] = &self.resources[..] else { return None };
                 let all = only.configs.iter().map(|$config| {
                     Some(Alteration {
@@ -128,7 +194,7 @@ macro_rules! settings_request {
                         value: $config.value.as_deref(),
                     })
                 });
-                all.collect()
+                Some((all.collect::<Option<_>>()?, only.resource_name.is_empty()))
             }
 
             fn join(response: &mut Self::Response, more: Self::Response) {

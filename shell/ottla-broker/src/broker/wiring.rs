@@ -114,6 +114,7 @@ pub(super) fn start_cluster_drivers<E: Env>(node: &Node<E>) -> Vec<Task> {
         &node.handles(),
         &node.metadata,
         &node.channel,
+        &node.partitions,
     ));
     tasks
 }

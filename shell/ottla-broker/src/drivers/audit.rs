@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_config::{BrokerConfig, ConfigError};
 use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task};
 use ottla_metadata::controller::NewInternalTopic;
@@ -18,6 +19,8 @@ use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use super::warning_pause::WarningPause;
+use crate::log::AppendOptions;
+use crate::partition::registry::{HostedPartition, PartitionRegistry};
 use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
@@ -33,12 +36,33 @@ const REPLICAS: i16 = 3;
 
 /// Checks that the destinations can be written, before the node accepts anybody.
 pub(crate) fn check<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
+    check_by(config, |path| append(env, path, ""))
+}
+
+/// Like [`check`], but does not create the file: it would belong to the user who checks.
+pub(crate) fn check_only<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
+    check_by(config, |path| match env.disk().open(Path::new(path), &OpenOptions::read_write()) {
+        Ok(file) => file.sync_data(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let probe = format!("{path}.check-{}", env.wall_ms());
+            let options = OpenOptions { create_new: true, ..OpenOptions::read_write() };
+            env.disk().open(Path::new(&probe), &options)?;
+            env.disk().remove_file(Path::new(&probe))
+        }
+        Err(error) => Err(error),
+    })
+}
+
+fn check_by(
+    config: &BrokerConfig,
+    open: impl Fn(&str) -> io::Result<()>,
+) -> Result<(), Vec<ConfigError>> {
     let fault = |key: &str, message: String| {
         let message = format!("{key}: {message}");
         vec![ConfigError { key: key.into(), origin: None, message, expected: None }]
     };
     if let Some(path) = &config.ottla.audit_file {
-        append(env, path, "").map_err(|error| {
+        open(path).map_err(|error| {
             let advice = "name a regular file in a folder that this user may write";
             fault("ottla.audit.file", format!("cannot write {path}: {error}; {advice}"))
         })?;
@@ -53,6 +77,7 @@ pub(crate) fn start<E: Env>(
     handles: &NodeHandles<E>,
     metadata: &Arc<MetadataDriver<E>>,
     channel: &Arc<ControllerChannel<E>>,
+    registry: &Arc<PartitionRegistry<E>>,
 ) -> Vec<Task> {
     let NodeHandles { env, config, .. } = handles;
     let start = |queue: &Arc<AuditQueue>| {
@@ -60,6 +85,7 @@ pub(crate) fn start<E: Env>(
             env: env.clone(),
             metadata: Arc::clone(metadata),
             channel: Arc::clone(channel),
+            registry: Arc::clone(registry),
             brokers: BrokerConnections::new(env.clone(), config.clone(), Arc::clone(metadata)),
             warnings: WarningPause::new(),
         };
@@ -72,6 +98,7 @@ struct AuditWriter<E: Env> {
     env: E,
     metadata: Arc<MetadataDriver<E>>,
     channel: Arc<ControllerChannel<E>>,
+    registry: Arc<PartitionRegistry<E>>,
     brokers: Arc<BrokerConnections<E>>,
     warnings: WarningPause,
 }
@@ -130,16 +157,22 @@ impl<E: Env> AuditWriter<E> {
                 .collect::<Result<(), _>>()
                 .map_err(|refusal| refusal.code.name())?;
         }
+        let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), self.env.wall_ms());
+        for line in lines.lines() {
+            batch.push(now_ms, None, Some(line.as_bytes()), &[]);
+        }
+        if let Some(own) = self.registry.partition(&name, 0).filter(|own| own.is_leader()) {
+            return self
+                .append_here(&own, batch.build())
+                .await
+                .map_err(|error| error.name().to_owned());
+        }
         let image = self.metadata.image();
         let partition = image.topics.get(&name).and_then(|topic| topic.partitions.get(&0));
         let leader = partition.ok_or("the topic does not exist")?.leader;
         let connection = self.brokers.connection(leader, 0).await;
         let connection =
             connection.ok_or("the leader's inter-broker listener cannot be reached")?;
-        let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), self.env.wall_ms());
-        for line in lines.lines() {
-            batch.push(now_ms, None, Some(line.as_bytes()), &[]);
-        }
         let records = PartitionProduceData { records: Some(batch.build()), ..Default::default() };
         let topic = TopicProduceData { name, partition_data: vec![records], ..Default::default() };
         let request = ProduceRequest {
@@ -158,6 +191,25 @@ impl<E: Env> AuditWriter<E> {
             ErrorCode::None => Ok(()),
             error => Err(error.name().to_owned()),
         }
+    }
+
+    /// A single node has no login of its own and is no super user, so it could not write through its listener.
+    async fn append_here(
+        &self,
+        partition: &HostedPartition<E>,
+        batch: Bytes,
+    ) -> Result<(), ErrorCode> {
+        let epoch = partition.term()?.epoch;
+        if !partition.has_enough_in_sync() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        partition.watchers().appending(batch.len());
+        let appended =
+            partition.log.append(batch, &AppendOptions::client(epoch, self.env.wall_ms()));
+        let committed =
+            partition.committed(epoch, appended.map_err(|error| error.kafka_code())?.last_offset);
+        let patience = Duration::from_millis(PRODUCE_MAX_MS.unsigned_abs().into());
+        self.env.timeout(patience, committed).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 }
 

@@ -204,7 +204,7 @@ impl<E: Env> MetadataDriver<E> {
         let is_current = high_watermark > offsets.log_start || high_watermark >= offsets.log_end;
         if high_watermark > 0 && is_current && !loader.is_loaded {
             let image = Arc::new(loader.machine.image().clone());
-            self.replica.apply_broker_config(&image);
+            self.replica.apply_broker_config(&image).await;
             loader.is_loaded = true;
             self.publish(loader, image);
         }

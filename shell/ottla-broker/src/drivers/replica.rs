@@ -28,6 +28,7 @@ use strays::RemovalProofs;
 
 /// The replicas of this node, and its dynamic settings.
 pub(crate) struct ReplicaDriver<E: Env> {
+    env: E,
     data_dirs: DataDirs<E>,
     registry: Arc<PartitionRegistry<E>>,
     config: ConfigCell,
@@ -43,9 +44,10 @@ impl<E: Env> ReplicaDriver<E> {
     pub(crate) fn new(handles: &NodeHandles<E>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, data_dirs, meters } = handles.clone();
         let node_wide = Arc::clone(registry.node_wide());
-        let fetchers = Fetchers::new(env, data_dirs.clone(), config.clone(), node_wide, meters);
+        let fetchers =
+            Fetchers::new(env.clone(), data_dirs.clone(), config.clone(), node_wide, meters);
         let (proofs, invalid_keys) = (Mutex::new(Some(RemovalProofs::default())), Mutex::default());
-        Arc::new(Self { data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
+        Arc::new(Self { env, data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
     }
 
     /// Stops all fetchers.
@@ -78,7 +80,7 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<(), LogError> {
         let effects = RecordEffects::of(records, self.node.node_id);
         if effects.broker_settings {
-            self.apply_broker_config(image);
+            self.apply_broker_config(image).await;
         }
         let me = image.brokers.get(self.node.node_id);
         let is_registered = me.is_some_and(|me| me.incarnation_id == self.node.incarnation_id);

@@ -71,6 +71,8 @@ pub(crate) enum ConnectionEnd {
     SlotLost(SlotLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
+    /// The client asked about delegation tokens, and its user has been deleted or has got another password.
+    LoginRevoked,
     /// A request that cannot be answered.
     Refused(RequestError),
     /// Bytes that are not a request of Kafka's protocol.

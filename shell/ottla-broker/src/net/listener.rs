@@ -359,6 +359,10 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
             "connection closed: the client did not log in; set security.protocol=SASL_PLAINTEXT or SASL_SSL, and \
              sasl.mechanism, in its configuration"
         ),
+        ConnectionEnd::LoginRevoked => tracing::info!(
+            %peer,
+            "connection closed at a request about delegation tokens: its user has been deleted or has another password"
+        ),
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,
             "connection closed: the client did not log in again within connections.max.reauth.ms, or before its token expired"

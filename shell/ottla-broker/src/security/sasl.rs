@@ -31,6 +31,8 @@ pub(crate) struct SaslSession {
     user: Option<(Str, MechanismKind)>,
     /// Requests after this time close the connection, unless the client has logged in again.
     ends_at: Option<MonoTime>,
+    /// The password of PLAIN or the stored key of SCRAM that the login was checked against.
+    credential: Option<SecretBytes>,
 }
 
 /// The places in which a node looks for users.
@@ -149,7 +151,13 @@ pub(crate) enum SaslStep {
 
 impl SaslSession {
     pub(crate) fn new(listener: Arc<str>) -> SaslSession {
-        SaslSession { listener, state: SaslState::Begun, user: None, ends_at: None }
+        SaslSession {
+            listener,
+            state: SaslState::Begun,
+            user: None,
+            ends_at: None,
+            credential: None,
+        }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -159,6 +167,24 @@ impl SaslSession {
     /// Whether the session is over.
     pub(crate) fn has_ended(&self, now: MonoTime) -> bool {
         self.ends_at.is_some_and(|end| end <= now)
+    }
+
+    /// Whether the user has been deleted, or has got another password, since the login.
+    pub(crate) fn is_revoked<E: Env>(&self, realm: &LoginRealm<'_, E>) -> bool {
+        let (Some((user, kind)), Some(credential)) = (&self.user, &self.credential) else {
+            return false;
+        };
+        match kind {
+            MechanismKind::Plain => {
+                let users = users::plain_users(realm.config, &self.listener).ok();
+                users.as_ref().and_then(|users| users.password(user)).map(str::as_bytes)
+                    != Some(&credential.0)
+            }
+            MechanismKind::Scram(mechanism) => {
+                realm.scram_keys(&self.listener, *mechanism, user).stored_key.0 != credential.0
+            }
+            MechanismKind::Bearer => false,
+        }
     }
 
     /// Whether the client may log in again.
@@ -210,6 +236,7 @@ impl SaslSession {
                         true => realm.token_keys(mechanism, &first.user).await,
                         false => realm.scram_keys(&self.listener, mechanism, &first.user),
                     };
+                    self.credential = (!is_token).then(|| SecretBytes(known.stored_key.0.clone()));
                     let challenge =
                         Box::new(first.challenge(known, &SecretBytes(random.to_vec()).text()));
                     let answer = challenge.message.clone().into_bytes();
@@ -230,14 +257,16 @@ impl SaslSession {
     }
 
     fn plain<E: Env>(
-        &self,
+        &mut self,
         realm: &LoginRealm<'_, E>,
         message: &[u8],
     ) -> Result<ProvenUser, LoginRefusal> {
         let login = PlainLogin::parse(message)?;
         // A change of the configuration is checked before it is stored, so this has users.
         let users = users::plain_users(realm.config, &self.listener).ok();
-        login.check(users.as_ref().and_then(|users| users.password(login.user)))?;
+        let password = users.as_ref().and_then(|users| users.password(login.user));
+        login.check(password)?;
+        self.credential = password.map(|password| SecretBytes(password.into()));
         Ok(ProvenUser::by_password(login.user))
     }
 

@@ -14,8 +14,8 @@ use rustix::io::Errno;
 use super::advice;
 use super::calls::watched;
 use super::file::{OsFile, uninterrupted};
-use super::stable;
-use crate::disk::{Disk, Entry, FileKind, LockError, Metadata, OpenOptions};
+use super::{input, stable};
+use crate::disk::{Disk, Entry, File as _, FileKind, LockError, Metadata, OpenOptions};
 
 /// All file systems of the machine.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,6 +51,24 @@ impl Disk for OsDisk {
         let direct = options.direct && stable::set_direct(&file);
         let syncs_after = options.dsync && stable::ignores_dsync(&file);
         Ok(OsFile::new(file, direct, syncs_after))
+    }
+
+    fn read_file(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+        if input::is_pipe(path)? {
+            return watched(|| input::read_once(path, limit));
+        }
+        let file = self.open(path, &OpenOptions::read_only())?;
+        let len = file.len()?;
+        if len > limit {
+            return Err(input::too_long(path, limit));
+        }
+        // Some file systems make their files as they are read, and report no length.
+        if len == 0 {
+            return watched(|| input::read_input(path, limit));
+        }
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        file.read_exact_at(&mut bytes, 0)?;
+        Ok(bytes)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

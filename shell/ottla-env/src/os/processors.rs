@@ -16,11 +16,16 @@ pub fn on_all_processors<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R +
         }
         done
     };
-    let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = processors();
     std::thread::scope(|scope| {
         let running: Vec<_> = (0..threads).map(|_| scope.spawn(take)).collect();
         let joined =
             running.into_iter().map(|thread| thread.join().expect("the work has panicked"));
         joined.flatten().collect()
     })
+}
+
+/// The number of processors that this process may use.
+pub fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZero::get)
 }

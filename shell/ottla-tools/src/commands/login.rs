@@ -9,26 +9,24 @@ use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 use super::Failure;
 use crate::jaas_file::{self, JAAS};
-use crate::output;
-
-/// Largest file that is read.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::{output, outside};
 
 /// Reads the file, and the stores that it names.
 pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     let name = path.display().to_string();
-    let bytes = os::OsDisk.read_file(path, FILE_BYTES_MAX);
+    let bytes = outside::read_settings(path);
     let bytes = bytes.map_err(|error| Failure::Input(format!("cannot read {name}: {error}")))?;
     let settings = parse::file_bytes(&name, &bytes).map_err(|errors| {
         let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
         Failure::Input(errors.join("\n"))
     })?;
     // As in Java, the last of several values counts.
-    let value = |key: &str| {
-        settings.iter().rev().find(|one| one.key == key).map(|one| one.value.trim().to_owned())
-    };
-    let security = security(value).map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
-    for key in settings.iter().map(|one| &one.key).filter(|key| key.starts_with("ssl.")) {
+    let mut settings = settings.into_iter().map(|one| (one.key, one.value)).collect();
+    let named = |fault| Failure::Input(format!("{name}: {fault}"));
+    outside::resolve_client(&mut settings).map_err(named)?;
+    let security =
+        security(|key| settings.get(key).map(|value| value.trim().to_owned())).map_err(named)?;
+    for key in settings.keys().filter(|key| key.starts_with("ssl.")) {
         let why = match security.tls {
             None => "security.protocol is not SSL or SASL_SSL",
             Some(_) if TlsSettings::knows(key) => continue,

@@ -1,6 +1,6 @@
 //! `ottla user`: the users who may log in by SCRAM.
 
-use std::io::BufRead as _;
+use std::io::{BufRead as _, Read as _};
 
 use clap::{Args, Subcommand};
 use ottla_client::Admin;
@@ -68,9 +68,18 @@ pub fn run(command: UserCommand) -> Exit {
 
 /// Reads the password.
 fn password() -> Result<String, Failure> {
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line)?;
-    let password = line.trim_end_matches(['\r', '\n']);
+    const LINE_BYTES_MAX: u64 = 64 << 10;
+    let mut line = Vec::new();
+    std::io::stdin().lock().take(LINE_BYTES_MAX + 1).read_until(b'\n', &mut line)?;
+    if line.len() as u64 > LINE_BYTES_MAX {
+        return Err(Failure::Input(format!(
+            "the password is longer than {} KiB",
+            LINE_BYTES_MAX >> 10
+        )));
+    }
+    let line = String::from_utf8(line)
+        .map_err(|_| Failure::Input("the password is not UTF-8".to_owned()))?;
+    let password = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         let message = "the password is empty; pass it as a line of standard input";
         return Err(Failure::Input(message.to_owned()));

@@ -1,34 +1,47 @@
 //! Files that a command line names, in the encodings that editors and shells write.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use ottla_client::TopicPartition;
 use ottla_config::parse::text::{Unmarked, decode};
-use ottla_env::os::open_input;
+use ottla_env::os::{open_input, read_input};
 use serde_json::Value;
 
+use crate::outside;
 use crate::scripts::error::{ScriptOutcome, fail};
 
-/// Largest file that is read.
-pub(crate) const FILE_BYTES_MAX: u64 = 256 << 20;
+/// Largest list of partitions, offsets or payloads.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 pub(crate) fn open(path: &str) -> ScriptOutcome<impl Read + use<>> {
     open_input(Path::new(path)).or_else(|error| fail(format!("cannot open {path}: {error}")))
 }
 
-pub(crate) fn bytes(path: &str) -> ScriptOutcome<Vec<u8>> {
-    let mut bytes = Vec::new();
-    match open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes) {
-        Ok(count) if count as u64 <= FILE_BYTES_MAX => Ok(bytes),
-        Ok(_) => fail(format!("{path} is larger than {} MiB", FILE_BYTES_MAX >> 20)),
-        Err(error) => fail(format!("cannot read {path}: {error}")),
-    }
+pub(crate) fn bytes(path: &str, limit: u64) -> ScriptOutcome<Vec<u8>> {
+    read_input(Path::new(path), limit).or_else(|error| unreadable(path, &error))
 }
 
 pub(crate) fn text(path: &str) -> ScriptOutcome<String> {
-    decode(path, &bytes(path)?, Unmarked::Latin1).or_else(|error| fail(error.to_string()))
+    decoded(path, &bytes(path, FILE_BYTES_MAX)?)
+}
+
+/// The text of a file with settings or keys. Several flags may name the same pipe.
+pub(crate) fn settings(path: &str) -> ScriptOutcome<String> {
+    decoded(
+        path,
+        &outside::read_settings(Path::new(path)).or_else(|error| unreadable(path, &error))?,
+    )
+}
+
+fn decoded(path: &str, bytes: &[u8]) -> ScriptOutcome<String> {
+    decode(path, bytes, Unmarked::Latin1).or_else(|error| fail(error.to_string()))
+}
+
+fn unreadable<T>(path: &str, error: &std::io::Error) -> ScriptOutcome<T> {
+    let is_closed = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied);
+    fail(format!("cannot {} {path}: {error}", if is_closed { "open" } else { "read" }))
 }
 
 /// The entries of a JSON file of the form `{"version": 1, "LIST": [...]}`.

@@ -33,7 +33,7 @@ impl ScriptProperties {
     }
 
     pub(crate) fn read(path: &str) -> ScriptOutcome<Self> {
-        let settings = parse::properties::parse(path, &files::text(path)?);
+        let settings = parse::properties::parse(path, &files::settings(path)?);
         let settings = settings.map_err(|errors| joined(errors, "\n"))?;
         Ok(Self(settings.into_iter().map(|one| (one.key, one.value)).collect()))
     }

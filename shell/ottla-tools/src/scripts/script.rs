@@ -57,7 +57,8 @@ impl ClientScript {
         };
         let help = [&[GENERAL], self.help].concat();
         let flags = ScriptFlags::parse(&help, self.syntax, line)?;
-        let properties = ScriptProperties::of(&flags, "command-config", "command-property")?;
+        let mut properties = ScriptProperties::of(&flags, "command-config", "command-property")?;
+        crate::outside::resolve_client(&mut properties.0)?;
         for key in ["partitioner.class", "interceptor.classes"] {
             if properties.text(key).is_some() {
                 note(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));

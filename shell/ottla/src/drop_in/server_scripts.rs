@@ -85,7 +85,14 @@ fn zookeeper(arguments: &[String]) -> Result<Exit, String> {
 /// Starts the script again in the background, with its output in `LOG_DIR`.
 fn detach(script: &str, arguments: &[String]) -> Result<Exit, String> {
     // Checks the settings first: a background process cannot print its errors to the terminal.
-    read(&flags(script, arguments)?.config.unwrap_or_default())?;
+    let file = flags(script, arguments)?.config.unwrap_or_default();
+    read(&file)?;
+    if os::is_pipe(&file).map_err(|error| error.to_string())? {
+        return Err(format!(
+            "a process in the background cannot read {}; name a file, or leave out -daemon",
+            file.display()
+        ));
+    }
     let folder = std::env::var_os("LOG_DIR").map_or_else(|| "logs".into(), PathBuf::from);
     let log = folder.join(if script == KAFKA_START { "kafkaServer.out" } else { "zookeeper.out" });
     let words = [&[script.to_owned()], arguments].concat();

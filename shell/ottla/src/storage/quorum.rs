@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
+use ottla_env::Env;
 use ottla_env::os::{self, OsDisk, OsEnv};
-use ottla_env::{Disk, Env};
 use ottla_tools::output;
 
 use super::StorageSources;
@@ -48,7 +48,7 @@ pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), Str
     logging::start();
     let _limit = os::raise_file_limit();
     let config = flags.sources.load()?;
-    let bytes = env.disk().read_file(&flags.file, BYTES_MAX).map_err(|error| error.to_string());
+    let bytes = os::read_input(&flags.file, BYTES_MAX).map_err(|error| error.to_string());
     let saved = bytes.and_then(SavedMetadata::decode);
     let saved = saved.map_err(|why| format!("cannot read {}: {why}", flags.file.display()))?;
     let base = recover_quorum(env, &config, &saved).await?;

@@ -55,10 +55,14 @@ pub(crate) fn ottla(folder: &Folder) -> Command {
 
 /// Runs a command to its end. Kills it after [`WAIT_MAX`]; then it has no exit code.
 pub(crate) fn finish(command: &mut Command) -> Ended {
+    finish_within(WAIT_MAX, command)
+}
+
+pub(crate) fn finish_within(limit: Duration, command: &mut Command) -> Ended {
     let piped = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = piped.spawn().unwrap();
     let id = child.id();
-    let output = within(id, WAIT_MAX, || child.wait_with_output().unwrap());
+    let output = within(id, limit, || child.wait_with_output().unwrap());
     Ended::new(&output)
 }
 

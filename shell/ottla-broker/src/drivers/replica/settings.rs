@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use ottla_config::BrokerConfig;
+use ottla_config::providers::{look_up_dynamic, needs_lookup};
+use ottla_config::{BrokerConfig, review};
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 
@@ -15,15 +16,32 @@ use crate::security::users;
 
 impl<E: Env> ReplicaDriver<E> {
     /// The dynamic settings override those that this node was started with.
-    pub(crate) fn apply_broker_config(&self, image: &MetadataImage) {
+    pub(crate) async fn apply_broker_config(&self, image: &MetadataImage) {
         let own = (**image.configs.broker(self.node.node_id)).clone();
         let all = (**image.configs.all_brokers()).clone();
-        let (config, rejected) = self.config.get().with_valid_dynamic(own, all, &users::check);
+        for warning in
+            own.iter().chain(&all).filter_map(|(key, text)| review::missing_guard(key, text))
+        {
+            tracing::warn!("the dynamic setting {warning}");
+        }
+        let mut config = BrokerConfig::clone(&self.config.get());
+        let reads_files = own.iter().chain(&all).any(|(key, text)| needs_lookup(key, text));
+        let layers = config.layers.clone();
+        let look_up = move || look_up_dynamic(&layers, own, all);
+        let found =
+            if reads_files { self.env.run_blocking(look_up).await.ok() } else { Some(look_up()) };
+        // The node is stopping.
+        let Some(found) = found else { return };
+        config.layers = found.layers;
+        let (config, invalid) =
+            config.with_valid_dynamic(found.broker, found.default, &users::check);
         self.config.set(config);
-        *self.invalid_keys.lock() = rejected.iter().map(|error| error.key.clone()).collect();
-        for error in rejected {
+        let mut rejected = found.faults;
+        rejected.extend(invalid.into_iter().map(|error| (error.key, error.message)));
+        *self.invalid_keys.lock() = rejected.iter().map(|(key, _)| key.clone()).collect();
+        for (key, error) in rejected {
             tracing::warn!(
-                key = error.key, %error,
+                key, %error,
                 "a dynamic setting is invalid on this node and has no effect; correct it with kafka-configs"
             );
         }

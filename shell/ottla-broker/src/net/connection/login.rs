@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::BrokerConfig;
 use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -18,6 +20,7 @@ use crate::api::answer::{self, EncodedResponse, RequestError};
 use crate::api::handlers::api_versions;
 use crate::api::principal::Principal;
 use crate::api::{body, dispatch};
+use crate::node::Node;
 use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
@@ -108,6 +111,9 @@ impl<E: Env> ClientConnection<E> {
         if !login.takes(&frame) {
             return match login.session.has_ended(self.node.env.now()) {
                 true => Err(ConnectionEnd::SessionOver),
+                false if is_about_tokens(&frame) && self.is_revoked(login) => {
+                    Err(ConnectionEnd::LoginRevoked)
+                }
                 false => Ok(Some(frame)),
             };
         }
@@ -123,6 +129,12 @@ impl<E: Env> ClientConnection<E> {
         self.socket.outgoing.push(answer.chunks, answer.length);
         self.active_at = self.node.env.now();
         failure.map_or(Ok(None), |failure| Err(ConnectionEnd::LoginFailed(failure)))
+    }
+
+    #[cold]
+    fn is_revoked(&self, login: &ConnectionLogin) -> bool {
+        let (config, image) = (self.node.config.get(), self.node.metadata.image());
+        login.session.is_revoked(&realm(&self.node, &config, &image))
     }
 
     async fn answer_login(
@@ -205,13 +217,7 @@ impl<E: Env> ClientConnection<E> {
         let login = login.as_mut().expect("the caller has checked it");
         let mechanism = login.session.chosen().map_or("none", ChosenMechanism::name);
         let (config, image) = (node.config.get(), node.metadata.image());
-        let realm = LoginRealm {
-            env: &node.env,
-            config: &config,
-            keyring: node.config.keyring(),
-            image: Some(&image),
-            secret: SecretBytes(node.identity.directory_id.0.to_vec()),
-        };
+        let realm = realm(node, &config, &image);
         match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),
             Ok(SaslStep::Done { message, user, is_delegated, session }) => {
@@ -223,4 +229,25 @@ impl<E: Env> ClientConnection<E> {
             Err(refusal) => Err(LoginFailure::Refused(mechanism, refusal)),
         }
     }
+}
+
+fn realm<'a, E: Env>(
+    node: &'a Node<E>,
+    config: &'a BrokerConfig,
+    image: &'a MetadataImage,
+) -> LoginRealm<'a, E> {
+    LoginRealm {
+        env: &node.env,
+        config,
+        keyring: node.config.keyring(),
+        image: Some(image),
+        secret: SecretBytes(node.identity.directory_id.0.to_vec()),
+    }
+}
+
+/// Whether the request creates, prolongs, ends or reveals a delegation token. A token outlives the connection.
+fn is_about_tokens(frame: &Bytes) -> bool {
+    const KEYS: std::ops::RangeInclusive<i16> =
+        ApiKey::CreateDelegationToken.code()..=ApiKey::DescribeDelegationToken.code();
+    frame.first_chunk().is_some_and(|bytes| KEYS.contains(&i16::from_be_bytes(*bytes)))
 }

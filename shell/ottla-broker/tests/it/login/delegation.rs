@@ -89,3 +89,31 @@ fn a_token_outlasts_snapshots_and_restarts_but_not_its_secret() {
         }
     });
 }
+
+#[test]
+fn an_open_connection_gets_no_token_once_its_password_is_gone() {
+    for is_deleted in [true, false] {
+        on_sim(async |place| {
+            let node = start(&place, &[(SECRET, "s")]).await;
+            let (bob, name) = (as_bob(&node).await, Str::from("eve"));
+            bob.set_password(&name, "e").await.unwrap();
+            let options = ClientOptions::new(&node.broker.local_addrs()[1].1.to_string());
+            let login = Login {
+                mechanism: LoginMechanism::Scram512,
+                user: "eve".into(),
+                password: "e".into(),
+            };
+            let eve = Admin::new(
+                ottla_client::Client::connect_as(node.env.clone(), options, login).await.unwrap(),
+            );
+            let token = eve.create_token(None, &[], None).await.unwrap();
+            match is_deleted {
+                true => bob.delete_user(&bob.list_users().await.unwrap()[0]).await.unwrap(),
+                false => bob.set_password(&name, "other").await.unwrap(),
+            }
+            assert!(eve.create_token(None, &[], None).await.is_err());
+            assert!(eve.renew_token(&token.hmac, None).await.is_err());
+            assert_eq!(bob.list_tokens().await.unwrap(), [token]);
+        });
+    }
+}

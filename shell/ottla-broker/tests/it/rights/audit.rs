@@ -76,6 +76,22 @@ fn the_topic_has_the_last_line_before_a_stop() {
 }
 
 #[test]
+fn a_single_node_writes_its_topic_without_being_a_super_user() {
+    on_sim(async |place| {
+        let (node, mut stage) = Stage::start_with(&place, &[("ottla.audit.topic", "audit")]).await;
+        stage.admin.create("orders").await;
+        node.env.sleep(std::time::Duration::from_secs(5)).await;
+        let partitions =
+            vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: "audit".into(), partitions, ..Default::default() }];
+        let answer = stage.admin.call(12, &FetchRequest { topics, ..Default::default() }).await;
+        let records =
+            String::from_utf8_lossy(answer.responses[0].partitions[0].records.as_ref().unwrap());
+        assert!(records.contains("TOPIC:orders") && !records.contains("denied"), "{records}");
+    });
+}
+
+#[test]
 fn a_destination_that_cannot_be_written_stops_the_start() {
     on_sim(async |place| {
         for setting in [("ottla.audit.file", "/no/folder/audit"), ("ottla.audit.topic", "a b")] {

@@ -12,6 +12,7 @@ use crate::scripts::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::scripts::files;
 use crate::scripts::sending::split_once;
 use crate::scripts::sending::{self, RecordOutlet};
+use crate::text_input::LINE_BYTES_MAX;
 
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
@@ -23,7 +24,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let feed = async |outlet: &RecordOutlet<'_>| {
         if !flags.has("l") && !flags.words.is_empty() {
             for path in &flags.words {
-                match &files::bytes(path)?[..] {
+                match &files::bytes(path, LINE_BYTES_MAX as u64)?[..] {
                     [] => note(&format!("% Skipping empty file {path}")),
                     value => outlet.send(record(None, value)).await?,
                 }
@@ -123,17 +124,15 @@ fn by_crc(key: &[u8], count: usize) -> i32 {
 fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptOutcome<Vec<Vec<u8>>> {
     let mut found = Vec::new();
     for part in piece.split_inclusive(|byte| Some(byte) == end.last()) {
+        // Checked first: the buffer would double its size for the bytes beyond the limit.
+        if unfinished.len() + part.len() > LINE_BYTES_MAX {
+            return fail(format!("a record is longer than {} MiB: check -D", LINE_BYTES_MAX >> 20));
+        }
         unfinished.extend_from_slice(part);
         if !end.is_empty() && unfinished.ends_with(end) {
             unfinished.truncate(unfinished.len() - end.len());
             found.push(std::mem::take(unfinished));
         }
-    }
-    if unfinished.len() as u64 > files::FILE_BYTES_MAX {
-        return fail(format!(
-            "a record is longer than {} MiB: check -D",
-            files::FILE_BYTES_MAX >> 20
-        ));
     }
     found.extend(piece.is_empty().then(|| std::mem::take(unfinished)));
     found.retain(|record| !record.is_empty());

@@ -31,7 +31,7 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptOutcome<ScriptProperties> {
     let mut properties = ScriptProperties::default();
     if let Some(path) = file(flags)? {
         // Unlike in Java's properties, a backslash is an ordinary character here.
-        for (number, line) in (1u64..).zip(files::text(&path)?.lines().map(str::trim)) {
+        for (number, line) in (1u64..).zip(files::settings(&path)?.lines().map(str::trim)) {
             if !line.is_empty() && !line.starts_with('#') {
                 set(&mut properties, line)
                     .map_err(|error| format!("{path}, line {number}: {error}"))?;
@@ -110,7 +110,7 @@ fn translate_tls(properties: &mut ScriptProperties) -> ScriptOutcome {
                 ["ssl.keystore.key", "ssl.keystore.certificate.chain"].into_iter().zip(paths)
             {
                 if let Some(path) = path {
-                    properties.set(key, &files::text(path.trim())?);
+                    properties.set(key, &files::settings(path.trim())?);
                 }
             }
         }

@@ -40,7 +40,7 @@ impl<D: Disk> ContainerLogins<'_, D> {
             self.set(
                 OPTIONS,
                 &secured::mechanism_key(&listener, &mechanism, JAAS),
-                &setting_of(path, &first)?,
+                &setting_of(path, &first, self.variable(OPTIONS).unwrap_or_default())?,
             );
         }
         Ok(())

@@ -322,7 +322,7 @@ impl Meeting {
             value: value.clone(),
             origin: self.connect.origin.clone(),
         };
-        Layers::new(kept.cloned().chain(added.iter().map(setting)))
+        layers.with_fixed(kept.cloned().chain(added.iter().map(setting)))
     }
 }
 

@@ -1,0 +1,27 @@
+//! The calls by which config providers reach variables and files. The caller supplies them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The variables and files of a process.
+pub struct Outside {
+    pub variable: fn(&str) -> Option<String>,
+    pub file: fn(&Path) -> io::Result<Vec<u8>>,
+    /// The absolute path without links and `..`.
+    pub real_path: fn(&Path) -> io::Result<PathBuf>,
+    /// Whether a regular expression matches a whole name. Fails if the expression is invalid.
+    pub matches: fn(&str, &str) -> Result<bool, String>,
+}
+
+impl std::fmt::Debug for Outside {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Outside")
+    }
+}
+
+/// A process has only one outside.
+impl PartialEq for Outside {
+    fn eq(&self, _: &Outside) -> bool {
+        true
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds placeholders in values: `${provider:path:key}` as Kafka reads them, and `${NAME}`, which nothing replaces.
+
+use std::ops::Range;
+
+/// `${provider:key}` or `${provider:path:key}`.
+pub(crate) struct Placeholder<'a> {
+    /// Its bytes in the value, with the braces.
+    pub(crate) place: Range<usize>,
+    pub(crate) provider: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) key: &'a str,
+}
+
+pub(crate) fn placeholders(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
+    braced(text).filter_map(|(place, inner)| {
+        let (provider, rest) = inner.split_once(':')?;
+        let (path, key) = rest.split_once(':').unwrap_or(("", rest));
+        Some(Placeholder { place, provider, path, key })
+    })
+}
+
+/// Whether the text has a placeholder for a config provider.
+pub fn has_placeholder(text: &str) -> bool {
+    placeholders(text).next().is_some()
+}
+
+/// Whether the text has `${NAME}`, as a shell or a template leaves it when it does not replace it.
+pub(crate) fn has_bare_name(text: &str) -> bool {
+    let is_name = |inner: &str| {
+        inner.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            && inner.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+    };
+    braced(text).any(|(_, inner)| is_name(inner))
+}
+
+/// Each `${…}` with the text between its braces. The first `}` ends it.
+fn braced(text: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
+    let mut from = 0;
+    std::iter::from_fn(move || {
+        let start = from + text[from..].find("${")?;
+        let end = start + text[start..].find('}')?;
+        from = end + 1;
+        Some((start..from, &text[start + 2..end]))
+    })
+}

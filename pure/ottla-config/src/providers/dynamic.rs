@@ -1,0 +1,91 @@
+//! Placeholders in the dynamic settings of brokers. The cluster stores them as written, and each node resolves them.
+
+use super::{PROVIDERS, Providers, java_property};
+use crate::concealed::ProvidedValue;
+use crate::definition::KeyEffect;
+use crate::layers::Layers;
+use crate::outside::Outside;
+use crate::placeholder::{has_bare_name, has_placeholder};
+use crate::resolve::Overrides;
+use crate::{keys, list, value};
+
+/// Dynamic settings without placeholders.
+#[derive(Debug)]
+pub struct LookedUp {
+    /// The node's layers as they were, which also know the new values that must not be shown.
+    pub layers: Layers,
+    pub broker: Overrides,
+    pub default: Overrides,
+    /// Each key that has no valid value here, with the reason. Such a key has the value that the layers had.
+    pub faults: Vec<(String, String)>,
+}
+
+/// Whether [`look_up_dynamic`] changes or rejects this value of a broker key.
+pub fn needs_lookup(key: &str, text: &str) -> bool {
+    let def = keys::find_broker(key).filter(|def| def.effect == KeyEffect::InEffect);
+    def.is_some_and(|def| has_placeholder(text) || def.sensitive() && has_bare_name(text))
+}
+
+/// Resolves the dynamic settings of this broker and those of all brokers. It may read files.
+pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Overrides) -> LookedUp {
+    let mut providers =
+        layers.outside().map(|outside| providers(outside, layers, &broker, &default));
+    let (mut provided, mut faults) = (layers.provided_in_use(), Vec::new());
+    for (settings, before) in
+        [(&mut broker, layers.dynamic_broker()), (&mut default, layers.dynamic_default())]
+    {
+        let open = settings.extract_if(.., |key, text| needs_lookup(key, text));
+        for (key, written) in open.collect::<Vec<_>>() {
+            let value = match valid_value(providers.as_mut(), &key, &written) {
+                Ok(value) => {
+                    provided.add(
+                        &key,
+                        ProvidedValue { value: value.clone(), written, is_dynamic: true },
+                    );
+                    Some(value)
+                }
+                Err(fault) => {
+                    faults.push((key.clone(), format!("{key}: {fault}")));
+                    before.get(&key).cloned()
+                }
+            };
+            settings.extend(value.map(|value| (key, value)));
+        }
+    }
+    LookedUp { layers: layers.clone().with_provided(provided), broker, default, faults }
+}
+
+fn valid_value(
+    providers: Option<&mut Providers<'_>>,
+    key: &str,
+    written: &str,
+) -> Result<String, String> {
+    let (providers, def) =
+        providers.zip(keys::find_broker(key)).ok_or("this node has no config providers")?;
+    let value = providers.resolve(written, def.sensitive())?;
+    match value::verify(def, key, Some(&value)) {
+        Ok(()) => Ok(value),
+        Err(_) => Err("the value that the config provider returns is invalid".to_owned()),
+    }
+}
+
+/// A client must not get around the allowlists of a node, so dynamic declarations count only if the node has none.
+fn providers<'a>(
+    outside: &'a Outside,
+    layers: &Layers,
+    broker: &Overrides,
+    default: &Overrides,
+) -> Providers<'a> {
+    if layers.fixed(PROVIDERS).is_some_and(|set| !set.value.trim().is_empty()) {
+        return Providers::of_node(outside, layers);
+    }
+    let options = (outside.variable)("KAFKA_OPTS").unwrap_or_default();
+    let classes =
+        java_property(&options, "org.apache.kafka.automatic.config.providers").map(list::elements);
+    let is_allowed = |(key, value): &(&str, &str)| {
+        !key.ends_with(".class")
+            || classes.as_ref().is_none_or(|classes| classes.contains(&value.trim()))
+    };
+    let all = default.iter().chain(broker).map(|(key, value)| (key.as_str(), value.as_str()));
+    Providers::new(outside, all.filter(is_allowed))
+}

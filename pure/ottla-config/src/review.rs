@@ -1,0 +1,161 @@
+//! Finds valid settings that do not do what their author meant. No message has a value.
+
+use crate::definition::{KeyDef, KeyEffect};
+use crate::layers::Layers;
+use crate::placeholder::has_bare_name;
+use crate::setting::Setting;
+use crate::{keys, list};
+
+/// A setting that is almost certainly wrong.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SettingMistake {
+    pub message: String,
+    /// The file or directory that the node would create under a wrong name.
+    pub path: Option<String>,
+}
+
+/// The mistakes in the startup settings.
+pub fn mistakes(layers: &Layers) -> Vec<SettingMistake> {
+    let mistake = |(setting, def): (&Setting, &KeyDef)| {
+        let is_path = PATHS.contains(&def.name);
+        let elements =
+            if is_path { list::elements(&setting.value) } else { vec![setting.value.trim()] };
+        elements.into_iter().find_map(|text| {
+            let advice = match text {
+                _ if has_comment(text) => COMMENT,
+                _ if is_path && text.starts_with(['~', '$']) => {
+                    "only a shell replaces ~ and $NAME; write the whole path"
+                }
+                _ if has_bare_name(text) && def.name != "ssl.principal.mapping.rules" => {
+                    "nothing replaces ${NAME}; write the value, or ${env:NAME} with config.providers"
+                }
+                _ if def.name == "super.users" && has_comma_between_users(text) => {
+                    "a comma makes one name of several users; separate them by semicolons"
+                }
+                _ => return None,
+            };
+            let message = format!("{}: {}: {advice}", setting.origin, setting.key);
+            Some(SettingMistake { message, path: is_path.then(|| text.to_owned()) })
+        })
+    };
+    as_written(layers).filter(|(_, def)| !def.sensitive()).filter_map(mistake).collect()
+}
+
+/// Warnings about startup settings that protect less than they seem to.
+pub fn warnings(layers: &Layers) -> Vec<String> {
+    let mut lines = Vec::new();
+    for Setting { key, value, origin } in layers.fixed_settings() {
+        lines.extend(missing_guard(key, value).map(|line| format!("{origin}: {line}")));
+    }
+    for (Setting { key, value, origin }, def) in as_written(layers) {
+        let has_options = ["sasl.jaas.config", "ottla.scram.first.users"].contains(&def.name);
+        if def.sensitive() && !has_options && has_comment(value) {
+            lines.push(format!("{origin}: {key}: {COMMENT}"));
+        }
+    }
+    let is_given = |key| layers.fixed(key).filter(|set| !set.value.trim().is_empty());
+    if is_given("authorizer.class.name").is_none() {
+        let closed = is_given("allow.everyone.if.no.acl.found")
+            .filter(|set| set.value.trim().eq_ignore_ascii_case("false"));
+        for Setting { key, origin, .. } in is_given("super.users").into_iter().chain(closed) {
+            lines.push(format!(
+                "{origin}: {key} has no effect without authorizer.class.name: every client may do everything"
+            ));
+        }
+    }
+    lines
+}
+
+/// The warning for a setting that guards something in Kafka and has no effect in Ottla.
+pub fn missing_guard(key: &str, value: &str) -> Option<String> {
+    let (def, value) = (keys::find_broker(key), value.trim());
+    let name = def.map_or(key, |def| def.name);
+    let fits = |guard: &str| name == guard || guard.ends_with('.') && name.starts_with(guard);
+    let (_, instead) = GUARDS.iter().find(|(guard, _)| fits(guard))?;
+    // Ottla has the behaviour of Kafka's own classes built in.
+    let is_built_in = value.starts_with("org.apache.kafka.common.security.");
+    let is_usual = value.is_empty() || def.is_some_and(|def| def.default == Some(value));
+    (!is_built_in && !is_usual).then(|| format!("{key} has no effect in Ottla: {instead}"))
+}
+
+/// Warnings about the options of a JVM that guard something.
+pub fn jvm_warnings(options: &str) -> Vec<String> {
+    const GUARDING: [&str; 6] = [
+        "com.sun.net.ssl.checkRevocation",
+        "java.security.manager",
+        "java.security.properties",
+        "jdk.tls.",
+        "org.apache.kafka.allowed.login.modules",
+        "org.apache.kafka.disallowed.login.modules",
+    ];
+    let names =
+        options.split_whitespace().filter_map(|word| word.strip_prefix("-D")?.split('=').next());
+    let names = names.filter(|name| GUARDING.iter().any(|prefix| name.starts_with(prefix)));
+    names
+        .map(|name| {
+            format!("environment variable KAFKA_OPTS: {name} has no effect: Ottla has no JVM")
+        })
+        .collect()
+}
+
+/// The settings in effect that no config provider has returned.
+fn as_written(layers: &Layers) -> impl Iterator<Item = (&Setting, &'static KeyDef)> {
+    let known = layers.fixed_settings().filter_map(|set| Some((set, keys::find_broker(&set.key)?)));
+    known.filter(|(set, def)| {
+        let is_replaced = def.name == "log.dir" && layers.is_set("log.dirs");
+        def.effect == KeyEffect::InEffect
+            && !is_replaced
+            && layers.provided(&set.key, &set.value).is_none()
+    })
+}
+
+fn has_comment(text: &str) -> bool {
+    text.contains(" #") || text.contains("\t#")
+}
+
+/// The name of a certificate has commas too, but `User:` follows none of them.
+fn has_comma_between_users(text: &str) -> bool {
+    text.split(',').skip(1).any(|rest| rest.trim_start().starts_with("User:"))
+}
+
+const COMMENT: &str =
+    "the # and the text after it are part of the value; put a comment on a line of its own";
+/// Keys whose files or directories the node creates.
+const PATHS: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "ottla.audit.file"];
+
+const OWN_TLS: &str = "TLS uses Ottla's own library, and checks no revocations";
+const OWN_LOGIN: &str = "this node logs in to others as sasl.jaas.config says";
+const NO_QUOTA: &str = "only the quotas of `ottla quota` limit clients";
+const OTHER_PRODUCT: &str = "only Kafka's own logins and ACLs protect this node";
+
+/// Keys, or their prefixes with a dot at the end, and the behaviour of the node without them.
+const GUARDS: [(&str, &str); 22] = [
+    ("alter.config.policy.class.name", "no policy checks changes of settings"),
+    ("client.quota.callback.class", NO_QUOTA),
+    ("confluent.authorizer.", OTHER_PRODUCT),
+    ("confluent.security.", OTHER_PRODUCT),
+    ("create.topic.policy.class.name", "no policy checks new topics"),
+    ("ldap.", OTHER_PRODUCT),
+    ("max.connections.creation.rate", "set max.connection.creation.rate"),
+    ("principal.builder.class", "ACLs see the name of a client's login or certificate"),
+    ("quota.consumer.default", NO_QUOTA),
+    ("quota.producer.default", NO_QUOTA),
+    ("sasl.client.callback.handler.class", OWN_LOGIN),
+    ("sasl.login.callback.handler.class", OWN_LOGIN),
+    ("sasl.login.class", OWN_LOGIN),
+    ("sasl.oauthbearer.jwt.retriever.class", OWN_LOGIN),
+    (
+        "sasl.oauthbearer.jwt.validator.class",
+        "only signature, issuer, audience and times of a token are checked",
+    ),
+    (
+        "sasl.server.callback.handler.class",
+        "the users of sasl.jaas.config, SCRAM users and the issuer's tokens are let in",
+    ),
+    ("security.providers", OWN_TLS),
+    ("ssl.engine.factory.class", OWN_TLS),
+    ("ssl.keymanager.algorithm", OWN_TLS),
+    ("ssl.provider", OWN_TLS),
+    ("ssl.secure.random.implementation", OWN_TLS),
+    ("ssl.trustmanager.algorithm", OWN_TLS),
+];

@@ -1,0 +1,74 @@
+//! Remarks about settings that have no effect.
+
+use std::fmt;
+
+use crate::definition::{KeyEffect, Scope};
+use crate::keys::{self, removed};
+use crate::layers::Layers;
+use crate::setting::Setting;
+use crate::{edit_distance, providers, review};
+
+/// Unknown keys for which a similar key is searched. A file with more is not a file with typing errors.
+const SUGGESTIONS_MAX: usize = 100;
+
+/// A remark about a setting. It does not prevent the start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Remark {
+    /// The key is unknown.
+    Unknown { setting: Setting, nearest: Option<&'static str> },
+    /// Kafka has removed the key, or it belongs to another product.
+    Removed { setting: Setting, reason: &'static str },
+    /// The key has no effect in Ottla.
+    NoEffect { setting: Setting, reason: &'static str },
+}
+
+impl fmt::Display for Remark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Remark::Unknown { setting, nearest } => {
+                write!(f, "{}: unknown configuration {}", setting.origin, setting.key)?;
+                match nearest {
+                    Some(nearest) => write!(f, "; did you mean {nearest}?"),
+                    None => Ok(()),
+                }
+            }
+            Remark::Removed { setting, reason } | Remark::NoEffect { setting, reason } => {
+                write!(f, "{}: {} has no effect: {reason}", setting.origin, setting.key)
+            }
+        }
+    }
+}
+
+/// Remarks about the startup settings, except those that [`review::warnings`] names.
+pub fn remarks(layers: &Layers) -> Vec<Remark> {
+    let mut remarks: Vec<Remark> = layers.fixed_settings().filter_map(remark).collect();
+    let unknown = remarks.iter_mut().filter_map(|remark| match remark {
+        Remark::Unknown { setting, nearest } => Some((setting, nearest)),
+        Remark::Removed { .. } | Remark::NoEffect { .. } => None,
+    });
+    for (setting, nearest) in unknown.take(SUGGESTIONS_MAX) {
+        let names = keys::keys(Scope::Broker).iter().map(|def| def.name);
+        *nearest = edit_distance::nearest(&setting.key, names);
+    }
+    remarks
+}
+
+fn remark(setting: &Setting) -> Option<Remark> {
+    let Setting { key, value, .. } = setting;
+    if providers::is_provider_key(key) || review::missing_guard(key, value).is_some() {
+        return None;
+    }
+    let setting = setting.clone();
+    let Some(def) = keys::find_broker(key) else {
+        return Some(match removed::removed(key) {
+            Some(reason) => Remark::Removed { setting, reason },
+            None => Remark::Unknown { setting, nearest: None },
+        });
+    };
+    match def.effect {
+        KeyEffect::Accepted(reason) if def.default != Some(value.trim()) => {
+            Some(Remark::NoEffect { setting, reason })
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,63 @@
+//! The variables and files of this process, as config providers and readers of settings reach them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use ottla_config::providers::{Outside, Providers};
+use ottla_config::review;
+use ottla_env::Disk as _;
+use ottla_env::os::{self, OsDisk};
+use ottla_pattern::JavaPattern;
+
+use crate::output;
+
+/// Largest file with settings, users or a secret.
+pub const SETTINGS_BYTES_MAX: u64 = 4 << 20;
+
+/// For the settings with which a process starts.
+pub static AT_START: Outside = Outside { variable, file: read_settings, real_path, matches };
+
+/// For dynamic settings. A running node must not wait for the writer of a pipe.
+pub static WHILE_RUNNING: Outside = Outside { variable, file: regular_file, real_path, matches };
+
+/// Reads a file or a pipe with settings, users or a secret.
+///
+/// # Errors
+/// It cannot be read, or is larger than [`SETTINGS_BYTES_MAX`].
+pub fn read_settings(path: &Path) -> io::Result<Vec<u8>> {
+    OsDisk.read_file(path, SETTINGS_BYTES_MAX)
+}
+
+/// Replaces the placeholders in the settings of a client, by the providers that they declare. Warns about Java classes
+/// that would guard the client.
+///
+/// # Errors
+/// A placeholder has no value.
+pub fn resolve_client(settings: &mut BTreeMap<String, String>) -> Result<(), String> {
+    let guards = settings.iter().filter(|(key, value)| review::missing_guard(key, value).is_some());
+    for (key, _) in guards.filter(|(key, _)| key.starts_with("sasl.") || key.starts_with("ssl.")) {
+        output::complain(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));
+    }
+    let pairs = settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    Providers::new(&AT_START, pairs).resolve_client(settings)
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
+
+fn regular_file(path: &Path) -> io::Result<Vec<u8>> {
+    if os::is_pipe(path)? {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    read_settings(path)
+}
+
+fn real_path(path: &Path) -> io::Result<std::path::PathBuf> {
+    path.canonicalize()
+}
+
+fn matches(pattern: &str, name: &str) -> Result<bool, String> {
+    Ok(JavaPattern::compile(pattern)?.matches(name)?)
+}
