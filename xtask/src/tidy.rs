@@ -5,6 +5,7 @@ mod floors;
 mod names;
 mod order;
 mod plants;
+mod prose;
 mod sizes;
 mod words;
 
@@ -19,6 +20,7 @@ pub(crate) fn run() -> Result<(), String> {
     faults.extend(found);
     faults.extend(names::check(&rust));
     faults.extend(words::check(&rust));
+    faults.extend(prose::check(&rust));
     faults.extend(plants::check(&rust)?);
     faults.extend(docs::check()?);
     if let Err(message) = codegen::run(true) {

@@ -193,7 +193,7 @@ impl<E: Env> Cleaning<E> {
         &self.log
     }
 
-    /// What the round has done so far.
+    /// The work of the round so far.
     pub fn totals(&self) -> CleaningTotals {
         self.totals
     }

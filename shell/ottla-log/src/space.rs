@@ -40,7 +40,7 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
-    /// What must stay free on a disk with `total` bytes.
+    /// The bytes that must stay free on a disk with `total` bytes.
     fn bytes(&self, wal_cap_bytes: u64, total: u64) -> u64 {
         let growth = wal_cap_bytes.min(total / GROWTH_PARTS).saturating_sub(self.wal_bytes);
         self.unflushed + growth

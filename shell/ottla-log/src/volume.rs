@@ -37,7 +37,7 @@ pub(crate) struct CheckpointCount {
     pub(crate) done: AtomicU64,
 }
 
-/// What the log cleaner must know.
+/// Notes for the log cleaner.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerNotes {
     /// Numbers of partitions that it should look at.

@@ -84,9 +84,9 @@ fn partitions_are_revoked_before_they_are_assigned() {
     assert_eq!(group.state(), ConsumerGroupState::Stable);
 }
 
-/// Row 31 (KAFKA-19233): a fenced member comes back with epoch 0, whatever its state is.
+/// KAFKA-19233: a fenced member comes back with epoch 0, whatever its state is.
 #[test]
-fn row_31_a_fenced_member_can_join_again() {
+fn a_fenced_member_can_join_again() {
     let mut world = world();
     world.beat(join("a"));
     assert_eq!(code(&world.beat(beat("a", 8, None))), ErrorCode::FencedMemberEpoch);
@@ -94,9 +94,9 @@ fn row_31_a_fenced_member_can_join_again() {
     assert_eq!(partitions(again.assignment), [0, 1, 2, 3]);
 }
 
-/// Row 32 (KAFKA-20442): nothing is left to assign in a group whose last member has left.
+/// KAFKA-20442: nothing is left to assign in a group whose last member has left.
 #[test]
-fn row_32_an_empty_group_has_equal_epochs() {
+fn an_empty_group_has_equal_epochs() {
     let mut world = world();
     world.beat(join("a"));
     world.beat(beat("a", -1, None));
@@ -106,9 +106,9 @@ fn row_32_an_empty_group_has_equal_epochs() {
     assert_eq!(world.beat(join("b")).member_epoch, 4);
 }
 
-/// Row 37: a static member that restarts causes no rebalance.
+/// A static member that restarts causes no rebalance.
 #[test]
-fn row_37_a_static_member_comes_back_without_a_new_epoch() {
+fn a_static_member_comes_back_without_a_new_epoch() {
     let mut world = world();
     world.beat(static_join("a"));
     world.beat(join("b"));
@@ -124,10 +124,10 @@ fn row_37_a_static_member_comes_back_without_a_new_epoch() {
     assert_eq!(code(&world.beat(leave)), ErrorCode::FencedInstanceId);
 }
 
-/// Row 38: an answer with a new epoch got lost. The member goes on with the previous one if it has nothing more than its
+/// An answer with a new epoch got lost. The member goes on with the previous one if it has nothing more than its
 /// partitions.
 #[test]
-fn row_38_the_previous_epoch_is_accepted_after_a_lost_answer() {
+fn the_previous_epoch_is_accepted_after_a_lost_answer() {
     let mut world = world();
     world.beat(join("a"));
     world.beat(join("b"));

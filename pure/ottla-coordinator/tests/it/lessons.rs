@@ -1,5 +1,4 @@
-//! Bugs in which other coordinators lost or duplicated state, one test each. The numbers are those of the project's
-//! list of such bugs.
+//! Bugs in which other coordinators lost or duplicated state, one test each.
 
 use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::{CoordinatorMachine, GroupSettings, GroupShard, ShardCommand};
@@ -12,10 +11,10 @@ use crate::world::{GROUP, World, join_request, settings, sync_request};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Row 2: two failovers in quick succession. The second coordinator loads the log, and gets no request before the third
+/// Two failovers in quick succession. The second coordinator loads the log, and gets no request before the third
 /// takes over. Acknowledged members and offsets must survive.
 #[test]
-fn row_2_two_failovers_in_a_row_lose_nothing() {
+fn two_failovers_in_a_row_lose_nothing() {
     let mut world = World::new(settings());
     let (generation, ids) = world.stable_group(2);
     commit(&mut world, 8, commit_request(&ids[0], generation, 7));
@@ -34,10 +33,10 @@ fn row_2_two_failovers_in_a_row_lose_nothing() {
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
 }
 
-/// Row 16: a write failed, and the coordinator went on with state that was never written (KAFKA-15784). Here the state
+/// A write failed, and the coordinator went on with state that was never written (KAFKA-15784). Here the state
 /// always matches the log.
 #[test]
-fn row_16_after_a_failed_write_the_state_matches_the_log() {
+fn after_a_failed_write_the_state_matches_the_log() {
     let mut world = World::new(settings());
     let (generation, ids) = world.stable_group(1);
     commit(&mut world, 8, commit_request(&ids[0], generation, 7));
@@ -79,10 +78,10 @@ fn fail_append(world: &mut World, command: ShardCommand) {
     assert_eq!(*world.shard.hard(), *replayed.hard());
 }
 
-/// Row 23: offsets expired although their group had members (KAFKA-4682, KIP-211), or because a new coordinator did not
+/// Offsets expired although their group had members (KAFKA-4682, KIP-211), or because a new coordinator did not
 /// know the members yet. They must survive failovers, even with a short retention and no further commits.
 #[test]
-fn row_23_offsets_of_a_live_group_outlive_failovers() {
+fn offsets_of_a_live_group_outlive_failovers() {
     let settings = GroupSettings { offsets_retention_ms: HOUR_MS, ..settings() };
     let mut world = World::new(settings);
     let (generation, ids) = world.stable_group(1);
@@ -97,10 +96,10 @@ fn row_23_offsets_of_a_live_group_outlive_failovers() {
     assert_eq!(world.shard.hard().offsets().topics().count(), 1);
 }
 
-/// Row B2: each response must be backed by the log, so that the next coordinator has the same state. A member that got
+/// Each response must be backed by the log, so that the next coordinator has the same state. A member that got
 /// its assignment is a member in the log.
 #[test]
-fn row_b2_a_member_with_an_assignment_is_in_the_log() {
+fn a_member_with_an_assignment_is_in_the_log() {
     let mut world = World::new(settings());
     let joining = world.join(3, join_request("", None));
     let joined = world.joined(joining).unwrap();

@@ -1,5 +1,4 @@
-//! Offsets of open transactions in groups that rebalance, expire or are deleted. The rows are those of the project's list
-//! of bugs in other brokers.
+//! Offsets of open transactions in groups that rebalance, expire or are deleted.
 
 use ottla_coordinator::GroupSettings;
 use ottla_coordinator::group::classic::GroupState;
@@ -18,7 +17,7 @@ fn committed(offset: i64) -> Vec<(String, i64, ErrorCode)> {
 
 /// KAFKA-19163: an open transaction keeps its group, and the offset that it may replace.
 #[test]
-fn row_4_a_group_with_open_offsets_does_not_expire() {
+fn a_group_with_open_offsets_does_not_expire() {
     for former in [None, Some(1)] {
         let mut world = World::new(GroupSettings { offsets_retention_ms: DAY_MS, ..settings() });
         if let Some(offset) = former {
@@ -36,7 +35,7 @@ fn row_4_a_group_with_open_offsets_does_not_expire() {
 
 /// KAFKA-19164: a deleted group leaves nothing of its open transactions behind.
 #[test]
-fn row_5_a_deleted_group_has_no_open_offsets() {
+fn a_deleted_group_has_no_open_offsets() {
     let mut world = World::new(settings());
     commit(&mut world, 8, commit_request("", -1, 1));
     commit_in_transaction(&mut world, PRODUCER, commit_request("", -1, 5));
@@ -50,7 +49,7 @@ fn row_5_a_deleted_group_has_no_open_offsets() {
 
 /// Markers do not depend on the state of the group.
 #[test]
-fn row_13_a_transaction_ends_while_the_group_rebalances() {
+fn a_transaction_ends_while_the_group_rebalances() {
     let mut world = World::new(settings());
     let (generation, members) = world.stable_group(2);
     let request = commit_request(&members[0], generation, 5);

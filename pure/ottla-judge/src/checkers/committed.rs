@@ -1,6 +1,6 @@
 //! A group's committed offset is the last one that was committed. It never goes back.
 //!
-//! Sources: KIP-211, KAFKA-4682, KAFKA-15784, KAFKA-19862 (rows 16, 23). A commit without a response may or may not
+//! Sources: KIP-211, KAFKA-4682, KAFKA-15784, KAFKA-19862. A commit without a response may or may not
 //! count from then on.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! A value of an idempotent producer is in the log only once, however often it was sent.
 //!
-//! Sources: KIP-98, KAFKA-6683, KAFKA-9144 (rows 10, 15); a broker that remembered only one of five batches in flight.
+//! Sources: KIP-98, KAFKA-6683, KAFKA-9144; a broker that remembered only one of five batches in flight.
 
 use crate::case::JudgedHistory;
 use crate::verdict::FoundViolations;

@@ -1,6 +1,6 @@
 //! A new topic has no records of a deleted topic with the same name.
 //!
-//! Sources: KAFKA-12257, KAFKA-19154, KAFKA-19383 (row 24).
+//! Sources: KAFKA-12257, KAFKA-19154, KAFKA-19383.
 
 use std::collections::BTreeMap;
 

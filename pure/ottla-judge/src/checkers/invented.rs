@@ -1,6 +1,6 @@
 //! Consumers get only records that were sent, and only from the partition they were sent to.
 //!
-//! Sources: KAFKA-19012 (row 27: a buffer that was used again), bit rot; reliability promise 6: the CRC finds a corrupt
+//! Sources: KAFKA-19012 (a buffer that was used again), bit rot. The CRC finds a corrupt
 //! byte, so it is never served.
 
 use crate::case::JudgedHistory;

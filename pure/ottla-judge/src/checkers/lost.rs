@@ -1,7 +1,6 @@
 //! Every acknowledged record exists at the end, at its acknowledged offset.
 //!
-//! Sources: KIP-101, KIP-966, KAFKA-3968, KAFKA-5634, KAFKA-9892, KAFKA-10778 (rows 1, 5, 6, 7, 20 of the ways a broker
-//! has lost data); Jepsen's "lost write".
+//! Sources: KIP-101, KIP-966, KAFKA-3968, KAFKA-5634, KAFKA-9892, KAFKA-10778; Jepsen's "lost write".
 
 use crate::case::JudgedHistory;
 use crate::verdict::FoundViolations;

@@ -1,6 +1,6 @@
 //! An offset never has two records.
 //!
-//! Sources: KIP-101, KIP-279, KAFKA-6361, KAFKA-7866 (rows 1, 2, 9); Jepsen's "inconsistent offsets". This covers
+//! Sources: KIP-101, KIP-279, KAFKA-6361, KAFKA-7866; Jepsen's "inconsistent offsets". This covers
 //! acknowledgements, consumers and the closing read.
 
 use crate::case::JudgedHistory;

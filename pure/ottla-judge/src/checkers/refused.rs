@@ -1,6 +1,6 @@
 //! A record that was finally rejected is not in the log.
 //!
-//! Sources: KAFKA-7866, KAFKA-9666 (rows 9, 14): the producer got an error, but the record was appended.
+//! Sources: KAFKA-7866, KAFKA-9666: the producer got an error, but the record was appended.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! A record that a consumer got still exists at the end.
 //!
-//! Sources: KAFKA-9835, KAFKA-14704 (rows 4, 8): a record was served before it was committed, and lost with the next
+//! Sources: KAFKA-9835, KAFKA-14704: a record was served before it was committed, and lost with the next
 //! failure.
 
 use crate::case::JudgedHistory;

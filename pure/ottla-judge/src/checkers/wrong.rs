@@ -1,7 +1,7 @@
 //! No client got a response that a correct broker never sends: a sequence error for a producer that kept the order, a
 //! batch that cannot be decoded, or a refused start on an intact disk.
 //!
-//! Sources: KIP-360, KAFKA-8335 (row 18). The writer of the history detects these itself.
+//! Sources: KIP-360, KAFKA-8335. The writer of the history detects these itself.
 
 use crate::case::JudgedHistory;
 use crate::event::What;

@@ -1,6 +1,6 @@
 //! Every in-sync replica has all committed records, so that it can become the leader.
 //!
-//! Sources: KIP-101, KIP-841 (a fenced broker in the ISR), KIP-903, KAFKA-13916 (row 26); a new leader that kept the
+//! Sources: KIP-101, KIP-841 (a fenced broker in the ISR), KIP-903, KAFKA-13916; a new leader that kept the
 //! old ISR without checking who had caught up.
 
 use super::{LogId, NodeNumber, violation};

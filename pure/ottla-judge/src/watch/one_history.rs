@@ -1,7 +1,7 @@
 //! A committed record never changes: an offset has the same record on all nodes, for ever.
 //!
-//! Sources: Raft, figure 3, state machine safety and log matching; KIP-101, KIP-279, KAFKA-6361 (rows 1, 2),
-//! KAFKA-18991 (row 3), KAFKA-14704 (row 4).
+//! Sources: Raft, figure 3, state machine safety and log matching; KIP-101, KIP-279, KAFKA-6361,
+//! KAFKA-18991, KAFKA-14704.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Committed records are on stable storage of enough replicas, so a power failure of all nodes loses none of them.
 //!
-//! Sources: Raft, leader completeness; KIP-966 (the last replica standing, row 5); reliability promise 1.
+//! Sources: Raft, leader completeness; KIP-966 (the last replica standing).
 
 use super::{LogId, NodeNumber, violation};
 use crate::verdict::Violation;

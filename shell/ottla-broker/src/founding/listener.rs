@@ -98,7 +98,7 @@ struct FoundingListener<E> {
 }
 
 /// The login of a connection.
-struct PorterLogin {
+struct FoundingLogin {
     session: SaslSession,
     has_failed: bool,
 }
@@ -151,7 +151,7 @@ impl<E: Env> FoundingListener<E> {
         mut stream: impl AsyncRead + AsyncWrite + Send + Unpin,
     ) -> io::Result<()> {
         let session = SaslSession::new(Arc::clone(&self.listener));
-        let mut login = PorterLogin { session, has_failed: false };
+        let mut login = FoundingLogin { session, has_failed: false };
         while !login.has_failed {
             let request = self.env.timeout(SILENCE_MAX, read(&mut stream)).await;
             let request = request.map_err(io::Error::other)??;
@@ -167,7 +167,7 @@ impl<E: Env> FoundingListener<E> {
     }
 
     /// Encodes the answer with its length field. `None` for requests that are not supported here.
-    async fn answer_to(&self, frame: Bytes, login: &mut PorterLogin) -> Option<Vec<u8>> {
+    async fn answer_to(&self, frame: Bytes, login: &mut FoundingLogin) -> Option<Vec<u8>> {
         let mut code = Decoder::new(frame.clone());
         let key = ApiKey::from_i16(code.i16("RequestApiKey").ok()?)?;
         let version = code.i16("RequestApiVersion").ok()?;
@@ -212,7 +212,7 @@ impl<E: Env> FoundingListener<E> {
     async fn authenticate(
         &self,
         message: &[u8],
-        login: &mut PorterLogin,
+        login: &mut FoundingLogin,
     ) -> Option<SaslAuthenticateResponse> {
         let (config, keyring) = (&*self.cell.get(), self.cell.keyring());
         let realm = LoginRealm {

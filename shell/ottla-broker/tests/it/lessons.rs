@@ -1,4 +1,4 @@
-//! Regression tests for bugs with which other brokers lost data. The numbers refer to the project's list of such bugs.
+//! Regression tests for bugs with which other brokers lost data.
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -57,7 +57,7 @@ async fn member<E: Env>(client: &mut Client<E>) -> Str {
     joined.member_id
 }
 
-/// Row 23: a coordinator never finished loading if a record was larger than its buffer (KAFKA-7286).
+/// A coordinator never finished loading if a record was larger than its buffer (KAFKA-7286).
 async fn large_record<E: Env>(place: Place<E>) {
     let settings = [("message.max.bytes", "33554432"), ("socket.request.max.bytes", "67108864")];
     let node = place.start(&settings).await;
@@ -79,6 +79,6 @@ async fn large_record<E: Env>(place: Place<E>) {
 }
 
 #[test]
-fn row_23_a_record_larger_than_the_buffer_is_loaded() {
+fn a_record_larger_than_the_buffer_is_loaded() {
     on_os(large_record);
 }

@@ -23,7 +23,7 @@ pub struct TransactionListing {
     pub coordinator: i32,
 }
 
-/// Which transactional ids to list. The default is all.
+/// A filter for transactional ids. The default is all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TransactionFilter {

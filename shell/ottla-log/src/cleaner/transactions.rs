@@ -28,7 +28,7 @@ pub(crate) struct TransactionTrack {
     committed: BTreeSet<i64>,
 }
 
-/// What to do with a marker.
+/// The fate of a marker in a round of cleaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MarkerFate {
     /// The transaction has no records any more.

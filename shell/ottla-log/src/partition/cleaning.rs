@@ -34,7 +34,7 @@ const CLEANED_KINDS: [SegmentFileKind; 4] = [
     SegmentFileKind::Log,
 ];
 
-/// What a log needs from the cleaner.
+/// The work that a log needs from the cleaner.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum CleaningNeed {
     /// Nothing until records are appended or the configuration changes.
@@ -56,7 +56,7 @@ pub(crate) struct RoundStart {
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// What the log needs from the cleaner at time `now_ms`.
+    /// The work that the log needs from the cleaner at time `now_ms`.
     pub fn cleaning_need(&self, now_ms: i64) -> CleaningNeed {
         let state = self.state.lock();
         if !is_cleanable(&state) {

@@ -26,7 +26,7 @@ pub(super) struct LogPrefix {
     pub(super) damage: Option<String>,
 }
 
-/// What to read.
+/// The part of a log to read.
 pub(super) struct PrefixQuestion {
     pub(super) segments: Vec<SegmentRecord>,
     pub(super) offset: i64,

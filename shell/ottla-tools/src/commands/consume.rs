@@ -36,7 +36,7 @@ pub struct Consume {
     /// Read as a member of this group, and commit the offsets of written records.
     #[arg(short, long)]
     group: Option<String>,
-    /// Who assigns the partitions of the group: one of its members, or the cluster (KIP-848).
+    /// Lets a member of the group assign its partitions, or the cluster (KIP-848).
     #[arg(long, value_enum, default_value_t, requires = "group")]
     protocol: AssignedBy,
     /// Stop at the current end of the topics instead of waiting for more records.

@@ -96,10 +96,10 @@ fn the_first_group_has_a_working_coordinator_at_once() {
     });
 }
 
-/// Rows 2 and B2 of the project's list of ways to lose data. Goal: acknowledged offsets survive the death of their
+/// Goal: acknowledged offsets survive the death of their
 /// coordinator, and of the next one. They would be lost if coordinators answered before the commit.
 #[test]
-fn row_b2_committed_offsets_outlive_two_coordinators() {
+fn committed_offsets_outlive_two_coordinators() {
     Cluster::combined(42).run(async |cluster| {
         let nodes = start(cluster).await;
         let first = find(cluster, &nodes[0]).await.unwrap();

@@ -52,7 +52,7 @@ pub(super) type KeyAndValue = (Option<String>, Option<String>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MustAbort;
 
-/// What the client knows about the end of its transaction.
+/// The end of a transaction, as far as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KnownOutcome {
     Committed,
