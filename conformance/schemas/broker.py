@@ -21,7 +21,19 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 from confluent_kafka.cimpl import NewPartitions, NewTopic
-from sites import LIMIT_SECONDS, LoneRegistry, Node, Registry, check, checks, free_addresses, record, same, until, with_http
+from sites import (
+    LIMIT_SECONDS,
+    LoneRegistry,
+    Node,
+    Registry,
+    check,
+    checks,
+    free_addresses,
+    record,
+    same,
+    until,
+    with_http,
+)
 
 STACK = contextlib.ExitStack()
 

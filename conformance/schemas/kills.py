@@ -13,7 +13,18 @@ import threading
 
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from sites import LIMIT_SECONDS, Node, Registry, check, checks, free_addresses, record, same, until, voter_settings
+from sites import (
+    LIMIT_SECONDS,
+    Node,
+    Registry,
+    check,
+    checks,
+    free_addresses,
+    record,
+    same,
+    until,
+    voter_settings,
+)
 
 KILLS = 30 if os.environ.get("LONG") == "1" else 6
 WRITERS = 6

@@ -12,7 +12,15 @@ from typing import Any
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parents[1] / "harness/python"), str(HERE.parent / "python")]
 import checks
-from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until, voter_settings
+
+from harness import (
+    LIMIT_SECONDS,
+    Node,
+    free_addresses,
+    ottla_binary,
+    until,
+    voter_settings,
+)
 
 check = checks.check
 __all__ = ["HERE", "LIMIT_SECONDS", "Node", "check", "checks", "free_addresses", "until", "voter_settings"]
