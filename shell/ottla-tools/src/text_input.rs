@@ -42,6 +42,7 @@ impl TextInput {
     /// # Errors
     /// The input has the mark of UTF-16 and is not valid UTF-16, or a line is too long.
     pub fn take(&mut self, piece: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
+        let too_long = || format!("a line is longer than {} MiB", LINE_BYTES_MAX >> 20);
         let ended = piece.is_empty();
         if self.raw.is_empty() {
             self.raw = piece;
@@ -62,6 +63,10 @@ impl TextInput {
         match self.encoding {
             Encoding::Utf16(unit) => self.decode(unit, ended)?,
             _ if self.text.is_empty() => self.text = std::mem::take(&mut self.raw),
+            // Checked first: the buffer would double its size for the bytes beyond the limit.
+            _ if searched + self.raw.len() > LINE_BYTES_MAX && !self.raw.contains(&b'\n') => {
+                return Err(too_long());
+            }
             _ => self.text.append(&mut self.raw),
         }
         if ended && !self.text.is_empty() {
@@ -70,7 +75,7 @@ impl TextInput {
         let lines = take_lines(&mut self.text, searched);
         match self.text.len() {
             0..=LINE_BYTES_MAX => Ok(lines),
-            _ => Err(format!("a line is longer than {} MiB", LINE_BYTES_MAX >> 20)),
+            _ => Err(too_long()),
         }
     }
 
