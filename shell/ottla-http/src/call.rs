@@ -11,7 +11,7 @@ use ottla_broker::callers::{CallerLogin, HttpCaller};
 use ottla_client::Client;
 use ottla_env::os::OsEnv;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::error::{HttpError, HttpResult};
@@ -73,6 +73,30 @@ impl HttpCall {
         self.head.headers.get(name)?.to_str().ok()
     }
 
+    /// Scheme and host as the caller has written them, also behind a proxy.
+    pub(crate) fn base_url(&self) -> String {
+        let forwarded = |name| Some(self.header(name)?.split(',').next()?.trim());
+        let scheme = forwarded("x-forwarded-proto").unwrap_or(if self.peer.has_tls {
+            "https"
+        } else {
+            "http"
+        });
+        match forwarded("x-forwarded-host").or(self.header("host")) {
+            Some(host) => format!("{scheme}://{host}"),
+            None => format!("{scheme}://{}", self.peer.local),
+        }
+    }
+
+    /// For requests that last: fails once the caller's password has changed or its token has expired.
+    pub(crate) fn check_login(&self) -> HttpResult<()> {
+        match &self.login {
+            Some(login) if !self.node()?.gateway.holds(login) => {
+                Err(HttpError::new(40101, "the login has ended"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn accepts_gzip(&self) -> bool {
         self.header(ACCEPT_ENCODING).unwrap_or_default().split(',').any(|entry| {
             let (name, weight) = entry.split_once(';').unwrap_or((entry, ""));
@@ -121,4 +145,11 @@ impl HttpCall {
             ),
         ))
     }
+}
+
+/// A text as one segment of a path, or as a value in a query.
+pub(crate) fn escaped(text: &str) -> String {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }

@@ -97,6 +97,10 @@ async fn handshake<'a>(
     stream: &'a mut OsStream,
     address: SocketAddr,
 ) -> Option<SecuredStream<'a>> {
+    let node = dispatcher.table.started.get();
+    if node.is_some_and(|node| node.gateway.has_failed_too_often(address.ip())) {
+        return None;
+    }
     let mut first = [0; 4];
     stream.read_exact(&mut first).await.ok()?;
     if first[0] != TLS_HANDSHAKE {
@@ -110,7 +114,7 @@ async fn handshake<'a>(
         },
         Err(error) => handshake_failure(&error)?,
     };
-    let (node, reason) = (dispatcher.table.started.get()?, format!("TLS: {reason}"));
+    let (node, reason) = (node?, format!("TLS: {reason}"));
     let _counted = ottla_on_os::log_in(&node.gateway, address, Credentials::Invalid(&reason)).await;
     None
 }

@@ -35,6 +35,14 @@ mod monitoring;
 
 mod schemas;
 
+mod time_text;
+
+mod records;
+
+mod proxy;
+
+mod events;
+
 mod openapi;
 
 mod table;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use bytes::Bytes;
+
 use crate::error::{HttpError, HttpResult};
 
 /// HTTP's part of `ottla.memory.budget`.
@@ -26,6 +28,11 @@ impl HttpMemory {
         let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0 };
         held.resize(bytes).map(|()| held)
     }
+
+    /// For work that can wait. `None` while half of the memory is in use.
+    pub(crate) fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
+        (self.used.load(Relaxed) < self.limit_bytes / 2).then(|| self.hold(bytes).ok())?
+    }
 }
 
 impl HeldMemory {
@@ -42,6 +49,22 @@ impl HeldMemory {
         })?;
         self.bytes = bytes;
         Ok(())
+    }
+
+    /// Bytes of a response that count until the socket has taken them.
+    pub(crate) fn with(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        Bytes::from_owner(CountedBytes { bytes, _memory: self })
+    }
+}
+
+struct CountedBytes<T> {
+    bytes: T,
+    _memory: HeldMemory,
+}
+
+impl<T: AsRef<[u8]>> AsRef<[u8]> for CountedBytes<T> {
+    fn as_ref(&self) -> &[u8] {
+        self.bytes.as_ref()
     }
 }
 

@@ -4,10 +4,13 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use hyper::Method;
 use ottla_broker::Broker;
+use ottla_env::Env;
 use ottla_env::os::OsEnv;
 
 use crate::answer::{self, JSON};
+use crate::events::{self, TopicTails};
 use crate::lone::LoneRegistry;
+use crate::proxy::{self, ProxyState};
 use crate::route::{HttpRoute, RouteRight};
 use crate::started::StartedNode;
 use crate::{monitoring, openapi, schemas};
@@ -19,6 +22,7 @@ pub(crate) struct RouteTable {
     pub(crate) started: OnceLock<Arc<StartedNode>>,
     /// Set in a process that is only a schema registry. No node starts there.
     pub(crate) lone: Option<LoneRegistry>,
+    proxy: Arc<ProxyState>,
 }
 
 impl RouteTable {
@@ -26,11 +30,14 @@ impl RouteTable {
         Arc::new_cyclic(|table| {
             let mut routes = monitoring::routes();
             routes.extend(schemas::routes(None));
+            let proxy = ProxyState::new();
+            routes.extend(proxy::routes(&proxy));
+            routes.extend(events::routes(&TopicTails::new()));
             if let Some(lone) = &lone {
                 routes = schemas::routes(Some(&lone.schemas));
             }
             routes.push(document_route(table.clone()));
-            RouteTable { routes, started: OnceLock::new(), lone }
+            RouteTable { routes, started: OnceLock::new(), lone, proxy }
         })
     }
 
@@ -43,6 +50,7 @@ impl RouteTable {
     pub(crate) fn sweep(&self) {
         if let Some(node) = self.started.get() {
             node.sweep();
+            self.proxy.sweep(node.env.now());
         }
     }
 }

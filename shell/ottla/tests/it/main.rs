@@ -8,6 +8,7 @@ mod cluster;
 mod commands;
 mod config;
 mod data_dir;
+mod http;
 mod missing;
 mod disks;
 mod monitoring;

@@ -1,0 +1,40 @@
+//! Server-sent events: the committed records of a topic, for browsers. All streams of a topic share one reader of its
+//! newest records (`tail`). A stream that is behind them reads for itself until it has caught up (`backlog`).
+
+use std::sync::Arc;
+
+use hyper::Method;
+use ottla_protocol::acl::AclOperation;
+
+use crate::route::{HttpRoute, RouteRight, with};
+
+mod position;
+
+mod event;
+
+mod tail;
+
+mod backlog;
+
+mod start;
+
+mod stream;
+
+pub(crate) use tail::TopicTails;
+
+pub(crate) fn routes(tails: &Arc<TopicTails>) -> Vec<HttpRoute> {
+    let (right, summary) =
+        (RouteRight::Topic(AclOperation::Read), "The records of a topic as server-sent events");
+    let route = HttpRoute::new(
+        (Method::GET, "/topics/{topic}/events"),
+        right,
+        summary,
+        with(tails, stream::serve),
+    );
+    vec![route.answers(200, stream::MEDIA_TYPE).query(&[
+        ("from", "string", "latest (default), earliest, or the id of an event. The header Last-Event-ID comes first."),
+        ("time", "string", "Begins at this time: milliseconds since 1970, or 2026-01-31T12:00:00Z"),
+        ("partition", "string", "Only these partitions, separated by commas"),
+        ("format", "string", "auto (default), json, string or binary. A key or value that does not fit comes as binary."),
+    ])]
+}

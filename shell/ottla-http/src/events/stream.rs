@@ -1,0 +1,199 @@
+//! The events of one caller. A stream keeps only its position: a slow reader falls behind, and gets the same records
+//! later from the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::HeaderValue;
+use ottla_client::TopicPartition;
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::backlog::{BacklogPart, BacklogReader, MEMORY_PAUSE};
+use super::event::{EventFormat, RecordEvent};
+use super::position::{self, StreamOffsets};
+use super::start;
+use super::tail::{self, TailRead, TopicTail, TopicTails};
+use crate::answer::{self, HttpResponse, PieceSender};
+use crate::call::HttpCall;
+use crate::error::HttpResult;
+use crate::records::topics::{self, FoundTopic};
+use crate::started::StartedNode;
+
+pub(super) const MEDIA_TYPE: &str = "text/event-stream";
+/// No further event joins a piece of this size.
+const PIECE_BYTES: usize = 32 << 10;
+/// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+struct EventStream {
+    call: HttpCall,
+    node: Arc<StartedNode>,
+    tails: Arc<TopicTails>,
+    topic: FoundTopic,
+    /// The topic's id as text.
+    topic_id: String,
+    chosen: Option<BTreeSet<i32>>,
+    format: EventFormat,
+    offsets: StreamOffsets,
+    sent_at: MonoTime,
+}
+
+pub(super) async fn serve(tails: Arc<TopicTails>, call: HttpCall) -> HttpResult<HttpResponse> {
+    let (node, topic) = (Arc::clone(call.node()?), topics::of_path(&call)?);
+    let (format, chosen) = (start::format(&call)?, start::chosen(&call, &topic)?);
+    let (topic_id, sent_at, offsets) = (topic.id.to_string(), node.env.now(), StreamOffsets::new());
+    let mut stream =
+        EventStream { call, node, tails, topic, topic_id, chosen, format, offsets, sent_at };
+    stream.offsets =
+        Box::pin(start::offsets(&stream.call, &stream.partitions()?, &stream.topic)).await?;
+    let tail = stream.tails.join(&stream.node, &stream.topic, format)?;
+    let mut response = answer::stream(MEDIA_TYPE, async move |sender| {
+        // An id without data: a browser that loses the stream before its first record still resumes here.
+        let mut first = String::from("retry: 1000\n");
+        position::write_id(&mut first, &stream.topic_id, &stream.offsets);
+        sender.send(first + "\n").await;
+        if let Err(error) = stream.follow(tail, &sender).await {
+            sender.send(format!("event: failure\ndata: {}\n\n", error.to_json())).await;
+        }
+        Ok(())
+    });
+    // nginx would collect the events.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+impl EventStream {
+    async fn follow(
+        &mut self,
+        mut changes: watch::Receiver<Arc<TopicTail>>,
+        sender: &PieceSender,
+    ) -> HttpResult<()> {
+        let (tail, mut next) = (Arc::clone(&changes.borrow()), None);
+        loop {
+            self.call.check_login()?;
+            self.call.require(AclOperation::Read, AclResourceType::Topic, &self.topic.name)?;
+            changes.mark_unchanged();
+            match tail.read(&mut next, PIECE_BYTES, |floors| self.covers(floors))? {
+                TailRead::Events(events) => {
+                    let bytes = self.send(&events, sender).await;
+                    let wait = self.node.gateway.count_fetched(&self.call.caller, bytes);
+                    if !wait.is_zero() {
+                        self.node.env.sleep(wait).await;
+                    }
+                }
+                TailRead::Behind => Box::pin(self.catch_up(&tail, sender)).await?,
+                TailRead::Nothing if changes.changed().await.is_ok() => {}
+                // The reader is gone. The next look finds its reason.
+                TailRead::Nothing => return tail.read(&mut next, 0, |_| true).map(drop),
+            }
+            if self.node.env.now() >= self.sent_at + SILENCE_MAX {
+                sender.send(":\n\n").await;
+                self.sent_at = self.node.env.now();
+            }
+        }
+    }
+
+    fn has(&self, partition: i32) -> bool {
+        self.chosen.as_ref().is_none_or(|chosen| chosen.contains(&partition))
+    }
+
+    fn offset(&self, partition: i32) -> i64 {
+        self.offsets.get(&partition).copied().unwrap_or(0)
+    }
+
+    fn covers(&self, floors: &StreamOffsets) -> bool {
+        floors
+            .iter()
+            .all(|(partition, floor)| !self.has(*partition) || self.offset(*partition) >= *floor)
+    }
+
+    fn partitions(&self) -> HttpResult<Vec<TopicPartition>> {
+        let all = 0..tail::current(&self.node, &self.topic)?.partitions;
+        Ok(all
+            .filter(|index| self.has(*index))
+            .map(|index| TopicPartition::new(&self.topic.name, index))
+            .collect())
+    }
+
+    /// Sends the events that are new to the caller. Returns the bytes of their records.
+    async fn send(&mut self, events: &[RecordEvent], sender: &PieceSender) -> usize {
+        let (mut piece, mut bytes) = (String::new(), 0);
+        for (at, event) in events.iter().enumerate() {
+            if self.has(event.partition) && event.offset >= self.offset(event.partition) {
+                self.offsets.insert(event.partition, event.offset + 1);
+                position::write_id(&mut piece, &self.topic_id, &self.offsets);
+                bytes += event.size;
+                // A large event is not copied for each stream.
+                match event.text.len() >= PIECE_BYTES {
+                    true => {
+                        self.send_piece(std::mem::take(&mut piece), sender).await;
+                        self.send_piece(SharedText(Arc::clone(&event.text)), sender).await;
+                    }
+                    false => piece.push_str(&event.text),
+                }
+            }
+            if piece.len() >= PIECE_BYTES || at + 1 == events.len() && !piece.is_empty() {
+                self.send_piece(std::mem::take(&mut piece), sender).await;
+            }
+        }
+        bytes
+    }
+
+    /// The piece counts as memory until the socket has taken it.
+    async fn send_piece(&mut self, piece: impl AsRef<[u8]> + Send + 'static, sender: &PieceSender) {
+        let bytes = piece.as_ref().len().min(2 * PIECE_BYTES);
+        loop {
+            match self.node.memory.hold(bytes) {
+                Ok(memory) => break sender.send(memory.with(piece)).await,
+                Err(_) => self.node.env.sleep(MEMORY_PAUSE).await,
+            }
+        }
+        self.sent_at = self.node.env.now();
+    }
+
+    /// Sends older records, for one turn or until the tail has the rest.
+    async fn catch_up(&mut self, tail: &Arc<TopicTail>, sender: &PieceSender) -> HttpResult<()> {
+        let partitions = self.partitions()?;
+        let reader = BacklogReader {
+            node: Arc::clone(&self.node),
+            client: self.call.client()?,
+            tail: Arc::clone(tail),
+            format: self.format,
+            offsets: partitions
+                .iter()
+                .map(|one| (one.partition, self.offset(one.partition)))
+                .collect(),
+            partitions,
+        };
+        let mut parts = reader.start(Arc::clone(&self.tails));
+        while let Some(part) = parts.recv().await {
+            match part? {
+                BacklogPart::Events { events, reached, _memory } => {
+                    self.send(&events, sender).await;
+                    self.offsets.extend(reached);
+                }
+                BacklogPart::Gap { partition, to } => {
+                    let gap =
+                        json!({"partition": partition, "from": self.offset(partition), "to": to});
+                    let mut text = String::new();
+                    self.offsets.insert(partition, to);
+                    position::write_id(&mut text, &self.topic_id, &self.offsets);
+                    self.send_piece(format!("{text}event: gap\ndata: {gap}\n\n"), sender).await;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+struct SharedText(Arc<str>);
+
+impl AsRef<[u8]> for SharedText {
+    fn as_ref(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}

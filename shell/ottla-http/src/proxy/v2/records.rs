@@ -1,0 +1,112 @@
+//! The next records of a consumer instance. Its position passes only the records that are in the answer.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::header::ACCEPT;
+use ottla_client::ConsumedRecord;
+
+use super::media;
+use crate::answer::{self, HttpResponse};
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::proxy::state::ProxyState;
+use crate::records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
+use crate::records::schemas::RecordSchemas;
+
+/// Limits of the wait for records. A shorter one would end before the first fetch.
+const WAIT_MIN: Duration = Duration::from_millis(50);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// No further record joins an answer of this size.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
+    let instance = state.instance(&call)?;
+    let (format, media_type) = (instance.format, media::type_of(instance.format));
+    let accepted: Vec<_> = media::formats_in(call.header(ACCEPT).unwrap_or_default()).collect();
+    if !accepted.is_empty() && !accepted.contains(&format) {
+        return Err(HttpError::new(
+            40601,
+            format!("the instance has the format {}; set Accept to {media_type}", format.name()),
+        ));
+    }
+    let positive = |name| {
+        call.query::<i64>(name).map(|value| value.and_then(|value| u64::try_from(value).ok()))
+    };
+    let wait =
+        positive("timeout")?.map_or(instance.wait, Duration::from_millis).clamp(WAIT_MIN, WAIT_MAX);
+    let bytes_max = positive("max_bytes")?.unwrap_or(u64::MAX);
+    if call.head.method == Method::HEAD {
+        return Ok(answer::whole(media_type, ""));
+    }
+    let (node, mut turn) = (call.node()?, instance.turn().await?);
+    let (schemas, mut memory) = (RecordSchemas::of(node)?, node.memory.hold(0)?);
+    let records = turn.poll(wait).await?;
+    let (mut text, mut bytes, mut taken) = (String::from("["), 0, 0);
+    for record in &records {
+        bytes += [&record.key, &record.value]
+            .into_iter()
+            .flatten()
+            .map(|part| part.len() as u64)
+            .sum::<u64>();
+        if taken > 0 && (bytes > bytes_max || text.len() >= ANSWER_BYTES_MAX) {
+            break;
+        }
+        let before = text.len();
+        match write(&mut text, &schemas, format, record)
+            .await
+            .and_then(|()| memory.resize(text.len()))
+        {
+            Ok(()) => taken += 1,
+            Err(error) if taken == 0 => {
+                turn.put_back(&records);
+                return Err(error);
+            }
+            Err(_) => {
+                text.truncate(before);
+                break;
+            }
+        }
+    }
+    turn.put_back(&records[taken..]);
+    text.truncate(text.trim_end_matches(',').len());
+    text.push(']');
+    Ok(answer::whole(media_type, memory.with(text)))
+}
+
+async fn write(
+    out: &mut String,
+    schemas: &RecordSchemas,
+    format: PayloadFormat,
+    record: &ConsumedRecord,
+) -> HttpResult<()> {
+    let ConsumedRecord { topic, partition, offset, .. } = record;
+    out.push_str("{\"topic\":");
+    payload::write_text(out, topic);
+    for part in [RecordPart::Key, RecordPart::Value] {
+        out.extend([",\"", part.name(), "\":"]);
+        let Some(bytes) = payload::bytes_of(record, part) else {
+            out.push_str("null");
+            continue;
+        };
+        let written = match format {
+            PayloadFormat::Schema(_) => match payload::decode(schemas, record, part).await {
+                Err(DecodeFault::Registry(error)) => return Err(error),
+                Err(DecodeFault::Payload(fault)) => Err(fault),
+                Ok((_, json)) => {
+                    out.push_str(&json);
+                    Ok(())
+                }
+            },
+            _ => payload::write_plain(out, format, bytes),
+        };
+        written.map_err(|fault| {
+            let (part, advice) = (part.name(), "move the position past it, or use the format binary");
+            HttpError::new(42203, format!("the {part} at offset {offset} of {topic}-{partition} is wrong: {fault}; {advice}"))
+        })?;
+    }
+    let _memory_takes_all = write!(out, r#","partition":{partition},"offset":{offset}}},"#);
+    Ok(())
+}

@@ -1,0 +1,206 @@
+//! Keys and values between their bytes and their form in JSON. JSON passes byte for byte: it is checked, never parsed
+//! into numbers and written again.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use bytes::Bytes;
+use ottla_client::ConsumedRecord;
+use ottla_schema::{SchemaFormat, framing};
+use serde_json::value::RawValue;
+
+use super::schemas::{RecordSchemas, WriterSchema};
+
+/// Takes base64 with or without its padding.
+const LENIENT: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PayloadFormat {
+    /// Any bytes, as base64.
+    Binary,
+    Json,
+    /// Text in UTF-8.
+    String,
+    Schema(SchemaFormat),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecordPart {
+    Key,
+    Value,
+}
+
+impl RecordPart {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            RecordPart::Key => "key",
+            RecordPart::Value => "value",
+        }
+    }
+}
+
+impl PayloadFormat {
+    pub(crate) const ALL: [PayloadFormat; 6] = [
+        Self::Binary,
+        Self::Json,
+        Self::String,
+        Self::Schema(SchemaFormat::Avro),
+        Self::Schema(SchemaFormat::Protobuf),
+        Self::Schema(SchemaFormat::Json),
+    ];
+
+    /// The REST proxy's name.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Binary => "binary",
+            Self::Json => "json",
+            Self::String => "string",
+            Self::Schema(SchemaFormat::Avro) => "avro",
+            Self::Schema(SchemaFormat::Protobuf) => "protobuf",
+            Self::Schema(SchemaFormat::Json) => "jsonschema",
+        }
+    }
+
+    pub(crate) fn by_name(name: &str) -> Option<PayloadFormat> {
+        Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
+    }
+}
+
+/// The bytes for a key or value of a request. A format with schemas needs `schema`.
+pub(crate) fn to_bytes(
+    format: PayloadFormat,
+    schema: Option<&WriterSchema>,
+    json: &RawValue,
+) -> Result<Bytes, String> {
+    match format {
+        PayloadFormat::Json => Ok(Bytes::copy_from_slice(json.get().as_bytes())),
+        PayloadFormat::String => Ok(text_of(json)?.into_owned().into()),
+        PayloadFormat::Binary => from_base64(&text_of(json)?),
+        PayloadFormat::Schema(format) => {
+            let schema = schema.ok_or("it needs a schema")?;
+            let path: &[i32] = if format == SchemaFormat::Protobuf { &[0] } else { &[] };
+            let payload =
+                schema.parsed.from_json(path, json.get()).map_err(|error| error.to_string())?;
+            Ok(framing::frame(schema.id, format, path, &payload).into())
+        }
+    }
+}
+
+pub(crate) fn from_base64(text: &str) -> Result<Bytes, String> {
+    LENIENT.decode(text).map(Bytes::from).map_err(|error| format!("it is not base64: {error}"))
+}
+
+fn text_of(json: &RawValue) -> Result<Cow<'_, str>, String> {
+    let inner = json.get().strip_prefix('"').and_then(|text| text.strip_suffix('"'));
+    match inner.ok_or("it must be a string")? {
+        plain if !plain.contains('\\') => Ok(plain.into()),
+        _ => serde_json::from_str::<String>(json.get())
+            .map(Cow::from)
+            .map_err(|error| error.to_string()),
+    }
+}
+
+/// Appends bytes in a format without schemas. After an error `out` is unchanged.
+pub(crate) fn write_plain(
+    out: &mut String,
+    format: PayloadFormat,
+    bytes: &[u8],
+) -> Result<(), String> {
+    match format {
+        PayloadFormat::Json => {
+            let json = serde_json::from_slice::<&RawValue>(bytes);
+            out.push_str(json.map_err(|error| format!("it is not JSON: {error}"))?.get());
+        }
+        PayloadFormat::String => {
+            write_text(
+                out,
+                std::str::from_utf8(bytes).map_err(|error| format!("it is not text: {error}"))?,
+            );
+        }
+        PayloadFormat::Binary | PayloadFormat::Schema(_) => {
+            out.push('"');
+            STANDARD.encode_string(bytes, out);
+            out.push('"');
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn write_text(out: &mut String, text: &str) {
+    out.push_str(&serde_json::to_string(text).unwrap_or_default());
+}
+
+pub(crate) fn bytes_of(record: &ConsumedRecord, part: RecordPart) -> Option<&Bytes> {
+    if part == RecordPart::Key { record.key.as_ref() } else { record.value.as_ref() }
+}
+
+/// The JSON of a key or value that names its schema, by a prefix or by a header.
+pub(crate) async fn decode(
+    schemas: &RecordSchemas,
+    record: &ConsumedRecord,
+    part: RecordPart,
+) -> Result<(SchemaFormat, String), DecodeFault> {
+    let bytes = bytes_of(record, part).map_or(&[][..], |bytes| bytes);
+    let name = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
+    let header = record.headers.iter().rfind(|(own, _)| own == name);
+    let in_header = header.and_then(|(_, value)| framing::header_guid(value.as_ref()?));
+    let (schema, rest) = match (in_header, framing::schema_id(bytes)) {
+        (Some((guid, rest)), _) => (schemas.by_guid(guid).await, rest),
+        (None, Some((id, rest))) => (schemas.by_id(id).await, rest),
+        (None, None) => {
+            return Err(DecodeFault::Payload(
+                "it does not begin with the id of a schema".to_owned(),
+            ));
+        }
+    };
+    let schema = schema.map_err(|error| match error.status.is_server_error() {
+        true => DecodeFault::Registry(error),
+        false => DecodeFault::Payload(error.message),
+    })?;
+    let wrong = |error: ottla_schema::PayloadError| DecodeFault::Payload(error.to_string());
+    let (path, payload) = framing::message_path(schema.format(), rest).map_err(wrong)?;
+    let json =
+        schema.to_json(&path, if in_header.is_some() { bytes } else { payload }).map_err(wrong)?;
+    Ok((schema.format(), json))
+}
+
+pub(crate) enum DecodeFault {
+    /// The bytes will never decode.
+    Payload(String),
+    /// The registry cannot answer at the moment.
+    Registry(crate::error::HttpError),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn there_and_back(format: PayloadFormat, json: &str) -> Result<String, String> {
+        let bytes = to_bytes(format, None, serde_json::from_str(json).unwrap())?;
+        let mut out = String::new();
+        write_plain(&mut out, format, &bytes).map(|()| out)
+    }
+
+    #[test]
+    fn payloads_come_back_as_they_were_sent() {
+        let all_bytes = format!("\"{}\"", STANDARD.encode((0..=255).collect::<Vec<u8>>()));
+        for (format, json) in [
+            (PayloadFormat::Json, r#"{"b": 1.10, "a":18446744073709551617, "a":"\u00e4"}"#),
+            (PayloadFormat::String, r#""a\n\"ä\"""#),
+            (PayloadFormat::Binary, &all_bytes),
+            (PayloadFormat::Binary, r#""""#),
+        ] {
+            assert_eq!(there_and_back(format, json).as_deref(), Ok(json));
+        }
+        assert_eq!(there_and_back(PayloadFormat::Binary, r#""\/w""#).as_deref(), Ok(r#""/w==""#));
+        assert_eq!(
+            there_and_back(PayloadFormat::Binary, "7"),
+            Err("it must be a string".to_owned())
+        );
+    }
+}

@@ -1,0 +1,156 @@
+//! The schemas of records, from the registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_registry::SchemaRegistry;
+use ottla_schema::registry::{SchemaDraft, SchemaGuid, Subject, VersionChoice};
+use ottla_schema::{ParsedSchema, SchemaFormat};
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::started::StartedNode;
+
+/// Finds the schemas that the records of one read name. The right to read a record includes that to decode it.
+pub(crate) struct RecordSchemas {
+    registry: Arc<SchemaRegistry>,
+    /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
+    /// records, so an id stays unknown for all records of a read.
+    unknown: Mutex<BTreeMap<i32, HttpError>>,
+}
+
+impl RecordSchemas {
+    pub(crate) fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
+        Ok(RecordSchemas { registry: Arc::clone(node.schemas()?), unknown: Mutex::default() })
+    }
+
+    pub(crate) async fn by_id(&self, id: i32) -> HttpResult<Arc<ParsedSchema>> {
+        if let Some(error) = self.unknown.lock().get(&id) {
+            return Err(error.clone());
+        }
+        let found = self.registry.schema_by_id(id, &Subject::default(), |_| true).await;
+        found.map(|(_, parsed)| parsed).map_err(HttpError::from).inspect_err(|error| {
+            self.unknown.lock().insert(id, error.clone());
+        })
+    }
+
+    pub(crate) async fn by_guid(&self, guid: [u8; 16]) -> HttpResult<Arc<ParsedSchema>> {
+        Ok(self.registry.schema_by_guid(SchemaGuid(guid), |_| true).await?.1)
+    }
+}
+
+/// The way in which a request names its schema.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SchemaChoice {
+    Id(i32),
+    Version(i32),
+    Latest,
+    /// The schema is registered if it is new.
+    Text(String),
+}
+
+#[derive(Clone)]
+pub(crate) struct WriterSchema {
+    pub(crate) id: i32,
+    pub(crate) parsed: Arc<ParsedSchema>,
+}
+
+/// Finds the schemas for the records of one request, each only once. The rights are those of the registry's routes.
+pub(crate) struct WriterSchemas<'a> {
+    call: &'a HttpCall,
+    found: BTreeMap<(String, Option<SchemaFormat>, SchemaChoice), HttpResult<WriterSchema>>,
+}
+
+impl<'a> WriterSchemas<'a> {
+    pub(crate) fn new(call: &'a HttpCall) -> WriterSchemas<'a> {
+        WriterSchemas { call, found: BTreeMap::new() }
+    }
+
+    /// With a `format`, a schema of another one is refused.
+    pub(crate) async fn find(
+        &mut self,
+        subject: &str,
+        format: Option<SchemaFormat>,
+        choice: SchemaChoice,
+    ) -> HttpResult<WriterSchema> {
+        let key = (subject.to_owned(), format, choice);
+        if let Some(found) = self.found.get(&key) {
+            return found.clone();
+        }
+        let found =
+            Box::pin(self.ask(&Subject::new(subject), format, &key.2)).await.and_then(|schema| {
+                match format.filter(|wanted| *wanted != schema.parsed.format()) {
+                    Some(wanted) => Err(HttpError::new(
+                        42205,
+                        format!("schema {} is {}, not {wanted}", schema.id, schema.parsed.format()),
+                    )),
+                    None => Ok(schema),
+                }
+            });
+        self.found.entry(key).or_insert(found).clone()
+    }
+
+    async fn ask(
+        &self,
+        named: &Subject,
+        format: Option<SchemaFormat>,
+        choice: &SchemaChoice,
+    ) -> HttpResult<WriterSchema> {
+        let (call, registry) = (self.call, self.call.node()?.schemas()?);
+        let (subject, version) = match choice {
+            SchemaChoice::Id(id) => {
+                let is_visible = |subject: &Subject| {
+                    call.may(AclOperation::Describe, AclResourceType::Topic, subject.topic())
+                };
+                let (_, parsed) = registry.schema_by_id(*id, named, is_visible).await?;
+                return Ok(WriterSchema { id: *id, parsed });
+            }
+            SchemaChoice::Version(number) => {
+                (self.resolve(named, AclOperation::Describe).await?, VersionChoice::Number(*number))
+            }
+            SchemaChoice::Latest => {
+                (self.resolve(named, AclOperation::Describe).await?, VersionChoice::Latest)
+            }
+            SchemaChoice::Text(text) => {
+                let format =
+                    format.ok_or_else(|| HttpError::new(400, "a schema needs its type"))?;
+                let subject = self.resolve(named, AclOperation::Write).await?;
+                let number = self.register(&subject, format, text).await?;
+                (subject, VersionChoice::Number(number))
+            }
+        };
+        let (version, parsed) = registry.version(&subject, version).await?;
+        Ok(WriterSchema { id: version.id, parsed })
+    }
+
+    /// The subject itself, or the one that it is an alias of. An alias gives no rights.
+    async fn resolve(&self, named: &Subject, operation: AclOperation) -> HttpResult<Subject> {
+        self.call.require(operation, AclResourceType::Topic, named.topic())?;
+        let subject =
+            self.call.node()?.schemas()?.read_known(|registry| Ok(registry.resolve(named))).await?;
+        self.call.require(operation, AclResourceType::Topic, subject.topic()).map(|()| subject)
+    }
+
+    /// Returns the version.
+    async fn register(
+        &self,
+        subject: &Subject,
+        format: SchemaFormat,
+        text: &str,
+    ) -> HttpResult<i32> {
+        let (call, node) = (self.call, self.call.node()?);
+        let draft = serde_json::from_value(json!({"schema": text, "schemaType": format.name()}));
+        let draft: SchemaDraft = draft.map_err(|error| HttpError::new(422, error.to_string()))?;
+        let (found, has_written) =
+            node.schemas()?.write(|registry| registry.register(subject, &draft, false)).await?;
+        if has_written {
+            let (api, resource) =
+                (format!("{} {}", call.head.method, call.pattern), format!("Subject:{subject}"));
+            node.gateway.report_change(&call.caller, &[("api", &api), ("resource", &resource)]);
+        }
+        Ok(found.version)
+    }
+}

@@ -1,0 +1,113 @@
+//! Who gets in: strangers, pages of other sites, and users.
+
+use super::{JSON_RECORDS, WebNode, until};
+
+#[test]
+fn only_a_loopback_address_of_an_unguarded_node_is_open_without_a_setting() {
+    let both = "ottla.http.listen=127.0.0.1:0, http://0.0.0.0:0";
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    for (settings, expected) in [
+        (&[both][..], [200, 401]),
+        (&[both, acls], [401, 401]),
+        (&[both, acls, "ottla.http.anonymous.enable=true"], [200, 200]),
+    ] {
+        let node = WebNode::start(settings);
+        let statuses = |path: &str| {
+            let clients = node
+                .addresses
+                .iter()
+                .map(|address| super::WebClient { address: address.clone(), headers: Vec::new() });
+            clients.map(|client| client.get(path).status).collect::<Vec<_>>()
+        };
+        assert_eq!(statuses("/topics"), expected, "{settings:?}");
+        assert_eq!([statuses("/metrics"), statuses("/readyz")], [[200; 2]; 2]);
+        let warns = node.file_with("log", "").contains("ottla.http.metrics.login.enable");
+        assert_eq!(warns, settings.contains(&acls));
+    }
+}
+
+#[test]
+fn pages_of_other_sites_get_nothing() {
+    let node = WebNode::start(&[
+        "ottla.http.allowed.origins=https://shop.example",
+        "ottla.http.allowed.hosts=kafka.example",
+    ]);
+    let own = format!("Origin: http://{}", node.addresses[0]);
+    // The statuses of a route for data, and of the metrics.
+    for (headers, expected) in [
+        (&[own.as_str()][..], [200, 200]),
+        (&["Origin: https://shop.example"], [200, 200]),
+        (&["Origin: https://other.example"], [403, 403]),
+        (&["Origin: null"], [403, 403]),
+        (&["Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: script"], [403, 403]),
+        (&["Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document"], [403, 200]),
+        (
+            &["Host: other.example", "Origin: http://other.example", "Accept-Language: en"],
+            [403, 403],
+        ),
+        (&["Host: other.example:9404"], [403, 200]),
+        (&["Host: kafka.example:9404", "User-Agent: Mozilla/5.0"], [200, 200]),
+        (&["Host: schema-registry:8081"], [200, 200]),
+        (&["Host: [::1]:9404"], [200, 200]),
+    ] {
+        let client = headers.iter().fold(node.client(), |client, header| client.with(header));
+        assert_eq!(
+            ["/topics", "/metrics"].map(|path| client.get(path).status),
+            expected,
+            "{headers:?}"
+        );
+    }
+    let asking = node
+        .client()
+        .with("Origin: https://shop.example")
+        .with("Access-Control-Request-Headers: content-type");
+    let answer = asking.send("OPTIONS", "/topics/t", "");
+    assert_eq!(
+        ["origin", "methods", "headers"]
+            .map(|name| answer.header(&format!("access-control-allow-{name}"))),
+        [Some("https://shop.example"), Some("get, head, post"), Some("content-type")]
+    );
+}
+
+#[test]
+fn strangers_displace_neither_a_caller_nor_a_health_check_and_bodies_have_a_limit() {
+    let node = WebNode::start(&["ottla.memory.budget=16777216"]);
+    let client = node.client();
+    let mut first = client.get("/topics");
+    assert_eq!(first.text(), "[]");
+    let _silent: Vec<_> = (0..300).map(|_| client.connect()).collect();
+    client.get("/readyz").expect(200);
+    client.send_on(first.stream, "GET", "/topics", "").expect(200);
+    let large = format!(r#"{{"records":[{{"value":"{}"}}]}}"#, "a".repeat(2 << 20));
+    assert_eq!(client.with(JSON_RECORDS).send("POST", "/topics/t", &large).refusal(), 413);
+}
+
+#[test]
+fn a_scram_login_ends_with_its_password_and_failures_are_limited() {
+    let node = WebNode::start(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        r#"ottla.scram.first.users=user_ann="her:pass" user_bob="his""#,
+        "ottla.login.failures.per.ip=1",
+        "connection.failed.authentication.delay.ms=0",
+        "quota.window.size.seconds=2",
+    ]);
+    let (ann, bob) = (node.client().login("ann", "her:pass"), node.client().login("bob", "his"));
+    assert_eq!(
+        node.client().get("/topics").header("www-authenticate"),
+        Some(r#"basic realm="ottla", charset="utf-8""#)
+    );
+    let [mut of_ann, mut of_bob] = [&ann, &bob].map(|client| client.get("/topics"));
+    assert_eq!([of_ann.text(), of_bob.text()], ["[]", "[]"]);
+    node.run("user delete bob");
+    bob.send_on(of_bob.stream, "GET", "/topics", "").expect(401);
+    let guess = node.client().with("Authorization: Bearer x");
+    until("the limit on failures", || {
+        (0..50).map(|_| guess.get("/topics").status).find(|status| *status == 429)
+    });
+    // The answer must not tell that this remembered password is right. An open session goes on.
+    until("a refusal of the right password", || {
+        (guess.get("/topics").status == 429 && ann.get("/topics").status == 429).then_some(())
+    });
+    ann.send_on(of_ann.stream, "GET", "/topics", "").expect(200);
+}

@@ -1,0 +1,139 @@
+//! Server-sent events.
+
+use ottla_client::{Admin, Client, ClientOptions, TopicPartition};
+use serde_json::{Value, json};
+
+use super::client::{WebClient, WebResponse};
+use super::{JSON_RECORDS, WebNode, write_numbers};
+
+/// Reads a stream as a browser does.
+pub(super) struct EventReader {
+    response: WebResponse,
+    text: Vec<u8>,
+    last_id: String,
+}
+
+impl EventReader {
+    /// Returns when the stream has told its first position.
+    pub(super) fn open(client: &WebClient, path: &str) -> EventReader {
+        let mut response = client.get(path);
+        assert_eq!(
+            response.header("content-type").map(str::to_owned).as_deref(),
+            Some("text/event-stream"),
+            "{}",
+            response.text()
+        );
+        let mut reader = EventReader { response, text: Vec::new(), last_id: String::new() };
+        assert_eq!(reader.block(), None);
+        reader
+    }
+
+    fn block(&mut self) -> Option<(String, Value)> {
+        let end = loop {
+            match self.text.windows(2).position(|pair| pair == b"\n\n") {
+                Some(end) => break end,
+                None => self
+                    .text
+                    .extend(Some(self.response.chunk()).filter(|chunk| !chunk.is_empty()).unwrap()),
+            }
+        };
+        let block = String::from_utf8(self.text.drain(..end + 2).collect()).unwrap();
+        let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
+        self.last_id = field("id: ").unwrap_or(&self.last_id).to_owned();
+        Some((
+            field("event: ").unwrap_or("message").to_owned(),
+            serde_json::from_str(field("data: ")?).unwrap(),
+        ))
+    }
+
+    pub(super) fn next(&mut self) -> (String, Value) {
+        (0..4).find_map(|_| self.block()).expect("only comments came")
+    }
+
+    pub(super) fn values(&mut self, count: usize) -> Vec<i64> {
+        let value =
+            |(_, data): (String, Value)| data["value"].as_i64().unwrap_or_else(|| panic!("{data}"));
+        (0..count).map(|_| value(self.next())).collect()
+    }
+
+    fn resume(self, client: &WebClient, path: &str) -> EventReader {
+        EventReader::open(&client.with(&format!("Last-Event-ID: {}", self.last_id)), path)
+    }
+}
+
+#[test]
+fn a_stream_that_is_cut_after_any_event_resumes_without_loss_or_double() {
+    let node = WebNode::start(&[]);
+    let (client, path) = (node.client(), "/topics/t/events?from=earliest");
+    node.create_topic(&client, "t", 3);
+    write_numbers(&client, "t", 0..12, 3);
+    let (mut events, mut seen) = (EventReader::open(&client, path), Vec::new());
+    for round in 1..=6 {
+        write_numbers(&client, "t", 6 + 6 * round..12 + 6 * round, 3);
+        seen.extend(events.values(round as usize));
+        events = events.resume(&client, path);
+    }
+    seen.extend(events.values(48 - seen.len()));
+    client.send("PATCH", &node.v3("/topics/t"), r#"{"partitions_count":49}"#).expect(200);
+    write_numbers(&client, "t", 48..49, 49);
+    assert_eq!(events.values(1), [48]);
+    seen.sort_by_key(|number| number % 3);
+    assert_eq!(seen, (0..3).flat_map(|first| (first..48).step_by(3)).collect::<Vec<i64>>());
+}
+
+#[test]
+fn a_stream_begins_where_it_is_asked_to_and_tells_of_deleted_records() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 2);
+    let record = |at: i64| json!({"partition_id": at % 2, "timestamp": format!("2100-01-01T00:00:0{at}Z"), "value": {"type": "JSON", "data": at}});
+    node.run("topic alter t --config message.timestamp.after.max.ms=9223372036854775807");
+    client
+        .send(
+            "POST",
+            &node.v3("/topics/t/records"),
+            &(0..6).map(|at| record(at).to_string()).collect::<String>(),
+        )
+        .expect(200);
+    let open = |query: &str| EventReader::open(&client, &format!("/topics/t/events?{query}"));
+    let mut streams =
+        ["partition=0", "partition=0&time=2100-01-01T00:00:03Z", "partition=0&from=0:1"].map(open);
+    write_numbers(&client, "t", 6..7, 2);
+    assert_eq!(
+        [streams[0].values(1), streams[1].values(2), streams[2].values(3)],
+        [vec![6], vec![4, 6], vec![2, 4, 6]]
+    );
+    for query in ["from=0:9", "from=x", "time=x", "partition=x", "format=avro"] {
+        assert_eq!(client.get(&format!("/topics/t/events?{query}")).refusal(), 400, "{query}");
+    }
+    let trimmed = ottla_env::os::run(Some(1), async |env| {
+        let admin =
+            Admin::new(Client::new(env, ClientOptions::new(&node.node.address.to_string())));
+        admin.delete_records(&TopicPartition::new("t", 0), 2).await
+    });
+    assert_eq!(trimmed.unwrap(), Ok(2));
+    let mut late = open("partition=0&from=0:1");
+    assert_eq!(late.next(), ("gap".to_owned(), json!({"partition": 0, "from": 1, "to": 2})));
+    assert_eq!(late.values(2), [4, 6]);
+    client.send("DELETE", &node.v3("/topics/t"), "").expect(204);
+    assert_eq!(late.next().1["error_code"], 40401);
+    write_numbers(&client, "t", 0..1, 1);
+    assert_eq!(late.resume(&client, "/topics/t/events").values(1), [0], "the topic is a new one");
+}
+
+#[test]
+fn a_slow_reader_gets_more_than_all_memory_for_http_later_and_in_order() {
+    let node = WebNode::start(&["ottla.memory.budget=16777216"]);
+    let client = node.client().with(JSON_RECORDS);
+    node.create_topic(&client, "t", 1);
+    let mut slow = EventReader::open(&client, "/topics/t/events?format=string");
+    for round in 0..40 {
+        let records: Vec<_> = (0..25)
+            .map(|at| json!({"key": round * 25 + at, "value": "a".repeat(16 << 10)}))
+            .collect();
+        client.send("POST", "/topics/t", &json!({"records": records}).to_string()).expect(200);
+    }
+    for number in 0..1000 {
+        assert_eq!(slow.next().1["key"], number.to_string());
+    }
+}

@@ -1,0 +1,242 @@
+//! Every route of the OpenAPI document without a login, with all rights but the one that it names, and with that one.
+
+use ottla_client::{ClientOptions, Connection, Login, LoginMechanism};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::EnvelopeRequest;
+use serde_json::{Value, json};
+
+use super::client::WebClient;
+use super::{JSON_RECORDS, WebNode, until, write_numbers};
+
+const OPERATIONS: [&str; 7] =
+    ["READ", "WRITE", "DESCRIBE", "ALTER", "DELETE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"];
+const RESOURCES: [(&str, &str); 3] =
+    [("topic", "secret"), ("group", "secret"), ("cluster", "kafka-cluster")];
+
+const SCHEMA: &str = r#"{"type":"fixed","name":"secret","size":1}"#;
+
+#[test]
+fn every_route_of_one_node_needs_its_right() {
+    check_all_routes(&start(None));
+}
+
+#[test]
+fn on_three_nodes_every_broker_sees_the_caller() {
+    let first = start(None);
+    let nodes = [start(Some(&first)), start(Some(&first)), first];
+    check_all_routes(&nodes[0]);
+    let (admin, nobody) = (user(&nodes[0], "admin"), user(&nodes[0], "nobody"));
+    nodes[0].create_topic(&admin, "spread", 3);
+    allow(&nodes[0], "nobody", "ALLOW", "WRITE", ("topic", "spread"));
+    write_numbers(&nobody, "spread", 0..3, 3);
+    for node in &nodes[1..] {
+        let audit = node.file_with("audit", "User:nobody");
+        let line = audit.lines().find(|line| line.contains("User:nobody")).unwrap();
+        assert!(line.contains("over HTTP, through User:admin"), "{line}");
+    }
+    // A user who sends what a broker sends stays itself.
+    let login =
+        Login { mechanism: LoginMechanism::Plain, user: "nobody".into(), password: "p".into() };
+    let envelope = EnvelopeRequest {
+        request_principal: Some(b"\0\0\x05User\x06admin\0\0"[..].into()),
+        client_host_address: vec![127, 0, 0, 1].into(),
+        ..Default::default()
+    };
+    let address = nodes[1].node.address.to_string();
+    let answer = ottla_env::os::run(Some(1), async |env| {
+        let connection =
+            Connection::open_as(&env, &address, &ClientOptions::default(), &login).await;
+        connection.unwrap().call_unlisted(&envelope, 0).await.unwrap()
+    });
+    assert_eq!(answer.unwrap().error_code, ErrorCode::ClusterAuthorizationFailed.code());
+}
+
+#[test]
+fn a_stream_ends_when_its_caller_loses_the_right() {
+    let node = start(None);
+    let admin = user(&node, "admin");
+    node.create_topic(&admin, "t", 1);
+    allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
+    let mut events = super::events::EventReader::open(&user(&node, "nobody"), "/topics/t/events");
+    write_numbers(&admin, "t", 0..1, 1);
+    assert_eq!(events.values(1), [0]);
+    allow(&node, "nobody", "DENY", "READ", ("topic", "t"));
+    write_numbers(&admin, "t", 1..2, 1);
+    let (kind, data) = events.next();
+    assert_eq!((kind.as_str(), &data["error_code"]), ("failure", &json!(40301)));
+    node.file_with("audit", "GET /topics/{topic}/events");
+}
+
+fn start(join: Option<&WebNode>) -> WebNode {
+    let mut login = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="p" user_admin="p" user_nobody="p""#.to_owned();
+    for (operation, (kind, _)) in
+        OPERATIONS.iter().flat_map(|operation| RESOURCES.map(|one| (operation, one)))
+    {
+        login.push_str(&format!(
+            r#" user_only_{operation}_{kind}="p" user_but_{operation}_{kind}="p""#
+        ));
+    }
+    let controller = if join.is_none() { ",CONTROLLER://127.0.0.1:0" } else { "" };
+    let settings = [
+        &format!("listeners=SASL_PLAINTEXT://127.0.0.1:0{controller}"),
+        &format!("{login};"),
+        "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "controller.listener.names=CONTROLLER",
+        "inter.broker.listener.name=SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:admin",
+        "ottla.audit.file=audit",
+        "ottla.http.metrics.login.enable=true",
+    ];
+    let flags = settings.iter().map(|setting| format!("-s{setting}"));
+    WebNode::with_flags(
+        &flags
+            .chain(join.map(|first| format!("--join={}", first.node.address)))
+            .collect::<Vec<_>>(),
+    )
+}
+
+fn user(node: &WebNode, name: &str) -> WebClient {
+    node.client().login(name, "p")
+}
+
+fn allow(node: &WebNode, name: &str, permission: &str, operation: &str, resource: (&str, &str)) {
+    user(node, "admin")
+        .send("POST", &node.v3("/acls"), &acl(name, permission, operation, resource))
+        .expect(201);
+}
+
+fn acl(name: &str, permission: &str, operation: &str, (kind, resource): (&str, &str)) -> String {
+    let acl = json!({
+        "resource_type": kind, "resource_name": resource, "pattern_type": "LITERAL",
+        "principal": format!("User:{name}"), "host": "*", "operation": operation, "permission": permission,
+    });
+    acl.to_string()
+}
+
+/// One operation of the document, filled in.
+struct RouteCase {
+    method: String,
+    pattern: String,
+    path: String,
+    body: String,
+}
+
+fn check_all_routes(node: &WebNode) {
+    let admin = user(node, "admin");
+    for (operation, resource) in
+        OPERATIONS.iter().flat_map(|operation| RESOURCES.map(|one| (operation, one)))
+    {
+        let (only, but) =
+            (format!("only_{operation}_{}", resource.0), format!("but_{operation}_{}", resource.0));
+        allow(node, &only, "ALLOW", operation, resource);
+        allow(node, &but, "DENY", operation, resource);
+        RESOURCES.iter().for_each(|other| allow(node, &but, "ALLOW", "ALL", *other));
+    }
+    let document = node.client().get("/openapi.json").expect(200);
+    let paths = document["paths"].as_object().unwrap();
+    assert!(paths.len() > 40, "{paths:?}");
+    for (pattern, methods) in paths {
+        for (method, described) in methods.as_object().unwrap() {
+            prepare(node, &admin);
+            check_route(
+                node,
+                &RouteCase::new(node, &method.to_uppercase(), pattern),
+                &described["x-ottla-right"],
+            );
+        }
+    }
+}
+
+/// An earlier route may have deleted the schema, or the topic with the group's offsets.
+fn prepare(node: &WebNode, admin: &WebClient) {
+    if admin.get("/topics/secret/partitions").status == 404 {
+        node.create_topic(admin, "secret", 1);
+        drop(admin.send("POST", "/consumers/secret", r#"{"name":"own"}"#));
+        let offsets = r#"{"offsets":[{"topic":"secret","partition":0,"offset":0}]}"#;
+        until("a commit", || {
+            (admin.send("POST", "/consumers/secret/instances/own/offsets", offsets).status == 200)
+                .then_some(())
+        });
+    }
+    admin
+        .send("POST", "/subjects/secret-value/versions", &json!({"schema": SCHEMA}).to_string())
+        .expect(200);
+}
+
+fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
+    let RouteCase { method, pattern, path, body } = case;
+    let send = |client: &WebClient| client.with(JSON_RECORDS).send(method, path, body);
+    let what = format!("{method} {pattern}");
+    let (operation, kind) = match right.as_str() {
+        Some("open") => return assert_eq!(send(&node.client()).status, 200, "{what}"),
+        Some("metrics") => ("DESCRIBE", "cluster"),
+        Some(_) => ("", ""),
+        None => (right["operation"].as_str().unwrap(), right["resource"].as_str().unwrap()),
+    };
+    assert_eq!(send(&node.client()).status, 401, "{what}");
+    if operation.is_empty() {
+        // The route checks each resource. A user without rights learns of none, and changes nothing.
+        let mut answer = send(&user(node, "nobody"));
+        let (status, text) = (answer.status, answer.text());
+        let is_harmless = matches!(status, 403 | 404)
+            || status == 200 && method == "GET" && !text.contains("secret");
+        assert!(is_harmless, "{what}: {status} {text}");
+        let status = send(&user(node, "admin")).status;
+        return assert!(!matches!(status, 401 | 403 | 500..), "{what}: {status}");
+    }
+    assert_eq!(send(&user(node, &format!("but_{operation}_{kind}"))).status, 403, "{what}");
+    let allowed = user(node, &format!("only_{operation}_{kind}"));
+    if pattern.contains("{instance}") {
+        drop(allowed.send("POST", "/consumers/secret", r#"{"name":"i"}"#));
+        assert_eq!(
+            send(&user(node, "admin")).refusal(),
+            40403,
+            "{what}: the instance of another user"
+        );
+    }
+    // The group has no member, and this user may not see its topic.
+    let expected = if pattern.ends_with("{consumer}") || pattern.ends_with("lag-summary") {
+        404..405
+    } else {
+        200..205
+    };
+    let mut answer = send(&allowed);
+    let status = answer.status;
+    assert!(expected.contains(&status), "{what}: {status} {}", answer.text());
+}
+
+impl RouteCase {
+    fn new(node: &WebNode, method: &str, pattern: &str) -> RouteCase {
+        let segments = pattern.split('/').map(|segment| match segment {
+            "{cluster}" => node.node.cluster(),
+            "{topic}" | "{group}" => "secret".to_owned(),
+            "{subject}" => "secret-value".to_owned(),
+            "{partition}" => "0".to_owned(),
+            "{instance}" => "i".to_owned(),
+            "{name}" => "retention.ms".to_owned(),
+            "{context}" => ".".to_owned(),
+            other if other.starts_with('{') => "1".to_owned(),
+            other => other.to_owned(),
+        });
+        let mut path = segments.collect::<Vec<_>>().join("/");
+        let last = pattern.rsplit('/').next().unwrap();
+        if last == "acls" {
+            path.push_str("?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY&principal=User:other");
+        }
+        let body = match (method, last) {
+            ("GET" | "DELETE", _) => String::new(),
+            (_, "acls") => acl("other", "ALLOW", "READ", RESOURCES[0]),
+            _ => json!({
+                "records": [{"value": 1}], "topics": [], "partitions": [], "data": [], "topic_name": "new",
+                "partitions_count": 9, "replication_factor": 1, "schema": SCHEMA, "mode": "READWRITE",
+                "value": if last == "records" { json!({"type": "JSON", "data": 1}) } else { json!("60000000") },
+            })
+            .to_string(),
+        };
+        RouteCase { method: method.to_owned(), pattern: pattern.to_owned(), path, body }
+    }
+}
