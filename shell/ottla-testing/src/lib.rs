@@ -190,3 +190,8 @@ async fn create(env: OsEnv, address: &str, topics: Vec<(String, i32)>) -> ottla_
     }
     Ok(())
 }
+
+/// Runs the program of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/guide/rust-client.md")]
+struct RustClientGuide;
