@@ -251,6 +251,7 @@ impl Decoder {
     }
 
     /// Reads a length: four bytes, or a varint that is one larger than the length. `None` means null.
+    #[inline]
     fn length(
         &mut self,
         field: &'static str,
@@ -340,6 +341,7 @@ impl Decoder {
         Ok(present && self.remaining() > 0)
     }
 
+    #[inline]
     pub(crate) fn tag_count(&mut self) -> Result<usize, DecodeError> {
         let count = self.unsigned_varint("tagged fields")? as usize;
         if count > TAGS_MAX {
@@ -383,6 +385,7 @@ impl Decoder {
     }
 
     /// Reads the tagged fields of a structure that has no known ones.
+    #[inline]
     pub(crate) fn unknown_tags(&mut self) -> Result<Vec<RawTaggedField>, DecodeError> {
         let mut kept = Vec::new();
         for _ in 0..self.tag_count()? {

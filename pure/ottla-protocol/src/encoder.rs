@@ -181,6 +181,7 @@ impl Encoder {
         }
     }
 
+    #[inline]
     pub fn put_unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.tail.put_u8(value as u8 | 0x80);
@@ -228,6 +229,7 @@ impl Encoder {
     }
 
     /// Writes the length of bytes or of an array.
+    #[inline]
     pub fn length(
         &mut self,
         field: &'static str,
@@ -301,6 +303,7 @@ impl Encoder {
     }
 
     /// Writes the unknown tagged fields that come after all known ones.
+    #[inline]
     pub fn rest_of_raw_tags(&mut self, fields: &[RawTaggedField], from: usize) {
         for field in fields.get(from..).unwrap_or_default() {
             self.put_raw_tag(field);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use ottla_env::{Env, MonoTime, Stream, Task, contained};
 use ottla_protocol::messages::{RequestHeader, ResponseHeader};
-use ottla_protocol::{DecodeError, Decoder, Encoder, Message, Request, Str};
+use ottla_protocol::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
 use ottla_tls::{ClientTls, certificate_refusal, handshake_failure};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -276,16 +276,31 @@ impl<E: Env> Connection<E> {
         patience: Duration,
         turn: Option<oneshot::Sender<()>>,
     ) -> Result<R::Response> {
-        let answer = self.send(request, version).await?;
+        let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
+        let frame = self.encode(request, version, correlation)?;
+        let body = self.exchange(R::NAME, correlation, frame, patience, turn).await?;
+        self.decode::<R>(body, version)
+    }
+
+    /// Queues a frame and waits for its answer. Not generic over the request, so that it is compiled once.
+    async fn exchange(
+        &self,
+        name: &str,
+        correlation: i32,
+        frame: Vec<Bytes>,
+        patience: Duration,
+        turn: Option<oneshot::Sender<()>>,
+    ) -> Result<Bytes> {
+        let answer = self.expect_answer(name, correlation, frame).await?;
         drop(turn);
         let limit = self.request_timeout + patience;
         let body = match self.env.timeout(limit, answer).await {
             Ok(Ok(body)) => body?,
             Ok(Err(_)) => return Err(self.failure()),
-            Err(_) => return Err(self.timed_out(R::NAME, limit)),
+            Err(_) => return Err(self.timed_out(name, limit)),
         };
         self.received_bytes.fetch_add(body.len(), Ordering::Relaxed);
-        self.decode::<R>(body, version)
+        Ok(body)
     }
 
     /// The bytes of requests and of responses since the last call. For the broker's metrics.
@@ -332,9 +347,18 @@ impl<E: Env> Connection<E> {
     ) -> Result<oneshot::Receiver<Result<Bytes>>> {
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let frame = self.encode(request, version, correlation)?;
+        self.expect_answer(R::NAME, correlation, frame).await
+    }
+
+    async fn expect_answer(
+        &self,
+        name: &str,
+        correlation: i32,
+        frame: Vec<Bytes>,
+    ) -> Result<oneshot::Receiver<Result<Bytes>>> {
         let (reply, answer) = oneshot::channel();
         self.waiting.register(correlation, reply)?;
-        self.enqueue(R::NAME, frame).await?;
+        self.enqueue(name, frame).await?;
         Ok(answer)
     }
 
@@ -344,21 +368,32 @@ impl<E: Env> Connection<E> {
         version: i16,
         correlation: i32,
     ) -> Result<Vec<Bytes>> {
-        let invalid = |error: ottla_protocol::EncodeError| {
-            Error::Invalid(format!("{} cannot be sent: {error}", R::NAME))
-        };
+        self.frame((R::KEY, R::NAME), version, correlation, &|encoder| {
+            request.encode(encoder, version)
+        })
+    }
+
+    fn frame(
+        &self,
+        (key, name): (ApiKey, &str),
+        version: i16,
+        correlation: i32,
+        write_body: &dyn Fn(&mut Encoder) -> std::result::Result<(), EncodeError>,
+    ) -> Result<Vec<Bytes>> {
+        let invalid =
+            |error: EncodeError| Error::Invalid(format!("{name} cannot be sent: {error}"));
         let header = RequestHeader {
-            request_api_key: R::KEY.code(),
+            request_api_key: key.code(),
             request_api_version: version,
             correlation_id: correlation,
             client_id: Some(self.client_id.clone()),
             ..RequestHeader::default()
         };
         let mut encoder = Encoder::new();
-        header.encode(&mut encoder, R::KEY.request_header_version(version)).map_err(invalid)?;
-        request.encode(&mut encoder, version).map_err(invalid)?;
+        header.encode(&mut encoder, key.request_header_version(version)).map_err(invalid)?;
+        write_body(&mut encoder).map_err(invalid)?;
         let length = i32::try_from(encoder.len())
-            .map_err(|_| Error::Invalid(format!("{} is larger than a frame can be", R::NAME)))?;
+            .map_err(|_| Error::Invalid(format!("{name} is larger than a frame can be")))?;
         self.sent_bytes.fetch_add(encoder.len(), Ordering::Relaxed);
         let mut chunks = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
         chunks.extend(encoder.into_chunks());

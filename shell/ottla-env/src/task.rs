@@ -5,6 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+/// The body of a task. With the box, the executor's code is compiled once, not once for each call of `spawn`.
+pub(crate) type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// The task was dropped before it ended: the node is shutting down, or the task panicked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopped;

@@ -9,9 +9,6 @@
 // A tool: it prints its results.
 #![allow(clippy::disallowed_macros)]
 
-// The scenarios are generic over their environment. With this line they link the broker, and do not compile it.
-use ottla_on_sim as _;
-
 pub mod history;
 
 pub mod log;

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use ottla_broker::Broker;
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
@@ -90,24 +89,17 @@ pub async fn start(sim: &Sim, env: SimEnv, layers: Layers) -> NodeStart {
 }
 
 /// Runs the broker until the machine goes down.
-#[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
-fn serve<E: Env>(
-    env: E,
-    layers: Layers,
-    started: oneshot::Sender<Result<(), String>>,
-) -> impl Future<Output = ()> + Send {
-    async move {
-        let is_monitored = layers.is_set("ottla.http.listen");
-        match Broker::start(env, layers).await {
-            Ok(broker) => {
-                let _monitor = is_monitored.then(|| broker.monitor());
-                let _ = started.send(Ok(()));
-                std::future::pending::<()>().await;
-                drop(broker);
-            }
-            Err(error) => {
-                let _ = started.send(Err(error.to_string()));
-            }
+async fn serve(env: SimEnv, layers: Layers, started: oneshot::Sender<Result<(), String>>) {
+    let is_monitored = layers.is_set("ottla.http.listen");
+    match ottla_on_sim::start(env, layers).await {
+        Ok(broker) => {
+            let _monitor = is_monitored.then(|| broker.monitor());
+            let _ = started.send(Ok(()));
+            std::future::pending::<()>().await;
+            drop(broker);
+        }
+        Err(error) => {
+            let _ = started.send(Err(error.to_string()));
         }
     }
 }

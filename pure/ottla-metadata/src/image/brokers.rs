@@ -48,6 +48,7 @@ impl BrokerRegistration {
     }
 
     /// Whether a replica in this directory is available.
+    #[inline]
     pub fn has_online_dir(&self, directory: Uuid) -> bool {
         directory::is_online(directory, &self.log_dirs)
     }
@@ -58,6 +59,7 @@ impl BrokerRegistration {
         !dirs.is_empty() && dirs.iter().all(|dir| self.cordoned_log_dirs.contains(dir))
     }
 
+    #[inline]
     pub fn endpoint(&self, listener: &str) -> Option<&ListenerEndpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == *listener)
     }
@@ -70,6 +72,7 @@ pub struct Brokers {
 }
 
 impl Brokers {
+    #[inline]
     pub fn get(&self, id: i32) -> Option<&BrokerRegistration> {
         self.by_id.get(&id)
     }

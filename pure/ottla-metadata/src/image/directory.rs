@@ -17,6 +17,7 @@ pub fn is_reserved(directory: Uuid) -> bool {
 }
 
 /// If the broker reported no directories, all of them count as online: it would stop if it lost one.
+#[inline]
 pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
     match directory {
         UNASSIGNED | MIGRATING => true,

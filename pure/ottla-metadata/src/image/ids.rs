@@ -38,6 +38,7 @@ impl Default for BrokerIds {
 impl Deref for BrokerIds {
     type Target = [i32];
 
+    #[inline]
     fn deref(&self) -> &[i32] {
         match &self.0 {
             FewOrMany::Few { count, ids } => &ids[..usize::from(*count)],

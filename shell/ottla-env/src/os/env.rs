@@ -6,6 +6,7 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use super::net::{Families, OsListener, OsStream};
 use super::pool::ThreadPool;
 use crate::Env;
 use crate::failure::NodeFailure;
-use crate::task::{Stopped, Task};
+use crate::task::{BoxedTask, Stopped, Task};
 use crate::time::MonoTime;
 
 /// Number of threads for blocking disk reads. Enough to keep a disk's queue busy.
@@ -57,6 +58,39 @@ impl OsEnv {
         let inner = OsEnvInner { runtime: Handle::current(), origin: ClockZero::now(), pool };
         Ok(OsEnv { inner: Arc::new(inner), disk: OsDisk, failure: NodeFailure::new() })
     }
+
+    fn spawn_boxed(&self, name: &'static str, future: BoxedTask) -> Task {
+        let (ended, done) = oneshot::channel();
+        let guard = self.failure.guard(name);
+        let running = self.inner.runtime.spawn(async move {
+            let _guard = guard;
+            future.await;
+            let _ = ended.send(());
+        });
+        let handle = running.abort_handle();
+        Task { done, abort: Arc::new(move || handle.abort()) }
+    }
+
+    fn spawn_thread(&self, name: &'static str, future: BoxedTask) -> Task {
+        let (ended, done) = oneshot::channel();
+        let stop = Arc::new(Stop::default());
+        let runtime = self.inner.runtime.clone();
+        let stop_request = stop.clone();
+        let guard = self.failure.guard(name);
+        let body = move || {
+            let _guard = guard;
+            let _context = runtime.enter();
+            if block_on_until(future, &stop_request) {
+                let _ = ended.send(());
+            }
+        };
+        // If the thread cannot start, `ended` is dropped with `body`, and the task reads as
+        // stopped.
+        if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(body) {
+            self.fail_node(&format!("the thread {name} could not be started: {error}"));
+        }
+        Task { done, abort: Arc::new(move || stop.stop()) }
+    }
 }
 
 /// Starts a runtime with `workers` network threads (`None`: one per core), runs `main` on it and
@@ -69,13 +103,25 @@ where
     F: FnOnce(OsEnv) -> Fut,
     Fut: Future<Output = T>,
 {
+    let mut output = None;
+    let slot = &mut output;
+    run_boxed(workers, Box::new(|env| Box::pin(async move { *slot = Some(main(env).await) })))?;
+    Ok(output.expect("the runtime returns only after `main` has ended"))
+}
+
+type BoxedMain<'a> = Box<dyn FnOnce(OsEnv) -> Pin<Box<dyn Future<Output = ()> + 'a>> + 'a>;
+
+fn run_boxed(workers: Option<usize>, main: BoxedMain<'_>) -> io::Result<()> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Some(workers) = workers {
         builder.worker_threads(workers.max(1));
     }
     builder.on_thread_park(limits::collect_before_sleep);
     let runtime = builder.enable_all().thread_name("ottla-net").build()?;
-    let output = runtime.block_on(async { Ok(main(OsEnv::new()?).await) });
+    let output = runtime.block_on(async {
+        main(OsEnv::new()?).await;
+        Ok(())
+    });
     runtime.shutdown_timeout(RUNTIME_STOP_LIMIT);
     output
 }
@@ -118,39 +164,14 @@ impl Env for OsEnv {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (ended, done) = oneshot::channel();
-        let guard = self.failure.guard(name);
-        let running = self.inner.runtime.spawn(async move {
-            let _guard = guard;
-            future.await;
-            let _ = ended.send(());
-        });
-        let handle = running.abort_handle();
-        Task { done, abort: Arc::new(move || handle.abort()) }
+        self.spawn_boxed(name, Box::pin(future))
     }
 
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (ended, done) = oneshot::channel();
-        let stop = Arc::new(Stop::default());
-        let runtime = self.inner.runtime.clone();
-        let stop_request = stop.clone();
-        let guard = self.failure.guard(name);
-        let body = move || {
-            let _guard = guard;
-            let _context = runtime.enter();
-            if block_on_until(future, &stop_request) {
-                let _ = ended.send(());
-            }
-        };
-        // If the thread cannot start, `ended` is dropped with `body`, and the task reads as
-        // stopped.
-        if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(body) {
-            self.fail_node(&format!("the thread {name} could not be started: {error}"));
-        }
-        Task { done, abort: Arc::new(move || stop.stop()) }
+        self.spawn_thread(name, Box::pin(future))
     }
 
     fn run_blocking<T, F>(&self, work: F) -> impl Future<Output = Result<T, Stopped>> + Send

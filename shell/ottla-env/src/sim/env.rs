@@ -19,7 +19,7 @@ use super::stream::{SimListener, SimStream};
 use super::timers::TimerKey;
 use crate::Env;
 use crate::failure::NodeFailure;
-use crate::task::{Stopped, Task};
+use crate::task::{BoxedTask, Stopped, Task};
 use crate::time::MonoTime;
 
 /// Number of attempts to connect to a machine that does not answer, as Linux does.
@@ -133,11 +133,7 @@ impl SimEnv {
         Some(Ok(SimStream::new(&self.core, ends)))
     }
 
-    fn spawn_boxed(
-        &self,
-        name: &'static str,
-        future: impl Future<Output = ()> + Send + 'static,
-    ) -> Task {
+    fn spawn_boxed(&self, name: &'static str, future: BoxedTask) -> Task {
         panic_point();
         let (ended, done) = oneshot::channel();
         let guard = self.failure.guard(name);
@@ -192,14 +188,14 @@ impl Env for SimEnv {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.spawn_boxed(name, future)
+        self.spawn_boxed(name, Box::pin(future))
     }
 
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.spawn_boxed(name, future)
+        self.spawn_boxed(name, Box::pin(future))
     }
 
     fn run_blocking<T, F>(&self, work: F) -> impl Future<Output = Result<T, Stopped>> + Send
@@ -209,12 +205,15 @@ impl Env for SimEnv {
     {
         let (sender, receiver) = oneshot::channel();
         let env = self.clone();
-        self.spawn_boxed("blocking", async move {
-            env.disk_pause().await;
-            if !sender.is_closed() {
-                let _ = sender.send(work());
-            }
-        });
+        self.spawn_boxed(
+            "blocking",
+            Box::pin(async move {
+                env.disk_pause().await;
+                if !sender.is_closed() {
+                    let _ = sender.send(work());
+                }
+            }),
+        );
         async move { receiver.await.map_err(|_| Stopped) }
     }
 

@@ -8,7 +8,6 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use ottla_broker::Broker;
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
@@ -360,35 +359,32 @@ impl<'a> SwarmCluster<'a> {
 }
 
 /// Runs a node until the machine goes down or a stop is requested.
-#[allow(clippy::manual_async_fn)] // `async fn` cannot state the bound `Send`.
-fn serve<E: Env>(
-    env: E,
+async fn serve(
+    env: SimEnv,
     layers: Layers,
     started: oneshot::Sender<Result<(), String>>,
     stopping: oneshot::Receiver<()>,
     ended: oneshot::Sender<()>,
-) -> impl Future<Output = ()> + Send {
-    async move {
-        match Broker::start(env.clone(), layers).await {
-            Ok(broker) => {
-                let _ = started.send(Ok(()));
-                let asked = tokio::select! {
-                    biased;
-                    asked = stopping => asked.is_ok(),
-                    reason = broker.failed() => {
-                        env.fail_node(&reason);
-                        false
-                    }
-                };
-                // A failed node is shut down too, as in the binary.
-                broker.shutdown().await;
-                if asked {
-                    let _ = ended.send(());
+) {
+    match ottla_on_sim::start(env.clone(), layers).await {
+        Ok(broker) => {
+            let _ = started.send(Ok(()));
+            let asked = tokio::select! {
+                biased;
+                asked = stopping => asked.is_ok(),
+                reason = broker.failed() => {
+                    env.fail_node(&reason);
+                    false
                 }
+            };
+            // A failed node is shut down too, as in the binary.
+            ottla_on_sim::shutdown(broker).await;
+            if asked {
+                let _ = ended.send(());
             }
-            Err(error) => {
-                let _ = started.send(Err(error.to_string()));
-            }
+        }
+        Err(error) => {
+            let _ = started.send(Err(error.to_string()));
         }
     }
 }
