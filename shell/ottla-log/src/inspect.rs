@@ -11,6 +11,7 @@ use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
 use crate::aside::{self, AsideLog, log_files};
+use crate::checkpoint::PartitionRecord;
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
@@ -22,6 +23,7 @@ use crate::ledger::{Ledger, RemovalReason};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::options::TopicIdPartition;
 use crate::owner::FolderOwner;
+use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::{RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
 use crate::segment::names::{SegmentFileKind, name};
@@ -38,7 +40,7 @@ pub struct Inventory {
     /// Size of the segments that the checkpoint lists and the folders have.
     pub bytes: u64,
     pub losses: Vec<Loss>,
-    /// Folders with records that no log accounts for. The next start takes them in or sets them aside.
+    /// Folders and segments with records that no log accounts for. The next start takes them in or sets them aside.
     pub unknown: Vec<PathBuf>,
     pub aside: Vec<AsideLog>,
 }
@@ -70,6 +72,11 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         }
     }
     let mut findings = compare(disk, root, directory, &mut found, &recorded)?;
+    let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+    for record in records.filter(|record| findings.with_surplus.contains(&record.number)) {
+        let gaps = findings.gaps.get(&record.number).map_or(&[][..], Vec::as_slice);
+        inventory.unknown.extend(unknown_segments(disk, root, record, gaps, inventory.is_clean)?);
+    }
     inventory.losses = findings.fetching;
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
@@ -112,6 +119,25 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         }
     }
     Ok(inventory)
+}
+
+/// The files in a log's folder with records that a start would set aside.
+fn unknown_segments<D: Disk>(
+    disk: &D,
+    root: &Path,
+    record: &PartitionRecord,
+    gaps: &[Range<i64>],
+    is_clean: bool,
+) -> Result<Vec<PathBuf>, DiskError> {
+    if !record.has_folder || record.id.topic_id == Uuid::ONE {
+        return Ok(Vec::new());
+    }
+    let folder = root.join(record.id.to_string());
+    let Surplus { files, longer } =
+        Surplus::find(log_files(disk, &folder)?, &record.segments, record.log_end, gaps, !is_clean);
+    let bases =
+        longer.map(|last| last.base_offset).into_iter().chain(files.iter().map(|file| file.0));
+    Ok(bases.map(|base_offset| folder.join(name(base_offset, SegmentFileKind::Log))).collect())
 }
 
 /// A log as the checkpoint has it, or as a later entry creates it.

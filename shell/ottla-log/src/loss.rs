@@ -218,6 +218,18 @@ impl Losses {
         is_new
     }
 
+    /// Adds an accepted loss in place of the gaps within it, because of the entry at `lsn`.
+    pub(crate) fn add_accepted(&self, loss: Loss, lsn: u64) {
+        let mut inner = self.inner.lock();
+        let own = inner.by_log.entry((loss.id.topic_id, loss.id.partition)).or_default();
+        own.retain(|one| {
+            one.offsets.start < loss.offsets.start || loss.offsets.end < one.offsets.end
+        });
+        own.push(loss);
+        self.is_used.store(true, Ordering::Release);
+        inner.changed(lsn);
+    }
+
     /// Changes the losses of a log because of the entry at `lsn`. Those for which `keep` returns false end.
     pub(crate) fn update(
         &self,

@@ -59,6 +59,7 @@ pub use hold::CleaningHold;
 pub use moving::FormerRole;
 pub(crate) use moving::moved_at;
 pub(crate) use replay::EntryError;
+pub(crate) use surplus::Surplus;
 pub use view::ReadView;
 pub use warm::{FileRun, Sendable};
 

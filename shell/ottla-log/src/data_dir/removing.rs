@@ -76,11 +76,10 @@ impl<E: Env> DataDir<E> {
             .collect()
     }
 
-    /// The gaps that a log had before this start, except the accepted ones.
-    pub(crate) fn earlier_gaps(&self, id: &TopicIdPartition) -> Vec<Range<i64>> {
+    /// The gaps that a log had before this start.
+    pub(crate) fn earlier_gaps(&self, id: &TopicIdPartition) -> Vec<Loss> {
         let earlier = self.inner.volume.earlier_gaps.lock();
-        let own = earlier.iter().filter(|loss| loss.id == *id && loss.stage == LossStage::Gap);
-        own.map(|loss| loss.offsets.clone()).collect()
+        earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
     }
 
     /// Records gaps that a log has brought from another directory.

@@ -9,7 +9,7 @@ use ottla_env::Env;
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::ledger::RemovalReason;
-use crate::loss::{merged, without};
+use crate::loss::{LossStage, merged, without};
 use crate::options::{AppendOptions, ReadOptions};
 use crate::partition::PartitionLog;
 use crate::validate::BatchOrigin;
@@ -33,10 +33,14 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                 Some(lost) => {
                     let mut gaps =
                         without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end)));
-                    let inner =
-                        from.earlier_gaps(id).into_iter().filter(|gap| gap.start > has.log_start);
-                    gaps.extend(inner);
+                    let earlier = from.earlier_gaps(id);
+                    let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
+                    gaps.extend(
+                        open.map(|loss| loss.offsets.clone())
+                            .filter(|gap| gap.start > has.log_start),
+                    );
                     to.note_gaps(id, merged(gaps));
+                    new.inherit_accepted(earlier, 0);
                     if has.log_end >= had.log_end {
                         from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
                             .map(drop)

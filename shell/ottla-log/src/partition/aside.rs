@@ -159,7 +159,8 @@ impl<E: Env> PartitionLog<E> {
         let (offsets, last_epoch) = {
             let state = self.state.lock();
             state.role.source.check_truncation(Some(epoch))?;
-            let offsets = offset.max(state.offsets.log_start)..state.offsets.high_watermark;
+            let committed = state.offsets.high_watermark.max(state.role.presumed_commit);
+            let offsets = offset.max(state.offsets.log_start)..committed;
             // The original of a copy saves its own records.
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());

@@ -46,6 +46,15 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.concern(&self.id)
     }
 
+    /// Keeps the accepted gaps among the `losses` that the replica had in another directory. It is here since `lsn`.
+    pub(crate) fn inherit_accepted(&self, losses: Vec<Loss>, lsn: u64) {
+        for loss in losses.into_iter().filter(|loss| loss.stage == LossStage::Accepted) {
+            self.volume
+                .losses
+                .add_accepted(Loss { path: self.volume.path().to_path_buf(), ..loss }, lsn);
+        }
+    }
+
     /// The log leads, so its gaps are those of the partition. Offsets that it has not fetched anew get other records.
     pub(super) fn serve_gaps(&self) {
         self.volume.losses.update(&self.id, 0, |loss| {

@@ -23,6 +23,9 @@ pub(crate) struct LogRole {
     pub(crate) replicated: bool,
     /// The high watermark that the write-ahead log has, for the next start.
     pub(crate) noted_commit: i64,
+    /// A log that has begun with records and without a high watermark, like a folder that was put back, cannot tell which
+    /// are committed. Those below this offset may be.
+    pub(crate) presumed_commit: i64,
     pub(crate) copying: CopyState,
 }
 
@@ -45,6 +48,7 @@ impl Default for LogRole {
             source: AppendSource::Any,
             replicated: false,
             noted_commit: 0,
+            presumed_commit: 0,
             copying: CopyState::default(),
         }
     }

@@ -97,6 +97,9 @@ impl LogState {
         state.file_work.must_cut = true;
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;
+        if record.high_watermark == record.log_start {
+            state.role.presumed_commit = record.log_end;
+        }
         // Without followers, all records on this disk are committed. This includes appends that were not yet
         // acknowledged at the checkpoint.
         if !state.role.replicated {
@@ -236,6 +239,7 @@ impl LogState {
         self.segments.rewrites += 1;
         self.derived.truncate(offset);
         self.wal.truncate(offset);
+        self.role.presumed_commit = self.role.presumed_commit.min(offset);
         let cuts_segments = self.offsets.flushed_end > offset;
         self.offsets.truncate(offset);
         if !cuts_segments {
@@ -255,6 +259,7 @@ impl LogState {
         self.tail.clear();
         self.derived.clear();
         self.wal.clear();
+        self.role.presumed_commit = 0;
         self.offsets = LogOffsets::empty_at(offset);
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {

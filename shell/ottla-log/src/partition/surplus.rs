@@ -17,9 +17,42 @@ use crate::index::{FileView, ReadAt};
 use crate::segment::HeaderWalk;
 use crate::segment::names::{SegmentFileKind, name};
 
+/// The records in a log's folder that do not belong to the log.
+pub(crate) struct Surplus<'a> {
+    /// Base offset and length of whole files.
+    pub(crate) files: Vec<(i64, u64)>,
+    /// The last segment, if its file goes on behind it.
+    pub(crate) longer: Option<&'a SegmentRecord>,
+}
+
+impl<'a> Surplus<'a> {
+    /// Finds unlisted `files` in the `gaps`, and the records behind the log's end. After a crash, those behind the end are
+    /// the node's own and were never acknowledged.
+    pub(crate) fn find(
+        mut files: Vec<(i64, u64)>,
+        listed: &'a [SegmentRecord],
+        log_end: i64,
+        gaps: &[Range<i64>],
+        follows_crash: bool,
+    ) -> Self {
+        let longer = listed.last().filter(|last| {
+            !follows_crash
+                && files.iter().any(|(base, size)| *base == last.base_offset && *size > last.size)
+        });
+        let late = listed.last().map_or(log_end, |last| last.base_offset);
+        files.retain(|(base, size)| {
+            let is_foreign =
+                !follows_crash && *base >= late || gaps.iter().any(|gap| gap.contains(base));
+            let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
+            // The empty batch at the end of a gap is no record.
+            is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
+        });
+        Surplus { files, longer }
+    }
+}
+
 impl<E: Env> PartitionLog<E> {
-    /// Sets unlisted segments in the `gaps` aside, and the records behind the log's end. After a crash, those behind the end
-    /// are the node's own and were never acknowledged.
+    /// Sets the [`Surplus`] aside.
     pub(crate) fn set_surplus_aside(
         &self,
         gaps: &[Range<i64>],
@@ -33,19 +66,8 @@ impl<E: Env> PartitionLog<E> {
             (state.segments.list.to_vec(), state.offsets.log_end)
         };
         let disk = self.volume.env.disk();
-        let mut files = log_files(disk, &self.folder())?;
-        let longer = listed.last().filter(|last| {
-            !follows_crash
-                && files.iter().any(|(base, size)| *base == last.base_offset && *size > last.size)
-        });
-        let late = listed.last().map_or(log_end, |last| last.base_offset);
-        files.retain(|(base, size)| {
-            let is_foreign =
-                !follows_crash && *base >= late || gaps.iter().any(|gap| gap.contains(base));
-            let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
-            // The empty batch at the end of a gap is no record.
-            is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64
-        });
+        let files = log_files(disk, &self.folder())?;
+        let Surplus { files, longer } = Surplus::find(files, &listed, log_end, gaps, follows_crash);
         if files.is_empty() && longer.is_none() {
             return Ok(());
         }

@@ -4,15 +4,16 @@
 //! A log that fits costs one listing, one small read and one stat(2). A log without a folder costs nothing.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
-use ottla_protocol::records::BATCH_HEADER_SIZE;
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
 
+use crate::aside::NOTE;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
@@ -34,7 +35,7 @@ pub(crate) struct Findings {
     /// The gaps of the last session. Files may have filled them since.
     pub(crate) earlier: Vec<Loss>,
     /// Numbers of the logs whose folders may have records that the log does not list.
-    pub(crate) with_surplus: Vec<u64>,
+    pub(crate) with_surplus: BTreeSet<u64>,
     /// The checkpoint's file does not describe the segments.
     pub(crate) differs: bool,
     /// Segments without fitting indexes: the log's number and the base offset.
@@ -71,6 +72,7 @@ pub(crate) fn compare<D: Disk>(
             disk,
             folder: root.join(record.id.to_string()),
             changes: changes.unwrap_or(&unchanged),
+            has_entries: changes.is_some(),
             looks_at_all: changes.is_some() || !gaps.is_empty(),
             files: Vec::new(),
             is_longer: Cell::new(false),
@@ -81,7 +83,7 @@ pub(crate) fn compare<D: Disk>(
             return Err(metadata_lost(log.folder, gap));
         }
         if log.may_have_surplus(record) {
-            findings.with_surplus.push(record.number);
+            findings.with_surplus.insert(record.number);
         }
         if !log.gaps.is_empty() {
             findings.gaps.insert(record.number, log.gaps);
@@ -117,7 +119,9 @@ struct ComparedLog<'a, D> {
     disk: &'a D,
     folder: PathBuf,
     changes: &'a SegmentChanges,
-    /// Otherwise only the length of the last segment is compared, as long as all names are there.
+    /// The write-ahead log has entries of the log behind the checkpoint.
+    has_entries: bool,
+    /// Otherwise only the length of the last segment with records is compared, as long as all names are there.
     looks_at_all: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
@@ -178,9 +182,12 @@ impl<D: Disk> ComparedLog<'_, D> {
             entries => entries.map_err(DiskError::at("list", &self.folder))?,
         };
         let own = FolderOwner::of(record.id.topic_id, directory, record.number);
+        let is_empty = !self.has_entries && record.segments.iter().all(|one| one.size == 0);
         let is_own = match FolderOwner::read(self.disk, &self.folder)? {
             _ if own.topic_id == Uuid::ONE => true,
             Some(found) if found == own => true,
+            // A set-aside log has replaced the folder of an empty log, and is to be taken in.
+            _ if is_empty && entries.iter().any(|entry| entry.name == NOTE) => false,
             // A log that has lost its folder trusts only its own name.
             found => record.has_folder && found.is_none_or(|found| found.admits(own)),
         };
@@ -216,7 +223,9 @@ impl<D: Disk> ComparedLog<'_, D> {
             return Ok(true);
         }
         let Some(path) = self.path_of(segment) else { return Ok(false) };
-        if cut < end || !(is_last || self.looks_at_all) {
+        // An empty segment may follow, whose absence would not give an older folder away.
+        let is_newest = record.segments[at + 1..].iter().all(|later| later.size == 0);
+        if cut < end || !(is_newest || self.looks_at_all) {
             return Ok(true);
         }
         let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
@@ -233,22 +242,26 @@ impl<D: Disk> ComparedLog<'_, D> {
             .then(|| self.folder.join(names::staged(base_offset, kind, stage)))
     }
 
-    /// Whether a segment has a batch at or behind `offset`. The cleaner joins the segments on both sides of a gap.
-    fn reaches(&self, segment: &SegmentRecord, offset: i64) -> Result<bool, DiskError> {
-        let Some(path) = self.path_of(segment) else { return Ok(false) };
+    /// The first batch of a segment that reaches `offset`.
+    fn batch_from(
+        &self,
+        segment: &SegmentRecord,
+        offset: i64,
+    ) -> Result<Option<BatchHeader>, DiskError> {
+        let Some(path) = self.path_of(segment) else { return Ok(None) };
         let walked = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
             let source = FileView { file: &file, size: segment.size.min(file.len()?) };
             let mut walk = HeaderWalk::new(&source, 0);
             while let Some((_, header)) = walk.next_batch()? {
                 if header.last_offset() >= offset {
-                    return Ok(true);
+                    return Ok(Some(header));
                 }
             }
-            Ok(false)
+            Ok(None)
         });
         match walked {
             // Readers report the damage.
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             walked => walked.map_err(DiskError::at("read", &path)),
         }
     }
@@ -266,7 +279,12 @@ impl<D: Disk> ComparedLog<'_, D> {
                 segments.push(*segment);
                 // A cleaned segment may go on behind a gap.
                 let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
-                let offsets = is_useful.then_some(segment.base_offset..end_of(record, at));
+                let mut from = segment.base_offset;
+                // A move begins a segment where the one before it ends, also in a gap.
+                if self.gaps[..later].last().is_some_and(|gap| gap.contains(&from)) {
+                    from = self.batch_from(segment, from)?.map_or(from, |first| first.base_offset);
+                }
+                let offsets = is_useful.then_some(from..end_of(record, at));
                 present.extend(without(offsets.as_slice(), &self.gaps[later..]));
             }
         }
@@ -275,9 +293,13 @@ impl<D: Disk> ComparedLog<'_, D> {
         wanted.push(record.log_start.max(first).max(self.changes.start)..record.log_end.min(cut));
         let wanted = merged(wanted);
         self.read_others(record, &wanted, &mut segments, &mut present)?;
-        // Files that are back may begin below the log start, which a loss had raised.
+        // Files that are back may begin below the log start, which a loss had raised. Only a deletion leaves it within a
+        // segment.
+        let oldest = record.segments.iter().find(|one| one.size > 0);
+        let was_deleted = oldest.is_some_and(|one| one.base_offset < record.log_start);
         let front = wanted
             .iter()
+            .filter(|_| !was_deleted)
             .find(|range| range.start < record.log_start && record.log_start <= range.end);
         if let (Some(front), Some(first)) = (front, segments.first()) {
             record.log_start = record.log_start.min(front.start.max(first.base_offset));
@@ -311,7 +333,8 @@ impl<D: Disk> ComparedLog<'_, D> {
                 continue;
             }
             let before = segments[..at].last().filter(|one| Some(one.base_offset) != last_read);
-            if before.map_or(Ok(false), |before| self.reaches(before, base_offset))? {
+            // The cleaner joins the segments on both sides of a gap.
+            if before.map_or(Ok(None), |before| self.batch_from(before, base_offset))?.is_some() {
                 continue;
             }
             let (found, end) =

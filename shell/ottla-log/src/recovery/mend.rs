@@ -6,13 +6,14 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_env::{Entry, Env, FileKind};
+use ottla_env::{Disk, Entry, Env, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 
 use crate::aside::{log_files, read_note};
 use crate::checkpoint::PartitionRecord;
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::loss::{self, Loss, LossStage, merged, without};
@@ -20,6 +21,8 @@ use crate::owner::FolderOwner;
 use crate::partition::{PartitionLog, set_unknown_aside};
 use crate::recovery::compare::{Findings, metadata_lost};
 use crate::registry::LogRegistry;
+use crate::segment::HeaderWalk;
+use crate::segment::names::{self, SegmentFileKind};
 use crate::volume::Volume;
 
 /// A directory after its replay.
@@ -183,6 +186,11 @@ impl<E: Env> Mending<'_, E> {
             record.high_watermark = record.log_start;
         }
         let found = record.log_start..record.log_end;
+        let mut gaps = match missing_segments(disk, &folder, &record) {
+            // Readers report the damage.
+            Err(error) if error.source.kind() == std::io::ErrorKind::InvalidData => Vec::new(),
+            gaps => gaps?,
+        };
         record.number = empty.map_or_else(|| self.registry.take_number(), |log| log.number());
         if let Some(log) = empty
             && !self.continue_log(&mut record, log)
@@ -191,9 +199,10 @@ impl<E: Env> Mending<'_, E> {
         }
         let number = record.number;
         let Some(log) = PartitionLog::restore(record, volume.clone()) else { return Ok(false) };
-        if let Some(gaps) = self.findings.gaps.get_mut(&number) {
-            *gaps = without(&merged(gaps.clone()), std::slice::from_ref(&found));
-        }
+        gaps.retain(|gap| gap.end > log.offsets().log_start);
+        let known = self.findings.gaps.remove(&number).unwrap_or_default();
+        gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
+        self.findings.gaps.insert(number, gaps);
         tracing::warn!(
             path = %folder.display(), from = found.start, to = found.end,
             "took in a folder that was moved or put back by hand"
@@ -217,4 +226,32 @@ impl<E: Env> Mending<'_, E> {
         (record.replicated, record.copying) = (log.is_replicated(), log.copying());
         true
     }
+}
+
+/// The offsets between the segments of a folder that none of them has. Compaction leaves such holes too, so a folder with
+/// its traces within a segment has none.
+fn missing_segments<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    record: &PartitionRecord,
+) -> Result<Vec<Range<i64>>, DiskError> {
+    let mut present = Vec::new();
+    for segment in &record.segments {
+        let path = folder.join(names::name(segment.base_offset, SegmentFileKind::Log));
+        let unread = |error| DiskError::at("read", &path)(error);
+        let file = disk.open(&path, &OpenOptions::read_only()).map_err(unread)?;
+        let source = FileView { file: &file, size: segment.size };
+        let (mut walk, mut end) = (HeaderWalk::new(&source, 0), segment.base_offset);
+        while let Some((_, header)) = walk.next_batch().map_err(unread)? {
+            if header.base_offset > end || header.records_count <= header.last_offset_delta {
+                return Ok(Vec::new());
+            }
+            end = header.next_offset();
+        }
+        if segment.size == 0 && segment.base_offset < record.log_end {
+            return Ok(Vec::new());
+        }
+        present.push(segment.base_offset..end);
+    }
+    Ok(without(std::slice::from_ref(&(record.log_start..record.log_end)), &present))
 }

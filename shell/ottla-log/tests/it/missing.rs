@@ -14,6 +14,8 @@ use ottla_log::{
 };
 use ottla_protocol::records::BatchOptions;
 
+mod put_back;
+
 use crate::aside::{Log, numbers, numbers_aside, write};
 use crate::cleaner::{clean, compacted, keyed};
 use crate::world::{batch, config, id, small};
@@ -361,6 +363,7 @@ fn segments_behind_the_log_end_are_set_aside() {
     let newer = Node::start(&disk.after(&LossPlan::kill()));
     newer.write(13..20);
     copy_folder((&newer.stop(Stop::InOrder), "/a/t-0"), (&disk, "/a/t-0"));
+    assert_eq!(inspect::check(&disk, Path::new("/a")).unwrap().unknown, [12, 15, 18].map(segment));
     let recording = disk.record();
     let node = Node::start(&disk);
     for effects in 0..=recording.len() {

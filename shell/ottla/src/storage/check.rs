@@ -54,8 +54,11 @@ fn describe(found: &Inventory) -> String {
         let _ = writeln!(text, "  missing: {loss}");
     }
     for path in &found.unknown {
-        let _ =
-            writeln!(text, "  unknown: {}; a start takes it in or sets it aside", path.display());
+        let _ = writeln!(
+            text,
+            "  unknown: {}; a start takes its records in or sets them aside",
+            path.display()
+        );
     }
     for log in &found.aside {
         let _ = writeln!(text, "  aside: {log}");

@@ -1,0 +1,149 @@
+//! Goal: a folder that is put back or moved hides no loss, revives no record, and keeps its records from a truncation.
+
+use super::*;
+
+fn move_by_hand(disk: &SimDisk) {
+    disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+}
+
+/// A stopped node that has lost the records 3 to 5.
+fn with_gap() -> SimDisk {
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.remove_file(&segment(3)).unwrap();
+    disk
+}
+
+/// A node whose compacted log has the keys `keys`, in records of 300 bytes.
+fn with_keys(keys: impl Iterator<Item = u8>) -> Node {
+    let node = Node::start(&SimDisk::new(1));
+    node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
+    keys.for_each(|key| put(&node, key));
+    node
+}
+
+fn put(node: &Node, key: u8) {
+    let record = keyed(BatchOptions::default(), &[(key, Some(&[key; 300]))]);
+    let appended = node.log().append(record, &AppendOptions::client(0, 1)).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+}
+
+/// The replica has the records 0 to 11 from a folder, and its leader has none.
+fn check_follower_keeps_all(disk: &SimDisk) {
+    let node = Node::start(&Node::start(disk).stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.dirs.aside()), (all_but(12, &[]), vec![]));
+    node.log().follow(1);
+    node.log().truncate_following(1, 0).unwrap();
+    let aside: Vec<_> =
+        node.dirs.aside().iter().map(|log| numbers_aside(&node.disk, log)).collect();
+    assert_eq!(aside, [all_but(12, &[])]);
+}
+
+#[test]
+fn a_follower_sets_a_folder_aside_that_it_has_taken_in() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    move_by_hand(&disk);
+    check_follower_keeps_all(&disk);
+}
+
+#[test]
+fn a_log_that_was_cut_off_whole_can_be_restored() {
+    let node = Node::filled();
+    node.log().set_replicated(true).unwrap();
+    node.log().follow(1);
+    node.log().truncate_following(1, 0).unwrap();
+    let aside = node.dirs.aside().remove(0);
+    let disk = node.stop(Stop::InOrder);
+    inspect::restore_aside(&disk, &aside).unwrap();
+    let recording = disk.record();
+    drop(Node::start(&disk));
+    for effects in 0..=recording.len() {
+        check_follower_keeps_all(&recording.state_at(effects, &LossPlan::kill()));
+    }
+}
+
+#[test]
+fn an_older_folder_shows_although_the_last_segment_is_empty() {
+    let backup = with_keys(0..1).stop(Stop::InOrder);
+    let node = Node::start(&backup.after(&LossPlan::kill()));
+    (1..3).for_each(|key| put(&node, key));
+    node.sim.advance(Duration::from_secs(3));
+    node.log().set_config(ottla_log::LogConfig {
+        max_compaction_lag_ms: 1,
+        min_compaction_lag_ms: 0,
+        ..compacted()
+    });
+    clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
+    let disk = node.stop(Stop::InOrder);
+    assert!(disk.try_exists(&segment(3)).unwrap(), "the clock has ended the segment");
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+    let node = Node::start(&disk);
+    assert_eq!(node.lost(), [(1, 3)]);
+}
+
+#[test]
+fn a_folder_that_is_taken_in_shows_its_missing_segments() {
+    let disk = with_gap();
+    move_by_hand(&disk);
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[(3, 6)]), vec![(3, 6)]));
+}
+
+#[test]
+fn the_holes_of_compaction_are_no_loss() {
+    let node = with_keys((0..40).map(|number| if number % 4 == 0 { number } else { 255 }));
+    node.sim.advance(Duration::from_secs(3));
+    clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(5));
+    let before = numbers(&node.log());
+    let disk = node.stop(Stop::InOrder);
+    move_by_hand(&disk);
+    let node = Node::start(&disk);
+    assert!(before.len() < 40);
+    assert_eq!((numbers(&node.log()), node.lost()), (before, vec![]));
+}
+
+#[test]
+fn an_accepted_gap_follows_a_move() {
+    for is_by_hand in [true, false] {
+        let mut disk = with_gap();
+        inspect::accept(&disk, Path::new("/a"), None).unwrap();
+        let node = Node::start(&disk);
+        if !is_by_hand {
+            let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
+            let new = node.dirs.begin_copy(&old, b.directory_id()).unwrap();
+            let copy =
+                AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+            let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
+            while new.offsets().log_end < 12 {
+                let batch = old.read_blocking(new.offsets().log_end, &read).unwrap().into_bytes();
+                node.sim.block_on(b.wait_durable(new.append(batch, &copy).unwrap().lsn)).unwrap();
+            }
+            node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
+            node.dirs.delete_replaced(&old).unwrap();
+        }
+        disk = node.stop(Stop::InOrder);
+        if is_by_hand {
+            move_by_hand(&disk);
+        }
+        for _ in 0..2 {
+            let node = Node::start(&disk);
+            let found = (numbers(&node.log()), node.log().gap_starts(), node.lost());
+            assert_eq!(found, (all_but(12, &[(3, 6)]), vec![3], vec![]), "{is_by_hand}");
+            disk = node.stop(Stop::InOrder);
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_back_revives_no_deleted_record() {
+    let backup = Node::filled().stop(Stop::InOrder);
+    let disk = backup.after(&LossPlan::kill());
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&disk);
+    node.log().delete_records_before(5).unwrap();
+    let disk = Node::start(&node.stop(Stop::InOrder)).stop(Stop::InOrder);
+    disk.replace_file(&segment(3), &backup.read_file(&segment(3), 1 << 20).unwrap()).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), ((5..12).collect(), vec![]));
+}
