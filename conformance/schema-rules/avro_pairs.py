@@ -9,8 +9,8 @@ from typing import Any
 PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"]
 LOGICAL = [
     {"type": "int", "logicalType": "date"},
-    {"logicalType": "decimal", "type": "bytes", "precision": 30, "scale": 2},
-    {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 4},
+    {"logicalType": "decimal", "type": "bytes", "precision": 100, "scale": 2},
+    {"type": "bytes", "logicalType": "decimal", "precision": 100, "scale": 4},
     {"avro.java.string": "String", "type": "string"},
     {"type": "long"},
 ]

@@ -71,7 +71,7 @@ def avro(program: str | None, count: int, seed: int) -> int:
             checks["canonical texts"] = answer["canonical"] == text
         if "json" in answer:
             checks["payloads as JSON"] = same_json(json.loads(answer["json"]), json.loads(base64.b64decode(value)))
-            checks["payloads from JSON"] = answer["same_bytes"]
+            checks["payloads from JSON"] = answer["survives"]
         for name, agrees in checks.items():
             counts[f"{name}: {'same' if agrees else 'DIFFERENT'}"] += 1
             if not agrees:
@@ -85,10 +85,12 @@ def lenient_json(text: str) -> Any:
     return json.loads(re.sub(r'("(?:[^"\\]|\\.)*")|,(?=\s*[]}])', lambda found: found[1] or "", text))
 
 
-def question_of(example: dict[str, Any]) -> dict[str, Any]:
+def question_of(example: dict[str, Any], folder: Path) -> dict[str, Any]:
     question: dict[str, Any] = {"format": "PROTOBUF" if isinstance(example["update_schema"], str) else "JSON"}
     for role, side in [("reader", "update"), ("writer", "original")]:
         schema = example[f"{side}_schema"]
+        if isinstance(schema, str) and schema.endswith(".proto"):
+            schema = (folder / schema).read_text()
         question[role] = schema if isinstance(schema, str) else json.dumps(schema)
         texts = example.get(f"{side}_dependencies", [])
         question[f"{role}_references"] = [[one["name"], one["dependency"]] for one in texts if "dependency" in one]
@@ -104,13 +106,13 @@ def confluent(program: str | None, folder: Path) -> int:
     unexplained = 0
     for file in files:
         examples, counts = lenient_json(file.read_text()), Counter[str]()
-        for example, answer in zip(examples, ask_ottla(program, [question_of(one) for one in examples]), strict=True):
+        for example, answer in zip(examples, ask_ottla(program, [question_of(one, file.parent) for one in examples]), strict=True):
             expected, why = "COMPATIBLE" if example["compatible"] else "INCOMPATIBLE", reasons.get(example["description"])
             if verdict(answer) == expected:
                 counts["same"] += 1
                 continue
             counts["intended" if why else "DIFFERENT"] += 1
-            detail = why or f"DIFFERENT {answer.get('error') or answer['reasons']} {question_of(example)}"
+            detail = why or f"DIFFERENT {answer.get('error') or answer['reasons']}"
             print(f"  {example['description']}: Confluent {expected}, Ottla {verdict(answer)}. {detail}")
         print(f"{file.relative_to(folder)}: {len(examples)} examples, {dict(counts)}")
         unexplained += counts["DIFFERENT"]

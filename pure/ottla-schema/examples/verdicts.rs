@@ -51,11 +51,11 @@ fn answer(pair: &SchemaPair) -> Result<Value, Box<dyn Error>> {
         let payload = BASE64_STANDARD.decode(payload)?;
         let plain = writer.to_json_in(JsonStyle::Plain, &[], &payload)?;
         let standard = writer.to_json(&[], &payload)?;
-        let again = [
-            writer.from_json(&[], &standard)?,
-            writer.from_json_in(JsonStyle::Plain, &[], &plain)?,
-        ];
-        answer["same_bytes"] = again.iter().all(|again| *again == payload).into();
+        // A decimal comes back in its shortest bytes, so the plain style is compared as text.
+        let from_plain = writer.from_json_in(JsonStyle::Plain, &[], &plain)?;
+        let survives = writer.from_json(&[], &standard)? == payload
+            && writer.to_json_in(JsonStyle::Plain, &[], &from_plain)? == plain;
+        answer["survives"] = survives.into();
         answer["json"] = standard.into();
     }
     Ok(answer)

@@ -20,7 +20,9 @@ impl AvroSchema {
     }
 
     fn print(&self, form: AvroForm) -> String {
-        AvroPrinter { schema: self, form, defined: BTreeSet::new() }.of(self.root, "").to_string()
+        AvroPrinter { schema: self, form, defined: BTreeSet::new(), depth: 0 }
+            .of(self.root, "")
+            .to_string()
     }
 }
 
@@ -35,10 +37,21 @@ struct AvroPrinter<'a> {
     schema: &'a AvroSchema,
     form: AvroForm,
     defined: BTreeSet<usize>,
+    depth: usize,
 }
 
 impl AvroPrinter<'_> {
+    /// A type is defined at its first use, so the text can nest deeper than its source. The library refuses a text that
+    /// reaches the cut.
     fn of(&mut self, at: usize, enclosing: &str) -> JsonText {
+        const CUT: usize = 130;
+        self.depth += 1;
+        let json = if self.depth > CUT { JsonText::Null } else { self.spelled(at, enclosing) };
+        self.depth -= 1;
+        json
+    }
+
+    fn spelled(&mut self, at: usize, enclosing: &str) -> JsonText {
         let this = &self.schema.types[at];
         let keyword = if matches!(this.shape, AvroShape::Record { is_error: true, .. }) {
             "error"

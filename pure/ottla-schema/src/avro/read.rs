@@ -15,36 +15,47 @@ use crate::limits::MAX_FULL_NAME_BYTES;
 
 impl AvroSchema {
     pub(crate) fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
+        let (own, imported): (_, Vec<_>) =
+            (json_of(text)?, references.iter().map(|(_, text)| json_of(text)).collect());
         let mut reader = TypeReader {
             schema: Self { types: Vec::new(), root: 0, first_own: 0 },
             named: BTreeMap::new(),
+            awaited: BTreeMap::new(),
+            definitions: BTreeMap::new(),
         };
-        for (name, text) in references {
-            reader
-                .document(text)
+        for ((name, _), json) in references.iter().zip(&imported) {
+            let json = json.as_ref().map_err(Clone::clone);
+            json.and_then(|json| reader.document(json))
                 .map_err(|error| error.within(format_args!("reference {name}")))?;
         }
-        reader.document(text)?;
+        reader.document(&own)?;
         Ok(reader.schema)
     }
 }
 
-struct TypeReader {
+struct TypeReader<'j> {
     schema: AvroSchema,
     named: BTreeMap<String, usize>,
+    /// Names that are used but not yet defined, and the places kept for them. Java's library allows that order.
+    awaited: BTreeMap<String, usize>,
+    /// The definitions of the document that is being read.
+    definitions: BTreeMap<String, &'j JsonText>,
 }
 
-impl TypeReader {
-    fn document(&mut self, text: &str) -> Result<(), SchemaError> {
-        let json = JsonText::parse(&without_comments(text)).map_err(|error| {
-            SchemaError::new(format_args!("an Avro schema is JSON of at most 127 levels: {error}"))
-        })?;
+impl<'j> TypeReader<'j> {
+    fn document(&mut self, json: &'j JsonText) -> Result<(), SchemaError> {
+        self.definitions.clear();
         self.schema.first_own = self.schema.types.len();
-        self.schema.root = self.read(&json, "")?;
+        self.schema.root = self.read(json, "")?;
+        if let Some(name) = self.awaited.keys().next() {
+            return Err(SchemaError::new(format_args!(
+                "the type {name:?} is unknown: define it, or add a reference to it"
+            )));
+        }
         apache_avro::Schema::parse_str(&self.schema.structure()).map(drop).map_err(SchemaError::new)
     }
 
-    fn read(&mut self, json: &JsonText, namespace: &str) -> Result<usize, SchemaError> {
+    fn read(&mut self, json: &'j JsonText, namespace: &str) -> Result<usize, SchemaError> {
         let keyword = match json {
             JsonText::String(keyword) => keyword,
             JsonText::Object(_) => text_of(json, "type")?,
@@ -81,15 +92,20 @@ impl TypeReader {
         Ok(self.add(shape, json, &[]))
     }
 
-    fn look_up(&self, name: &str, namespace: &str) -> Result<usize, SchemaError> {
-        self.named.get(&full_name(name, namespace)?).or_else(|| self.named.get(name)).copied().ok_or_else(|| {
-            SchemaError::new(format_args!("the type {name:?} is unknown: define it before its use, or add a reference to it"))
-        })
+    fn look_up(&mut self, name: &str, namespace: &str) -> Result<usize, SchemaError> {
+        let full = full_name(name, namespace)?;
+        if let Some(at) = self.named.get(&full).or(self.awaited.get(&full)).or(self.named.get(name))
+        {
+            return Ok(*at);
+        }
+        let at = self.add(AvroShape::Null, &JsonText::Null, &[]);
+        self.awaited.insert(full, at);
+        Ok(at)
     }
 
     fn define(
         &mut self,
-        json: &JsonText,
+        json: &'j JsonText,
         keyword: &str,
         enclosing: &str,
     ) -> Result<usize, SchemaError> {
@@ -97,12 +113,24 @@ impl TypeReader {
             text_of(json, "name")?,
             json.get("namespace").and_then(JsonText::as_str).unwrap_or(enclosing),
         )?;
+        // Java's library takes the same definition twice. Two references may even differ, and then the later one counts.
+        if let Some(earlier) = self.definitions.insert(full.clone(), json) {
+            let meaning = |json| {
+                JsonText::Object(members_except(json, &["name", "namespace", "doc"], &[])).sorted()
+            };
+            if meaning(earlier) != meaning(json) {
+                return Err(SchemaError::new(format_args!(
+                    "the type {full} has two different definitions"
+                )));
+            }
+            return self.look_up(&full, "");
+        }
         let namespace = split_name(&full).0;
         let aliases = texts(json, "aliases")?
             .iter()
             .map(|alias| full_name(alias, namespace))
             .collect::<Result<_, _>>()?;
-        let at = match keyword {
+        let mut at = match keyword {
             "enum" => {
                 required(json, "symbols")?;
                 let symbols = texts(json, "symbols")?;
@@ -121,16 +149,11 @@ impl TypeReader {
             // The fields come later, because they can refer to the record.
             _ => self.add(AvroShape::Null, json, &[]),
         };
-        // Two references may each hold a copy of a type.
-        if self
-            .named
-            .insert(full.clone(), at)
-            .is_some_and(|earlier| earlier >= self.schema.first_own)
-        {
-            return Err(SchemaError::new(format_args!(
-                "the type {full} is defined twice: use its name the second time"
-            )));
+        if let Some(kept) = self.awaited.remove(&full) {
+            self.schema.types.swap_remove(kept);
+            at = kept;
         }
+        self.named.insert(full.clone(), at);
         if matches!(keyword, "record" | "error") {
             let JsonText::Array(listed) = required(json, "fields")? else {
                 return Err(SchemaError::new(format_args!(
@@ -150,7 +173,7 @@ impl TypeReader {
         Ok(at)
     }
 
-    fn field(&mut self, json: &JsonText, namespace: &str) -> Result<AvroField, SchemaError> {
+    fn field(&mut self, json: &'j JsonText, namespace: &str) -> Result<AvroField, SchemaError> {
         let name = text_of(json, "name")?;
         let within = |error: SchemaError| error.within(format_args!("field {name}"));
         let order = optional_text(json, "order")
@@ -200,6 +223,12 @@ impl TypeReader {
         });
         self.schema.types.len() - 1
     }
+}
+
+fn json_of(text: &str) -> Result<JsonText, SchemaError> {
+    JsonText::parse(&without_comments(text)).map_err(|error| {
+        SchemaError::new(format_args!("an Avro schema is JSON of at most 127 levels: {error}"))
+    })
 }
 
 /// The specification says to ignore a logical type that is invalid.

@@ -16,7 +16,7 @@ use crate::limits::MAX_CONVERTED_BYTES;
 
 impl ProtobufSchema {
     pub(crate) fn validate(&self, path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
-        check_message(&self.message_at(path)?, payload)
+        self.message_of(path, payload).map(drop)
     }
 
     pub(crate) fn to_json(
@@ -25,8 +25,7 @@ impl ProtobufSchema {
         path: &[i32],
         payload: &[u8],
     ) -> Result<String, PayloadError> {
-        let of = self.message_at(path)?;
-        check_message(&of, payload)?;
+        let of = self.message_of(path, payload)?;
         let message = DynamicMessage::decode(of.clone(), payload).map_err(PayloadError::new)?;
         let options = SerializeOptions::new()
             .skip_default_fields(false)
@@ -40,7 +39,7 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn encode(&self, path: &[i32], json: &str) -> Result<Vec<u8>, PayloadError> {
-        let of = self.message_at(path)?;
+        let of = self.message_at(path, false)?;
         let mut deserializer = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(of.clone(), &mut deserializer)
             .and_then(|message| deserializer.end().map(|()| message));
@@ -67,14 +66,34 @@ impl ProtobufSchema {
         local.split('.').map(step).collect()
     }
 
-    fn message_at(&self, path: &[i32]) -> Result<MessageDescriptor, PayloadError> {
+    /// The message that the payload is valid for. In a path, Java's serializer counts only the messages of the text, and
+    /// others count the entries of maps too.
+    fn message_of(&self, path: &[i32], payload: &[u8]) -> Result<MessageDescriptor, PayloadError> {
+        let fitting = |counts_maps| {
+            let of = self.message_at(path, counts_maps)?;
+            check_message(&of, payload).map(|()| of)
+        };
+        fitting(false).or_else(|error| {
+            if path.len() > 1 {
+                fitting(true).ok().filter(|of| !of.is_map_entry()).ok_or(error)
+            } else {
+                Err(error)
+            }
+        })
+    }
+
+    fn message_at(
+        &self,
+        path: &[i32],
+        counts_maps: bool,
+    ) -> Result<MessageDescriptor, PayloadError> {
         let unknown =
             || PayloadError::new(format_args!("the schema has no message at the path {path:?}"));
         let (mut among, mut name) = (&self.written.message_type, self.written.package().to_owned());
         for index in if path.is_empty() { &[0] } else { path } {
             let index = usize::try_from(*index).map_err(|_| unknown())?;
-            // Java's serializer counts the messages of the text. Others count the entries of maps too.
-            let message = declared(among).nth(index).or(among.get(index)).ok_or_else(unknown)?;
+            let message = if counts_maps { among.get(index) } else { declared(among).nth(index) };
+            let message = message.ok_or_else(unknown)?;
             name.extend([".", message.name()]);
             among = &message.nested_type;
         }

@@ -1,5 +1,7 @@
 //! Turns the serialized form, a `FileDescriptorProto` in base64, into text. Python's serializer registers that form.
 
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost::Message;
@@ -57,6 +59,17 @@ pub(super) fn text_of_descriptor(
     .map_err(invalid)?;
     spell_options(&mut file)?;
     let mut file: FileDescriptorProto = file.transcode_to().map_err(invalid)?;
+    // In the package `io.confluent`, the name `confluent.field_meta` would mean `io.confluent.field_meta`.
+    let inner: BTreeSet<String> = file.package().split('.').skip(1).map(str::to_owned).collect();
+    each_option_list(&mut file, &mut |options| {
+        for part in
+            options.iter_mut().flat_map(|option| &mut option.name).filter(|part| part.is_extension)
+        {
+            if part.name_part.split('.').next().is_some_and(|first| inner.contains(first)) {
+                part.name_part.insert(0, '.');
+            }
+        }
+    });
     use_short_forms(&mut file);
     Ok(print_file(&file, false))
 }

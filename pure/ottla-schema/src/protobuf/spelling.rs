@@ -68,16 +68,14 @@ fn shorten(message: &mut DescriptorProto) {
     let lists: BTreeMap<_, _> = lists
         .map(|field| (camel_case(field.name(), true) + "Entry", last_name(field.type_name())))
         .collect();
-    // A `map<K, V>` has no position, so an entry before another nested message must stay spelled out.
-    for entry in message.nested_type.iter_mut().rev() {
+    for entry in &mut message.nested_type {
         let is_listed = entry.field.len() == 2 && lists.get(entry.name()) == Some(&entry.name());
-        let Some(options) = entry.options.as_mut().filter(|_| is_listed) else { break };
+        let Some(options) = entry.options.as_mut().filter(|_| is_listed) else { continue };
         match options.uninterpreted_option.as_slice() {
-            [] if options.map_entry() => {}
             [only] if option_name(only) == "map_entry" && only.identifier_value() == "true" => {
                 (options.map_entry, options.uninterpreted_option) = (Some(true), Vec::new());
             }
-            _ => break,
+            _ => {}
         }
     }
     message.nested_type.iter_mut().for_each(shorten);

@@ -41,12 +41,30 @@ fn a_referenced_type_stays_a_name() {
 }
 
 #[test]
+fn a_type_may_be_used_before_its_definition_or_be_repeated() {
+    let fixed = r#"{"type":"fixed","name":"F","size":1}"#;
+    let fields = |a: &str, b: &str| {
+        record(&format!(r#"{{"name":"a","type":{a}}},{{"name":"b","type":{b}}}"#))
+    };
+    assert_eq!(avro(&fields(r#""F""#, fixed)).canonical(), fields(fixed, r#""F""#));
+    assert_eq!(avro(&fields(fixed, fixed)).canonical(), fields(fixed, r#""F""#));
+    let link = |n| {
+        format!(
+            r#"{{"type":"record","name":"T{n}","fields":[{{"name":"a","type":"T{}"}}]}}"#,
+            (n + 1) % 5000
+        )
+    };
+    let chain = format!("[{}]", (0..5000).map(link).collect::<Vec<_>>().join(","));
+    assert!(ParsedSchema::parse(SchemaFormat::Avro, &chain, &[]).is_err());
+}
+
+#[test]
 fn invalid_schemas_are_refused_with_the_reason() {
     let twice = r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#;
     for (text, reason) in [
-        (record(r#"{"name":"a","type":"Nope"}"#), "field a: the type \"Nope\" is unknown"),
+        (record(r#"{"name":"a","type":"Nope"}"#), "the type \"Nope\" is unknown"),
         (record(twice), "a"),
-        (record(&format!(r#"{{"name":"a","type":{}}}"#, record(""))), "defined twice"),
+        (record(&format!(r#"{{"name":"a","type":{}}}"#, record(""))), "two different definitions"),
         (r#"["int",{"type":"int","logicalType":"date"}]"#.to_owned(), "duplicate"),
         (r#"["int",["long"]]"#.to_owned(), "union"),
         (r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#.to_owned(), "default"),

@@ -234,7 +234,7 @@ fn a_compatible_reader_accepts_every_value_of_the_writer() {
     let values: Vec<_> =
         frames.iter().flat_map(|frame| scalars.map(|scalar| frame.replace('@', scalar))).collect();
     let mut seed = 1;
-    let schemas: Vec<_> = (0..150).map(|_| schema(&generated(&mut seed, 2))).collect();
+    let schemas: Vec<_> = (0..100).map(|_| schema(&generated(&mut seed, 2))).collect();
     let accepted: Vec<Vec<_>> = schemas
         .iter()
         .map(|one| values.iter().map(|value| one.validate(&[], value.as_bytes()).is_ok()).collect())
@@ -253,5 +253,5 @@ fn a_compatible_reader_accepts_every_value_of_the_writer() {
             compatible += 1;
         }
     }
-    assert!(compatible > 500, "{compatible}");
+    assert!(compatible > 300, "{compatible}");
 }

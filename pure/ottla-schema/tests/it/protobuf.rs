@@ -64,10 +64,13 @@ fn the_serialized_form_parses_to_the_same_schema() {
         proto(trailing_map).normalized()
     );
     // A serializer that sends this form counts the map's entry.
-    assert_eq!(
-        proto(&proto(ORDER).serialized().unwrap()).path_of_message("Order.Line"),
-        Some(vec![0, 1])
+    let registered = proto(&proto(ORDER).serialized().unwrap());
+    assert_eq!(registered.canonical(), ORDER);
+    assert_eq!(registered.to_json(&[0, 1], &[8, 1]).unwrap(), r#"{"sizes":[-1]}"#);
+    let shadowed = proto3(
+        "package io.confluent; import \"confluent/meta.proto\"; option (.confluent.file_meta).doc = \"x\";",
     );
+    assert_eq!(proto(&shadowed.serialized().unwrap()).serialized(), shadowed.serialized());
 }
 
 #[test]
