@@ -114,6 +114,14 @@ impl BearerLogin {
 
     /// The message of a login.
     pub(crate) async fn message<E: Env>(&self, env: &E) -> Result<Vec<u8>> {
+        Ok(oauth::message(&self.token(env).await?, &self.extensions))
+    }
+
+    /// The current token, for example for a call over HTTP.
+    ///
+    /// # Errors
+    /// The token's file cannot be read, or its issuer gives none.
+    pub async fn token<E: Env>(&self, env: &E) -> Result<String> {
         let token = match &self.source {
             BearerSource::Caller(function) => function.0(),
             BearerSource::File(url) => {
@@ -136,7 +144,7 @@ impl BearerLogin {
                 oauth::unsecured_token(claims, env.wall_ms(), *lifetime_seconds)
             }
         };
-        Ok(oauth::message(token.trim(), &self.extensions))
+        Ok(token.trim().to_owned())
     }
 
     /// Stops using a token that a broker has refused: the issuer may have withdrawn its key.

@@ -1,7 +1,7 @@
 //! Commands that talk to a running cluster: topics, records, groups, cluster state, measurements.
 //!
 //! Results go to standard output, as tables for people or JSON for programs; notes go to standard error. Commands use
-//! only the Kafka protocol.
+//! only the Kafka protocol and the schema registry's HTTP API.
 
 use clap::ValueEnum;
 
@@ -12,6 +12,8 @@ mod failure;
 mod login;
 mod profiles;
 mod connection;
+mod registry;
+mod decoding;
 pub mod record_json;
 pub mod table;
 
@@ -29,6 +31,7 @@ pub mod profile;
 pub mod token;
 pub mod scripts;
 pub mod topic;
+pub mod schema;
 pub mod txn;
 pub mod user;
 

@@ -1,5 +1,5 @@
 //! The command-line tools: Ottla's own commands, and Kafka's scripts. Both read flags and print. They use only Kafka's
-//! protocol.
+//! protocol and the schema registry's HTTP API.
 //!
 //! Modules are listed lowest first: each uses only those above it.
 

@@ -14,6 +14,7 @@ use ottla_tools::commands::perf::PerfCommand;
 use ottla_tools::commands::produce::Produce;
 use ottla_tools::commands::profile::ProfileCommand;
 use ottla_tools::commands::quota::QuotaCommand;
+use ottla_tools::commands::schema::SchemaCommand;
 use ottla_tools::commands::scripts::ScriptsCommand;
 use ottla_tools::commands::token::DelegationCommand;
 use ottla_tools::commands::topic::TopicCommand;
@@ -47,6 +48,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     Txn(TxnCommand),
+    /// List, show, add, check, compare and delete the schemas of the registry.
+    #[command(subcommand, alias = "schemas")]
+    Schema(SchemaCommand),
     /// List, add and delete the ACLs that give users their rights.
     #[command(subcommand, alias = "acls")]
     Acl(AclCommand),

@@ -66,7 +66,7 @@ impl ClusterFlags {
 
     /// A client that has not connected yet.
     pub(super) fn client(&self, env: OsEnv) -> CommandResult<Client<OsEnv>> {
-        let ConnectionProfile { bootstrap, command_config } = self.chosen()?;
+        let ConnectionProfile { bootstrap, command_config, .. } = self.chosen()?;
         let options = ClientOptions {
             api_timeout: self.timeout,
             request_timeout: self.timeout.clamp(SECOND, 30 * SECOND),
@@ -107,6 +107,7 @@ impl ClusterFlags {
         Ok(ConnectionProfile {
             bootstrap: address.unwrap_or(profile.bootstrap),
             command_config: file.or(profile.command_config),
+            registry: profile.registry,
         })
     }
 }

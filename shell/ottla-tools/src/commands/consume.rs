@@ -15,10 +15,13 @@ use ottla_env::Env;
 use ottla_env::os::{OsEnv, ShutdownSignals, Signal, output_closed, shutdown_signal};
 use ottla_protocol::Str;
 
+use super::decoding::{DecodedPart, JsonLook, RecordDecoder};
 use super::position::{self, Position};
+use super::registry::{RegistryClient, RegistryFlags};
 use super::template::Template;
 use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::exit::Exit;
+use crate::output;
 
 /// `ottla consume ...`
 #[derive(Debug, Args)]
@@ -53,6 +56,18 @@ pub struct Consume {
     /// Records of transactions to read.
     #[arg(long, value_enum, default_value_t)]
     isolation: TransactionView,
+    /// Show keys and values that name a schema of the registry as JSON. On a terminal, without -f and -o, this is the
+    /// default.
+    #[arg(long)]
+    decode: bool,
+    /// Ask no registry, also on a terminal.
+    #[arg(long, conflicts_with = "decode")]
+    raw: bool,
+    /// The look of decoded keys and values.
+    #[arg(long, value_enum, value_name = "STYLE", default_value_t)]
+    json_style: JsonLook,
+    #[command(flatten)]
+    registry: RegistryFlags,
     #[command(flatten)]
     connection: ClusterFlags,
 }
@@ -82,6 +97,7 @@ pub fn run(flags: Consume) -> Exit {
 
 async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let mut signals = shutdown_signal()?;
+    let decoder = decoder(client.env(), flags)?;
     let topics: Vec<Str> = flags.topics.iter().map(Str::from).collect();
     client.topics(&topics, false).await?;
     let isolation = match flags.isolation {
@@ -109,10 +125,29 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
             consumer.seek(partition, *offset)?;
         }
     }
-    let mut writing = Writing { flags, admin, written: 0, ends };
+    let mut writing = Writing { flags, admin, decoder, failure: None, written: 0, ends };
     let exit = writing.run(&mut consumer, &mut signals).await?;
     consumer.close().await?;
-    Ok(exit)
+    writing.failure.map_or(Ok(exit), Err)
+}
+
+/// A script gets the bytes of records unless it asks for more.
+fn decoder(env: &OsEnv, flags: &Consume) -> CommandResult<Option<RecordDecoder>> {
+    let for_person = *output::IS_TERMINAL
+        && !flags.raw
+        && flags.format.is_none()
+        && flags.output == Format::Text;
+    if !flags.decode && !for_person {
+        return Ok(None);
+    }
+    match RegistryClient::new(env.clone(), &flags.registry, &flags.connection) {
+        Ok(registry) => Ok(Some(RecordDecoder::new(registry, flags.json_style, flags.decode))),
+        Err(failure) if flags.decode => Err(failure),
+        Err(failure) => {
+            output::complain(&format!("warning: records stay as they are: {}", failure.text()));
+            Ok(None)
+        }
+    }
 }
 
 fn options(flags: &Consume, isolation: Isolation, now_ms: i64) -> CommandResult<ConsumerOptions> {
@@ -190,6 +225,9 @@ fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> boo
 struct Writing<'a> {
     flags: &'a Consume,
     admin: Admin<OsEnv>,
+    decoder: Option<RecordDecoder>,
+    /// The registry has failed. The member must still leave its group, or the next one would wait for it.
+    failure: Option<Failure>,
     written: u64,
     /// Offset to stop at, for each partition.
     ends: Option<BTreeMap<TopicPartition, i64>>,
@@ -215,7 +253,7 @@ impl Writing<'_> {
                 () = &mut unread => break,
                 records = consumer.poll(POLL) => records?,
             };
-            if !self.write(consumer, records)? {
+            if !self.write(consumer, records).await? {
                 break;
             }
         }
@@ -224,7 +262,7 @@ impl Writing<'_> {
 
     /// Whether all requested records are written.
     async fn is_done(&self, consumer: &Consumer<OsEnv>) -> CommandResult<bool> {
-        if self.flags.num.is_some_and(|limit| self.written >= limit) {
+        if self.failure.is_some() || self.flags.num.is_some_and(|limit| self.written >= limit) {
             return Ok(true);
         }
         let at_end = self.ends.as_ref().is_some_and(|ends| is_at_end(consumer, ends));
@@ -239,7 +277,7 @@ impl Writing<'_> {
     }
 
     /// Writes records. Returns false if nobody reads standard output.
-    fn write(
+    async fn write(
         &mut self,
         consumer: &mut Consumer<OsEnv>,
         records: Vec<ConsumedRecord>,
@@ -250,7 +288,17 @@ impl Writing<'_> {
             let partition = TopicPartition::new(record.topic.clone(), record.partition);
             let end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
             let is_enough = self.flags.num.is_some_and(|limit| self.written >= limit);
-            if is_enough || end.is_some_and(|end| record.offset >= *end) {
+            let is_wanted = !is_enough && end.is_none_or(|end| record.offset < *end);
+            let mut parts = [None, None];
+            if let Some(decoder) =
+                self.decoder.as_mut().filter(|_| is_wanted && self.failure.is_none())
+            {
+                match decoder.decode(record).await {
+                    Ok(decoded) => parts = decoded,
+                    Err(failure) => self.failure = Some(failure),
+                }
+            }
+            if !is_wanted || self.failure.is_some() {
                 // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
                 if skipped.insert(partition.clone()) {
                     consumer.seek(&partition, record.offset)?;
@@ -259,7 +307,7 @@ impl Writing<'_> {
                 continue;
             }
             self.written += 1;
-            self.write_one(record, &mut out);
+            self.write_one(record, &parts, &mut out)?;
         }
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(&out).and_then(|()| stdout.flush()) {
@@ -276,13 +324,26 @@ impl Writing<'_> {
         }
     }
 
-    fn write_one(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
+    fn write_one(
+        &self,
+        record: &ConsumedRecord,
+        parts: &[Option<DecodedPart>; 2],
+        out: &mut Vec<u8>,
+    ) -> std::io::Result<()> {
+        let [key, value] =
+            [(&parts[0], &record.key), (&parts[1], &record.value)].map(|(part, bytes)| {
+                part.as_ref()
+                    .map_or(bytes.as_deref().unwrap_or_default(), |part| part.json.as_bytes())
+            });
         if let Some(template) = &self.flags.format {
-            template.write(record, self.written, out);
-            return;
+            template.write_with(record, [key, value], self.written, out);
+            return Ok(());
         }
         match self.flags.output {
-            Format::Text => out.extend_from_slice(record.value.as_deref().unwrap_or_default()),
+            Format::Text => out.extend_from_slice(value),
+            format if parts.iter().any(Option::is_some) => {
+                out.extend_from_slice(record_json::with_decoded(record, parts, format)?.as_bytes());
+            }
             Format::Json => {
                 out.extend_from_slice(format!("{:#}", record_json::to_json(record)).as_bytes());
             }
@@ -291,5 +352,6 @@ impl Writing<'_> {
             }
         }
         out.push(b'\n');
+        Ok(())
     }
 }

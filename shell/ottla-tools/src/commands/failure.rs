@@ -17,19 +17,33 @@ pub(super) enum Failure {
     Io(std::io::Error),
     /// The named topic, group or node does not exist.
     NotFound(String),
+    /// The schema registry cannot be reached.
+    Unreachable(String),
+    /// The schema registry wants another login.
+    Denied(String),
+    /// The schema registry does not answer.
+    TimedOut(String),
     /// Any other error.
     Other(String),
 }
 
 impl Failure {
+    pub(super) fn text(&self) -> String {
+        match self {
+            Failure::Client(error) => output::shown(&error.to_string()).into_owned(),
+            Failure::Input(text)
+            | Failure::NotFound(text)
+            | Failure::Unreachable(text)
+            | Failure::Denied(text)
+            | Failure::TimedOut(text)
+            | Failure::Other(text) => text.clone(),
+            Failure::Io(error) => error.to_string(),
+        }
+    }
+
     /// Writes the reason to standard error, and returns the exit code.
     pub(super) fn report(&self) -> Exit {
-        let text = match self {
-            Failure::Client(error) => output::shown(&error.to_string()).into_owned(),
-            Failure::Input(text) | Failure::NotFound(text) | Failure::Other(text) => text.clone(),
-            Failure::Io(error) => error.to_string(),
-        };
-        output::complain(&format!("error: {text}"));
+        output::complain(&format!("error: {}", self.text()));
         if self.is(ErrorCode::SaslAuthenticationFailed) {
             output::complain(
                 "note: the login comes from --command-config FILE, or from the profile",
@@ -42,6 +56,9 @@ impl Failure {
         match self {
             Failure::Input(_) => Exit::Usage,
             Failure::NotFound(_) => Exit::NotFound,
+            Failure::Unreachable(_) => Exit::CannotConnect,
+            Failure::Denied(_) => Exit::Denied,
+            Failure::TimedOut(_) => Exit::TimedOut,
             Failure::Io(_) | Failure::Other(_) => Exit::Failed,
             Failure::Client(error) => exit_of(error),
         }

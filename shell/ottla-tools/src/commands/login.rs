@@ -1,5 +1,6 @@
 //! `--command-config FILE`: TLS and login of a command, from a `client.properties` as Kafka's tools take it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_client::ClientSecurity;
@@ -11,8 +12,8 @@ use super::Failure;
 use crate::jaas_file::{self, JAAS};
 use crate::{output, outside};
 
-/// Reads the file, and the stores that it names.
-pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
+/// The settings in the file.
+pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let name = path.display().to_string();
     let bytes = outside::read_settings(path);
     let bytes = bytes.map_err(|error| Failure::Input(format!("cannot read {name}: {error}")))?;
@@ -22,10 +23,16 @@ pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     })?;
     // As in Java, the last of several values counts.
     let mut settings = settings.into_iter().map(|one| (one.key, one.value)).collect();
-    let named = |fault| Failure::Input(format!("{name}: {fault}"));
-    outside::resolve_client(&mut settings).map_err(named)?;
-    let security =
-        security(|key| settings.get(key).map(|value| value.trim().to_owned())).map_err(named)?;
+    outside::resolve_client(&mut settings)
+        .map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
+    Ok(settings)
+}
+
+/// Reads the file, and the stores that it names.
+pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
+    let (name, settings) = (path.display(), settings(path)?);
+    let security = security(|key| settings.get(key).map(|value| value.trim().to_owned()));
+    let security = security.map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
     for key in settings.keys().filter(|key| key.starts_with("ssl.")) {
         let why = match security.tls {
             None => "security.protocol is not SSL or SASL_SSL",

@@ -14,9 +14,11 @@ use super::{ClusterFlags, CommandResult};
 use crate::exit::Exit;
 use crate::output;
 
+mod encoding;
 mod input;
 mod transactions;
 
+use encoding::EncodingFlags;
 use input::InputRecords;
 use transactions::CommitEvery;
 
@@ -71,6 +73,8 @@ pub struct Produce {
     /// Print the partition and offset of each record.
     #[arg(short, long)]
     verbose: bool,
+    #[command(flatten)]
+    encoding: EncodingFlags,
     #[command(flatten)]
     connection: ClusterFlags,
 }
@@ -130,7 +134,7 @@ async fn send_input(
     flags: &Produce,
     deliveries: &mut Vec<Delivery>,
 ) -> CommandResult<()> {
-    let mut input = InputRecords::new(env, topic, flags);
+    let mut input = InputRecords::new(env, topic, flags).await?;
     while input.read().await? {
         while let Some(record) = input.next() {
             deliveries.push(producer.send(record?).await?);

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::profiles::{ConnectionProfile, ProfileFile};
-use super::{CommandResult, Failure, Format, table};
+use super::{CommandResult, Failure, Format, registry, table};
 use crate::exit::Exit;
 use crate::output;
 
@@ -36,6 +36,9 @@ pub enum ProfileCommand {
         /// A client.properties with TLS settings and the login. The profile keeps only its path.
         #[arg(long, value_name = "FILE")]
         command_config: Option<PathBuf>,
+        /// URL of the schema registry.
+        #[arg(long, value_name = "URL")]
+        registry: Option<String>,
     },
     /// Use a profile in all commands that name no cluster.
     Use {
@@ -71,7 +74,7 @@ fn act(command: &ProfileCommand) -> CommandResult {
             let text = format!("there is no profile {name:?}; `ottla profile list` shows all");
             return Err(Failure::NotFound(text));
         }
-        ProfileCommand::Set { profile: name, bootstrap, command_config } => {
+        ProfileCommand::Set { profile: name, bootstrap, command_config, registry } => {
             let before = file.profiles.remove(name);
             if before.is_none() && bootstrap.is_none() {
                 return Err(Failure::Input("a new profile needs --bootstrap".to_owned()));
@@ -81,6 +84,11 @@ fn act(command: &ProfileCommand) -> CommandResult {
             let profile = ConnectionProfile {
                 bootstrap: bootstrap.clone().unwrap_or(before.bootstrap),
                 command_config: login.or(before.command_config),
+                registry: registry
+                    .as_deref()
+                    .map(registry::checked_url)
+                    .transpose()?
+                    .or(before.registry),
             };
             file.profiles.insert(name.clone(), profile);
             format!("{name} set")
@@ -112,14 +120,19 @@ fn lasting(file: &Path) -> CommandResult<PathBuf> {
 }
 
 fn listed(file: &ProfileFile, format: Format) -> String {
-    let mut table = table::table(&["NAME", "BOOTSTRAP", "COMMAND-CONFIG"]);
+    let mut table = table::table(&["NAME", "BOOTSTRAP", "COMMAND-CONFIG", "REGISTRY"]);
     let mut all = Vec::new();
-    for (name, ConnectionProfile { bootstrap, command_config }) in &file.profiles {
+    for (name, ConnectionProfile { bootstrap, command_config, registry }) in &file.profiles {
         let is_current = file.current.as_ref() == Some(name);
         let login = command_config.as_ref().map(|path| path.display().to_string());
         let marked = format!("{name}{}", if is_current { "*" } else { "" });
-        table.add_row([marked.as_str(), bootstrap, login.as_deref().unwrap_or("-")]);
-        all.push(json!({ "name": name, "current": is_current, "bootstrap": bootstrap, "command_config": login }));
+        table.add_row([
+            marked.as_str(),
+            bootstrap,
+            login.as_deref().unwrap_or("-"),
+            registry.as_deref().unwrap_or("-"),
+        ]);
+        all.push(json!({ "name": name, "current": is_current, "bootstrap": bootstrap, "command_config": login, "registry": registry }));
     }
     format.list(&table, all)
 }

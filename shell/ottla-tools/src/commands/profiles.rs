@@ -29,11 +29,17 @@ pub(super) struct ProfileFile {
 pub(super) struct ConnectionProfile {
     pub(super) bootstrap: String,
     pub(super) command_config: Option<PathBuf>,
+    /// URL of the schema registry.
+    pub(super) registry: Option<String>,
 }
 
 impl Default for ConnectionProfile {
     fn default() -> Self {
-        ConnectionProfile { bootstrap: "localhost:9092".to_owned(), command_config: None }
+        ConnectionProfile {
+            bootstrap: "localhost:9092".to_owned(),
+            command_config: None,
+            registry: None,
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 //! Keys, values and header values are strings if they are valid UTF-8. Otherwise they are in base64, in `key_base64` or
 //! `value_base64`. A null value is null. A line that would lose anything on its way into a record is refused.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
@@ -12,6 +14,9 @@ use ottla_protocol::records::TimestampType;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
+
+use super::Format;
+use super::decoding::DecodedPart;
 
 /// Most fields of a record, and most entries of its headers. Each takes more memory than its text.
 const ITEMS_MAX: usize = 1_000_000;
@@ -45,6 +50,27 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
     Value::Object(object)
 }
 
+/// Like [`to_json`], with the JSON of a decoded key or value in its place, and its schema's id or guid beside it.
+pub(super) fn with_decoded(
+    record: &ConsumedRecord,
+    parts: &[Option<DecodedPart>; 2],
+    format: Format,
+) -> serde_json::Result<String> {
+    // Raw values keep every digit of a number.
+    let mut object: BTreeMap<String, Box<RawValue>> = serde_json::from_value(to_json(record))?;
+    for (name, part) in ["key", "value"].into_iter().zip(parts) {
+        let Some(DecodedPart { schema, json }) = part else { continue };
+        object.remove(&format!("{name}_base64"));
+        object.insert(name.to_owned(), RawValue::from_string(json.clone())?);
+        object.insert(format!("{name}_schema"), serde_json::value::to_raw_value(schema)?);
+    }
+    if format == Format::Json {
+        serde_json::to_string_pretty(&object)
+    } else {
+        serde_json::to_string(&object)
+    }
+}
+
 /// Parses a record to send, as `consume`, kcat or rpk write it. Its own topic is ignored, so that records of one topic
 /// can be sent to another. Partition and timestamp are kept only if `keep` says so.
 pub(super) fn from_json(
@@ -60,6 +86,15 @@ pub(super) fn from_json(
     for (name, json) in items.0 {
         let name = name.ok_or_else(|| format!("a record is an object, not an array; {PLAIN}"))?;
         let is_repeated = match name.as_str() {
+            "key" if keep.key_json => key.replace(take_json(json)).is_some(),
+            "value" if keep.value_json => value.replace(take_json(json)).is_some(),
+            "key_schema" if keep.key_json => false,
+            "value_schema" if keep.value_json => false,
+            "key_schema" | "value_schema" => {
+                return Err(format!(
+                    "{name} marks a decoded record: add --schema or --key-schema, or consume without --decode"
+                ));
+            }
             "key" | "key_base64" => key.replace(take_bytes(&name, json)?).is_some(),
             "value" | "value_base64" | "payload" => {
                 value.replace(take_bytes(&name, json)?).is_some()
@@ -92,6 +127,9 @@ pub(super) fn from_json(
 pub(super) struct KeptFields {
     pub(super) partition: bool,
     pub(super) timestamp: bool,
+    /// The key stays JSON for a schema, so a string keeps its quotes.
+    pub(super) key_json: bool,
+    pub(super) value_json: bool,
 }
 
 fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
@@ -103,6 +141,10 @@ fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>)
         Ok(text) => object.insert(name.to_owned(), json!(text)),
         Err(_) => object.insert(format!("{name}_base64"), json!(BASE64.encode(bytes))),
     };
+}
+
+fn take_json(json: &RawValue) -> Option<Bytes> {
+    (json.get() != "null").then(|| Bytes::copy_from_slice(json.get().as_bytes()))
 }
 
 /// A string gives its text. Users write `{"value": {...}}` to send JSON, which must keep every byte.

@@ -17,6 +17,7 @@ mod mistakes;
 mod perf;
 mod readers;
 mod released;
+mod schema_commands;
 mod scripts;
 mod secrets;
 mod server;

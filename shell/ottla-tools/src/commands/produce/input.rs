@@ -9,6 +9,7 @@ use ottla_env::os::OsEnv;
 use ottla_env::{Env, Stopped};
 use ottla_protocol::Str;
 
+use super::encoding::RecordEncoder;
 use super::{Input, Produce};
 use crate::commands::record_json::{self, KeptFields};
 use crate::commands::text_input::{TextInput, read_some};
@@ -24,6 +25,7 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     text: TextInput,
+    encoder: RecordEncoder,
     /// The bytes between key and value; empty if lines have no key.
     separator: Vec<u8>,
     /// Number of lines that were taken.
@@ -35,8 +37,13 @@ pub(super) struct InputRecords<'a> {
 }
 
 impl<'a> InputRecords<'a> {
-    pub(super) fn new(env: &'a OsEnv, topic: &'a Str, flags: &'a Produce) -> Self {
-        InputRecords {
+    pub(super) async fn new(
+        env: &'a OsEnv,
+        topic: &'a Str,
+        flags: &'a Produce,
+    ) -> CommandResult<Self> {
+        Ok(InputRecords {
+            encoder: RecordEncoder::fetch(env, topic, &flags.encoding, &flags.connection).await?,
             env,
             topic,
             flags,
@@ -46,7 +53,7 @@ impl<'a> InputRecords<'a> {
             lines: VecDeque::new(),
             read: None,
             has_ended: false,
-        }
+        })
     }
 
     /// Waits for more input. Returns false at its end. May be cancelled.
@@ -78,13 +85,18 @@ impl<'a> InputRecords<'a> {
             self.number += 1;
             let is_blank = match self.flags.input {
                 Input::Jsonl => line.trim_ascii().is_empty(),
-                Input::Text => line.is_empty() && !self.separator.is_empty(),
+                Input::Text => {
+                    line.is_empty()
+                        && (!self.separator.is_empty()
+                            || self.flags.encoding.schema.is_some() && !self.flags.null)
+                }
             };
             if is_blank {
                 continue;
             }
             let number = self.number;
-            let record = record(&line, &self.separator, self.topic, self.flags);
+            let record = record(&line, &self.separator, self.topic, self.flags)
+                .and_then(|record| self.encoder.encode(record));
             return Some(
                 record.map_err(|problem| Failure::Input(format!("line {number}: {problem}"))),
             );
@@ -112,8 +124,12 @@ fn record(
     let mut record = match flags.input {
         Input::Jsonl => {
             let line = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
-            let keep =
-                KeptFields { partition: flags.keep_partition, timestamp: flags.keep_timestamp };
+            let keep = KeptFields {
+                partition: flags.keep_partition,
+                timestamp: flags.keep_timestamp,
+                key_json: flags.encoding.key_schema.is_some(),
+                value_json: flags.encoding.schema.is_some(),
+            };
             record_json::from_json(line, topic, keep)?
         }
         Input::Text => text_record(line, separator, topic)?,

@@ -61,8 +61,8 @@ pub(super) async fn produce(
         producer,
         ..TransactionOptions::new(Str::copy_from(id))
     };
+    let mut input = InputRecords::new(&env, topic, flags).await?;
     let mut writer = TransactionWriter::open(client, options).await?;
-    let mut input = InputRecords::new(&env, topic, flags);
     let mut committed = 0;
     loop {
         let transaction = writer.begin().await.inspect_err(|_| explain(committed))?;

@@ -16,7 +16,7 @@ fn there_and_back() {
         headers: vec![(Str::from("a"), Some(Bytes::from_static("\u{e9}".as_bytes())))],
     };
     let line = to_json(&record).to_string();
-    let keep = KeptFields { partition: true, timestamp: true };
+    let keep = KeptFields { partition: true, timestamp: true, ..KeptFields::default() };
     let read = from_json(&line, &Str::from("u"), keep).unwrap();
     let expected = ProducerRecord {
         topic: Str::from("u"),
@@ -32,7 +32,11 @@ fn there_and_back() {
 }
 
 fn read(line: &str) -> Result<ProducerRecord, String> {
-    from_json(line, &Str::from("u"), KeptFields { partition: true, timestamp: true })
+    from_json(
+        line,
+        &Str::from("u"),
+        KeptFields { partition: true, timestamp: true, ..KeptFields::default() },
+    )
 }
 
 #[test]

@@ -1,0 +1,170 @@
+//! Turns keys and values that name a schema into JSON, for `ottla consume`.
+//!
+//! A part counts as framed only if the registry knows its id and its payload decodes: a number key can begin with a zero
+//! byte too. Every other part stays as it is.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::ValueEnum;
+use ottla_client::ConsumedRecord;
+use ottla_schema::{JsonStyle, ParsedSchema, PayloadError, framing};
+
+use super::registry::{FetchedSchema, RegistryClient};
+use super::{CommandResult, Failure};
+use crate::output;
+
+/// The look of JSON that stands for a payload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+pub(super) enum JsonLook {
+    /// Optional values stand bare, decimals are "12.30", bytes are base64, and fields have the schema's names.
+    #[default]
+    Plain,
+    /// Avro's JSON encoding and Protobuf's JSON mapping, as in Confluent's console tools.
+    Standard,
+}
+
+impl From<JsonLook> for JsonStyle {
+    fn from(look: JsonLook) -> JsonStyle {
+        if look == JsonLook::Plain { JsonStyle::Plain } else { JsonStyle::Standard }
+    }
+}
+
+/// A key or a value as JSON.
+pub(super) struct DecodedPart {
+    pub(super) schema: SchemaMark,
+    pub(super) json: String,
+}
+
+/// The way in which a record names a schema.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(untagged)]
+pub(super) enum SchemaMark {
+    Id(i32),
+    Guid(String),
+}
+
+pub(super) struct RecordDecoder {
+    /// None after a registry that nobody asked for has failed.
+    registry: Option<RegistryClient>,
+    style: JsonStyle,
+    is_asked_for: bool,
+    /// None stands for a mark that names no usable schema.
+    schemas: BTreeMap<SchemaMark, Option<ParsedSchema>>,
+    warnings: usize,
+}
+
+/// Most schemas and unknown ids to remember.
+const SCHEMAS_MAX: usize = 10_000;
+const WARNINGS_MAX: usize = 10;
+/// A person at a terminal waits this long for a registry that they did not ask for.
+const UNASKED_WAIT_MAX: Duration = Duration::from_secs(2);
+
+impl RecordDecoder {
+    /// If decoding `is_asked_for`, a registry that fails ends the command. Otherwise records go on as they are.
+    pub(super) fn new(mut registry: RegistryClient, look: JsonLook, is_asked_for: bool) -> Self {
+        if !is_asked_for {
+            registry.timeout = registry.timeout.min(UNASKED_WAIT_MAX);
+        }
+        Self {
+            registry: Some(registry),
+            style: look.into(),
+            is_asked_for,
+            schemas: BTreeMap::new(),
+            warnings: 0,
+        }
+    }
+
+    /// The key and the value of a record.
+    pub(super) async fn decode(
+        &mut self,
+        record: &ConsumedRecord,
+    ) -> CommandResult<[Option<DecodedPart>; 2]> {
+        let key = self.part(record, "key", framing::KEY_HEADER, record.key.as_ref()).await?;
+        Ok([key, self.part(record, "value", framing::VALUE_HEADER, record.value.as_ref()).await?])
+    }
+
+    async fn part(
+        &mut self,
+        record: &ConsumedRecord,
+        name: &str,
+        header: &str,
+        bytes: Option<&Bytes>,
+    ) -> CommandResult<Option<DecodedPart>> {
+        let Some(bytes) = bytes else { return Ok(None) };
+        let header = record
+            .headers
+            .iter()
+            .rfind(|(key, _)| &**key == header)
+            .and_then(|(_, value)| framing::header_guid(value.as_ref()?));
+        let (mark, rest) = match (header, framing::schema_id(bytes)) {
+            (Some((guid, rest)), _) => (SchemaMark::Guid(guid_text(guid)), rest),
+            (None, Some((id @ 1.., rest))) => (SchemaMark::Id(id), rest),
+            _ => return Ok(None),
+        };
+        self.fetch(&mark).await?;
+        let Some(Some(schema)) = self.schemas.get(&mark) else { return Ok(None) };
+        let json: Result<_, PayloadError> =
+            framing::message_path(schema.format(), rest).and_then(|(path, payload)| {
+                schema.to_json_in(self.style, &path, if header.is_some() { bytes } else { payload })
+            });
+        if let Err(error) = &json {
+            self.warn(&format!(
+                "the {name} at {}/{}@{} stays as it is: {error}",
+                record.topic, record.partition, record.offset
+            ));
+        }
+        Ok(json.ok().map(|json| DecodedPart { schema: mark, json }))
+    }
+
+    async fn fetch(&mut self, mark: &SchemaMark) -> CommandResult<()> {
+        let Some(registry) = self.registry.as_ref().filter(|_| !self.schemas.contains_key(mark))
+        else {
+            return Ok(());
+        };
+        let path = match mark {
+            SchemaMark::Id(id) => format!("/schemas/ids/{id}"),
+            SchemaMark::Guid(guid) => format!("/schemas/guids/{guid}"),
+        };
+        let parsed =
+            async { registry.parsed(&registry.get::<FetchedSchema>(&path).await?).await }.await;
+        let schema = match parsed {
+            Ok(schema) => Some(schema),
+            Err(Failure::NotFound(_)) => {
+                self.warn(&format!(
+                    "the registry has nothing at {path}, so such records stay as they are"
+                ));
+                None
+            }
+            Err(failure) if self.is_asked_for => return Err(failure),
+            Err(failure) => {
+                self.warn(&format!(
+                    "records stay as they are: {}; --raw asks no registry",
+                    failure.text()
+                ));
+                self.registry = None;
+                None
+            }
+        };
+        if self.schemas.len() == SCHEMAS_MAX {
+            self.schemas.clear();
+        }
+        self.schemas.insert(mark.clone(), schema);
+        Ok(())
+    }
+
+    fn warn(&mut self, text: &str) {
+        self.warnings += 1;
+        if self.warnings <= WARNINGS_MAX {
+            let last =
+                if self.warnings == WARNINGS_MAX { " (no more such warnings follow)" } else { "" };
+            output::complain(&format!("warning: {}{last}", output::shown(text)));
+        }
+    }
+}
+
+fn guid_text(guid: [u8; 16]) -> String {
+    let hex = format!("{:032x}", u128::from_be_bytes(guid));
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}

@@ -1,0 +1,166 @@
+//! A client of a schema registry, Ottla's or Confluent's, and the flags that say where it is.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use hyper::Method;
+use ottla_schema::limits::MAX_REFERENCES;
+use ottla_schema::{ParsedSchema, SchemaFormat};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{CommandResult, Failure};
+
+mod access;
+mod exchange;
+
+pub(super) use access::{RegistryClient, checked_url};
+
+/// Where the schema registry is.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct RegistryFlags {
+    /// URL of the schema registry; several are separated by commas. By default OTTLA_REGISTRY, that of the profile,
+    /// schema.registry.url of --command-config, or port 9404 of the first broker.
+    #[arg(long, value_name = "URL")]
+    pub(super) registry: Option<String>,
+}
+
+/// A schema as the registry answers with it. An answer by id has no subject, and one by version may have no guid.
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct FetchedSchema {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_type: Option<String>,
+    pub(super) references: Vec<NamedVersion>,
+    pub(super) schema: String,
+}
+
+/// A reference: the name by which a schema imports a version of another subject.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+pub(super) struct NamedVersion {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+impl FetchedSchema {
+    /// The registry leaves the type out for Avro.
+    pub(super) fn type_name(&self) -> &str {
+        self.schema_type.as_deref().unwrap_or("AVRO")
+    }
+}
+
+impl RegistryClient {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> CommandResult<T> {
+        self.call(Method::GET, path, None).await
+    }
+
+    /// Fails with [`Failure::NotFound`] if the registry lacks the subject, the version or the id.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> CommandResult<T> {
+        let (status, answer) = self
+            .exchange(&method, path, &body.map(|body| body.to_string()).unwrap_or_default())
+            .await?;
+        let foreign = || {
+            Failure::Other(format!(
+                "{self} answers {method} {path} with status {status}, but not as a schema registry: check --registry"
+            ))
+        };
+        if (200..300).contains(&status) {
+            return serde_json::from_slice(&answer).map_err(|_| foreign());
+        }
+        let error: Value = serde_json::from_slice(&answer).unwrap_or_default();
+        match (status, error["message"].as_str()) {
+            (401, message) => Err(Failure::Denied(format!(
+                "{self} wants a login: {}; {}",
+                message.unwrap_or("401"),
+                self.login_advice()
+            ))),
+            (403, message) => {
+                Err(Failure::Denied(format!("{self} denies this: {}", message.unwrap_or("403"))))
+            }
+            (404, Some(message)) if error["error_code"].as_i64() > Some(40400) => {
+                Err(Failure::NotFound(message.to_owned()))
+            }
+            (404, _) | (_, None) => Err(foreign()),
+            (_, Some(message)) => Err(Failure::Other(message.to_owned())),
+        }
+    }
+
+    /// None means the latest version.
+    pub(super) async fn version(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+    ) -> CommandResult<FetchedSchema> {
+        let version = version.map_or("latest".to_owned(), |number| number.to_string());
+        self.get(&format!("/subjects/{}/versions/{version}", escaped(subject))).await
+    }
+
+    /// The version that `SUBJECT@VERSION` names, or the latest one of `SUBJECT`.
+    pub(super) async fn named_version(&self, name: &str) -> CommandResult<FetchedSchema> {
+        let numbered = name
+            .rsplit_once('@')
+            .and_then(|(subject, number)| Some((subject, Some(number.parse().ok()?))));
+        let (subject, number) = numbered.unwrap_or((name, None));
+        Ok(FetchedSchema {
+            subject: Some(subject.to_owned()),
+            ..self.version(subject, number).await?
+        })
+    }
+
+    /// Fetches all that a schema refers to, and parses it.
+    pub(super) async fn parsed(&self, schema: &FetchedSchema) -> CommandResult<ParsedSchema> {
+        let mut texts = Vec::new();
+        // A reference comes up twice: to be fetched, and with its text after all that it needs itself.
+        let mut pending: Vec<_> =
+            schema.references.iter().rev().map(|one| (one.clone(), None)).collect();
+        let mut fetched = BTreeSet::new();
+        while let Some((reference, text)) = pending.pop() {
+            if let Some(text) = text {
+                texts.push((reference.name, text));
+            } else if fetched.insert(reference.clone()) {
+                if fetched.len() > MAX_REFERENCES {
+                    return Err(Failure::Other(format!(
+                        "the schema has more than {MAX_REFERENCES} references"
+                    )));
+                }
+                let path = format!(
+                    "/subjects/{}/versions/{}?deleted=true",
+                    escaped(&reference.subject),
+                    reference.version
+                );
+                let found: FetchedSchema = self.get(&path).await?;
+                pending.push((reference, Some(found.schema)));
+                pending.extend(found.references.into_iter().rev().map(|one| (one, None)));
+            }
+        }
+        let unknown =
+            || Failure::Other(format!("the schema type {} is not supported", schema.type_name()));
+        let format = SchemaFormat::from_name(schema.type_name()).ok_or_else(unknown)?;
+        let texts: Vec<(&str, &str)> =
+            texts.iter().map(|(name, text): &(String, String)| (&**name, &**text)).collect();
+        ParsedSchema::parse(format, &schema.schema, &texts)
+            .map_err(|error| Failure::Other(format!("invalid {format} schema: {error}")))
+    }
+}
+
+/// A text as one part of a URL. Subjects hold slashes and colons.
+pub(super) fn escaped(text: &str) -> String {
+    let escape = |byte: u8| match byte {
+        _ if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escape).collect()
+}

@@ -1,0 +1,128 @@
+//! `ottla schema diff`: the changed lines between two schemas, and whether each reads the data of the other.
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Args;
+use ottla_schema::{CompatibilityLevel, ParsedSchema};
+use serde_json::json;
+use similar::TextDiff;
+
+use super::SchemaFlags;
+use super::file::{SchemaFileFlags, read_imports};
+use crate::commands::registry::{RegistryClient, escaped};
+use crate::commands::topic::key_value;
+use crate::commands::{CommandResult, Failure};
+use crate::exit::Exit;
+
+/// `ottla schema diff ...`
+#[derive(Debug, Args)]
+pub struct SchemaDiff {
+    /// Alone, its last two versions are compared.
+    #[arg(required_unless_present = "files")]
+    subject: Option<String>,
+    /// One or two of them. One alone is compared with the latest version.
+    #[arg(value_name = "VERSION|FILE", num_args = 0..=2)]
+    sides: Vec<String>,
+    /// Compare two files, and ask no registry.
+    #[arg(long, num_args = 2, value_names = ["OLD", "NEW"], action = clap::ArgAction::Set, conflicts_with_all = ["subject", "reference"])]
+    files: Vec<String>,
+    /// With --files: the file of an import, a type or a $ref; repeat the flag for more, those that others need first.
+    #[arg(long, value_name = "NAME=FILE", value_parser = key_value, conflicts_with = "subject")]
+    import: Vec<(String, String)>,
+    #[command(flatten)]
+    source: SchemaFileFlags,
+    #[command(flatten)]
+    common: SchemaFlags,
+}
+
+/// After this time the diff is right, but may be longer than it has to be.
+const SEARCH_MAX: Duration = Duration::from_secs(2);
+
+/// A schema with its name in the output, and its version. A file counts as version 1.
+type DiffSide = (String, i32, ParsedSchema);
+
+pub(super) fn run(flags: &SchemaDiff) -> Exit {
+    let Some(subject) = &flags.subject else {
+        return flags.compare_files().unwrap_or_else(|failure| failure.report());
+    };
+    flags.common.run(async |registry| {
+        let versions: Vec<i32> =
+            registry.get(&format!("/subjects/{}/versions", escaped(subject))).await?;
+        let (old, new) = match (&flags.sides[..], &versions[..]) {
+            ([old, new], _) => (old.clone(), new.clone()),
+            ([old], [.., latest]) if old.parse::<i32>().is_ok() => {
+                (old.clone(), latest.to_string())
+            }
+            ([new], [.., latest]) => (latest.to_string(), new.clone()),
+            (_, [.., before, latest]) => (before.to_string(), latest.to_string()),
+            _ => {
+                return Err(Failure::NotFound(format!(
+                    "{subject} has only one version; name a file to compare it with"
+                )));
+            }
+        };
+        Ok(flags.report(
+            &flags.side(registry, subject, &old).await?,
+            &flags.side(registry, subject, &new).await?,
+        ))
+    })
+}
+
+impl SchemaDiff {
+    async fn side(
+        &self,
+        registry: &RegistryClient,
+        subject: &str,
+        side: &str,
+    ) -> CommandResult<DiffSide> {
+        let (name, schema) = match side.parse().ok() {
+            None if side != "latest" => {
+                (side.to_owned(), self.source.for_registry(Path::new(side), registry).await?)
+            }
+            number => {
+                (format!("{subject} version {side}"), registry.version(subject, number).await?)
+            }
+        };
+        Ok((name, schema.version.unwrap_or(1), registry.parsed(&schema).await?))
+    }
+
+    fn compare_files(&self) -> CommandResult {
+        let imports = read_imports(&self.import)?;
+        let side = |file: &String| -> CommandResult<DiffSide> {
+            let parsed = self.source.parsed(Path::new(file), &imports)?;
+            Ok((
+                file.clone(),
+                1,
+                parsed.map_err(|error| Failure::Other(format!("{file}: {error}")))?,
+            ))
+        };
+        let [old, new] = &self.files[..] else {
+            return Err(Failure::Input("--files takes two files".to_owned()));
+        };
+        Ok(self.report(&side(old)?, &side(new)?))
+    }
+
+    fn report(&self, (old_name, version, old): &DiffSide, (new_name, _, new): &DiffSide) -> Exit {
+        let (before, after) = (old.indented(), new.indented());
+        let diff = TextDiff::configure()
+            .timeout(SEARCH_MAX)
+            .diff_lines(&before, &after)
+            .unified_diff()
+            .header(old_name, new_name)
+            .to_string();
+        let mut text =
+            if diff.is_empty() { "the texts are the same\n".to_owned() } else { diff.clone() };
+        let [backward, forward] =
+            [CompatibilityLevel::Backward, CompatibilityLevel::Forward].map(|level| {
+                let reasons = level.check(new, &[(*version, old)]);
+                text += &if reasons.is_empty() {
+                    format!("{level}: compatible\n")
+                } else {
+                    reasons.join("\n") + "\n"
+                };
+                reasons
+            });
+        self.common.print(&text, &json!({ "old": old_name, "new": new_name, "diff": diff, "backward": backward, "forward": forward }))
+    }
+}
