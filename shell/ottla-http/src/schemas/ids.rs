@@ -11,6 +11,9 @@ use super::shown::{ShownSchema, show};
 use crate::answer::HttpResponse;
 use crate::error::{HttpError, HttpResult};
 
+/// Limit for the text of the schemas in one answer.
+const LISTED_BYTES_MAX: usize = 32 << 20;
+
 pub(super) async fn schema(call: SchemaCall) -> HttpResult<HttpResponse> {
     show(&first(&call).await?.without_version())
 }
@@ -54,7 +57,14 @@ pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
         }
         Ok(shown)
     });
-    show(&call.page(found.await?)?)
+    let page = call.page(found.await?)?;
+    if page.iter().map(|one| one.text().len()).sum::<usize>() > LISTED_BYTES_MAX {
+        let message = format!(
+            "these schemas have over {LISTED_BYTES_MAX} bytes; ask for parts with offset and limit"
+        );
+        return Err(HttpError::new(422, message));
+    }
+    show(&page)
 }
 
 async fn first(call: &SchemaCall) -> HttpResult<ShownSchema> {

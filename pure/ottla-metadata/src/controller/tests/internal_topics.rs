@@ -117,3 +117,32 @@ fn an_internal_topic_stays_compacted() {
         assert_eq!(alter(&mut world, name, POLICY, Some("compact")), 0);
     }
 }
+
+#[test]
+fn the_topic_of_schemas_has_one_compacted_partition_on_up_to_three_brokers() {
+    for (brokers, replicas) in [(1, 1), (2, 2), (4, 3)] {
+        let mut world = World::of(brokers);
+        let mut create = |num_partitions| {
+            let name = "_schemas".into();
+            let topic = CreatableTopic {
+                name,
+                num_partitions,
+                replication_factor: -1,
+                ..Default::default()
+            };
+            let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+            let reply = world.run(ControllerCommand::CreateTopics(request));
+            let ControllerReply::CreateTopics(mut response) = reply else { panic!("{reply:?}") };
+            response.topics.remove(0)
+        };
+        assert_eq!(create(2).error_code, ErrorCode::InvalidPartitions.code());
+        let created = create(-1);
+        assert_eq!((created.num_partitions, created.replication_factor), (1, replicas));
+        for policy in [Some("delete"), Some("compact,delete"), None] {
+            assert_eq!(
+                alter(&mut world, "_schemas", POLICY, policy),
+                ErrorCode::InvalidConfig.code()
+            );
+        }
+    }
+}
