@@ -54,7 +54,8 @@ fn start(file: Option<&Path>) -> Result<(), String> {
         Some((key, value.into_string().ok()?))
     });
     let given = from_file.into_iter().map(|one| (one.key, one.value)).chain(variables);
-    let given = LoneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
+    let mut given = LoneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
+    ottla_tools::outside::resolve_client(&mut given.0)?;
     let (http, options, brokers) = (given.http()?, given.options()?, given.brokers()?);
     let security =
         client_security(|key| given.get(&[&format!("kafkastore.{key}")]).map(str::to_owned));
