@@ -169,7 +169,8 @@ impl SchemaRows {
                 summary,
                 handle,
             );
-            let route = route.query(query).answers(200, shown::MEDIA_TYPE);
+            let status = if *pattern == "/contexts/{context}" { 204 } else { 200 };
+            let route = route.query(query).answers(status, shown::MEDIA_TYPE);
             self.routes.push(match body {
                 Some(schema) => route.takes(&[shown::MEDIA_TYPE, crate::answer::JSON], schema),
                 None => route,

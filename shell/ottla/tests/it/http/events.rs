@@ -137,3 +137,24 @@ fn a_slow_reader_gets_more_than_all_memory_for_http_later_and_in_order() {
         assert_eq!(slow.next().1["key"], number.to_string());
     }
 }
+
+#[test]
+fn all_streams_of_a_topic_share_one_read_of_the_log() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    let mut streams: Vec<_> =
+        (0..30).map(|_| EventReader::open(&client, "/topics/t/events")).collect();
+    // The shared reader has found the end of the log once it has sent a record, and from then on it has all of them.
+    let mut counts = (0..2).map(|number| {
+        write_numbers(&client, "t", number..number + 1, 1);
+        streams.iter_mut().for_each(|stream| assert_eq!(stream.values(1), [number]));
+        let page = client.get("/metrics").text();
+        ["in", "out"].map(|way| {
+            let name = format!("kafka_server_brokertopicmetrics_bytes{way}_total{{topic=\"t\"}} ");
+            page.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok()).unwrap()
+        })
+    });
+    let (before, after) = (counts.next().unwrap(), counts.next().unwrap());
+    assert_eq!(after[1] - before[1], after[0] - before[0]);
+}

@@ -34,6 +34,11 @@ fn on_three_nodes_every_broker_sees_the_caller() {
         let line = audit.lines().find(|line| line.contains("User:nobody")).unwrap();
         assert!(line.contains("over HTTP, through User:admin"), "{line}");
     }
+    allow(&nodes[0], "nobody", "ALLOW", "READ", ("topic", "spread"));
+    let mut read =
+        super::events::EventReader::open(&nobody, "/topics/spread/events?from=earliest").values(3);
+    read.sort_unstable();
+    assert_eq!(read, [0, 1, 2]);
     // A user who sends what a broker sends stays itself.
     let login =
         Login { mechanism: LoginMechanism::Plain, user: "nobody".into(), password: "p".into() };
