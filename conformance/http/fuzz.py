@@ -22,7 +22,7 @@ SETTINGS = {
 }
 # Random names would end at 404. The second run has these, and leaves out the routes that would remove them.
 KNOWN = {"cluster": CLUSTER_ID, "topic": "t", "group": "g", "instance": "i", "partition": "0", "subject": "t-value"}
-REMOVING = r"(\{topic\}|\{instance\}|\{subject\})$"
+REMOVING = r"^DELETE .*(\{topic\}|\{instance\}|\{subject\})$"
 CHECKS = "not_a_server_error,content_type_conformance,response_schema_conformance"
 
 
@@ -42,7 +42,7 @@ def fuzz(folder: pathlib.Path, known: dict[str, str], examples: str, seed: str) 
         lines = ["[parameters]", '"query.timeout" = 1', *(f'"path.{name}" = "{value}"' for name, value in known.items())]
         if known:
             lines += ["[[operations]]", 'include-path-regex = "/events$"', "enabled = false"]
-            lines += ["[[operations]]", f"include-path-regex = '{REMOVING}'", 'include-method = "DELETE"', "enabled = false"]
+            lines += ["[[operations]]", f"include-name-regex = '{REMOVING}'", "enabled = false"]
         else:
             lines += ["[[operations]]", 'include-path-regex = "/events$"', 'parameters = { "path.topic" = "none" }']
         (folder / "schemathesis.toml").write_text("\n".join(lines))

@@ -39,7 +39,9 @@ fn operation(route: &HttpRoute) -> Value {
     let (status, media_type) = route.answers;
     let mut success = json!({"description": "Success"});
     if status != 204 {
-        success["content"][media_type] = json!({});
+        for media_type in route.other_answers.iter().chain([&media_type]) {
+            success["content"][media_type] = json!({});
+        }
     }
     let error = match route.error_type() {
         Some(media_type) => json!({media_type: {"schema": {"$ref": "#/components/schemas/Error"}}}),

@@ -26,6 +26,8 @@ pub(crate) struct HttpRoute {
     pub(crate) takes_stream: bool,
     /// Status and media type of a success.
     pub(crate) answers: (u16, &'static str),
+    /// Further media types of a success.
+    pub(crate) other_answers: &'static [&'static str],
     pub(crate) handler: RouteHandler,
 }
 
@@ -72,6 +74,7 @@ impl HttpRoute {
             takes: None,
             takes_stream: false,
             answers,
+            other_answers: &[],
             handler,
         }
     }

@@ -98,19 +98,27 @@ macro_rules! of_instance {
 
 fn instance_routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     let create = with(state, consumers::create);
+    let records = of_instance!(state, GET "/records", "The next records, in the instance's format", records::serve).query(&[
+            ("timeout", "integer", "Longest wait for records, in milliseconds"),
+            ("max_bytes", "integer", "Most bytes of keys and values; one record always comes"),
+        ]);
     vec![
-        HttpRoute::new((Method::POST, "/consumers/{group}"), Group(Read), "Creates a consumer instance", create)
-            .takes(&[V2], consumers::instance_schema),
-        of_instance!(state, DELETE "", "Ends a consumer instance", consumers::delete).answers(204, V2),
+        HttpRoute::new(
+            (Method::POST, "/consumers/{group}"),
+            Group(Read),
+            "Creates a consumer instance",
+            create,
+        )
+        .takes(&[V2], consumers::instance_schema),
+        of_instance!(state, DELETE "", "Ends a consumer instance", consumers::delete)
+            .answers(204, V2),
         of_instance!(state, POST "/subscription", "Subscribes to topics", consumers::subscribe)
             .takes(&[V2], consumers::subscription_schema)
             .answers(204, V2),
         of_instance!(state, GET "/subscription", "The subscribed topics", consumers::subscription),
-        of_instance!(state, DELETE "/subscription", "Unsubscribes", consumers::unsubscribe).answers(204, V2),
-        of_instance!(state, GET "/records", "The next records, in the instance's format", records::serve).query(&[
-            ("timeout", "integer", "Longest wait for records, in milliseconds"),
-            ("max_bytes", "integer", "Most bytes of keys and values; one record always comes"),
-        ]),
+        of_instance!(state, DELETE "/subscription", "Unsubscribes", consumers::unsubscribe)
+            .answers(204, V2),
+        HttpRoute { other_answers: &media::WITH_RECORDS, ..records },
     ]
 }
 
