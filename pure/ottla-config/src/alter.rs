@@ -10,7 +10,7 @@ use crate::keys;
 use crate::list;
 use crate::providers::needs_lookup;
 use crate::resolve::{self, Overrides};
-use crate::snapshot::BrokerConfig;
+use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
 use crate::value;
 
 /// Operations of IncrementalAlterConfigs.
@@ -284,11 +284,21 @@ pub fn check_broker(
             .map_err(|invalid| AlterRefusal::InvalidRequest(invalid.message))?;
         check_age(name, text)?;
     }
-    let (own, all) = if of_all {
+    let (mut own, all) = if of_all {
         (config.layers.dynamic_broker().clone(), settings)
     } else {
         (settings, config.layers.dynamic_default().clone())
     };
+    // `config` may be another node's. Listeners that Kafka has stored for a broker must not block its other keys.
+    let of_listeners =
+        |name: &String| name == "listeners" || name == "listener.security.protocol.map";
+    own.retain(|name, _| !of_listeners(name) || changed.contains_key(name));
+    if changed.contains_key("listeners") {
+        let listeners = own.clone().into_iter().filter(|(name, _)| of_listeners(name)).collect();
+        if config.with_dynamic(listeners, Overrides::new()).is_err() {
+            return Err(AlterRefusal::InvalidRequest(LISTENERS_ARE_FIXED.to_owned()));
+        }
+    }
     match config.with_dynamic(own, all) {
         Ok(_) => Ok(()),
         Err(errors) => {

@@ -69,6 +69,9 @@ pub struct BrokerConfig {
     pub layers: Layers,
 }
 
+pub(crate) const LISTENERS_ARE_FIXED: &str = "Listeners cannot be changed while a node runs. Set listeners and \
+    listener.security.protocol.map in the node's configuration, and restart it.";
+
 /// An error that prevents a start, and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
@@ -123,13 +126,21 @@ impl BrokerConfig {
         Self::build(Layers::default()).expect("the defaults are valid, as a test shows")
     }
 
-    /// The same node with other dynamic values: those of this broker, and those of all brokers.
+    /// The same node with other dynamic values: those of this broker, and those of all brokers. They must not change its
+    /// listeners: a node binds them only at its start, and would send clients to addresses that nobody serves.
     pub fn with_dynamic(
         &self,
         broker: Overrides,
         default: Overrides,
     ) -> Result<Self, Vec<ConfigError>> {
-        Self::build(self.layers.with_dynamic(broker, default))
+        let next = Self::build(self.layers.with_dynamic(broker, default))?;
+        let bound =
+            |one: &NodeListener| (one.name.clone(), one.host.clone(), one.port, one.protocol);
+        if !next.listeners.iter().map(bound).eq(self.listeners.iter().map(bound)) {
+            let (key, message) = ("listeners".to_owned(), LISTENERS_ARE_FIXED.to_owned());
+            return Err(vec![ConfigError { key, origin: None, message, expected: None }]);
+        }
+        Ok(next)
     }
 
     /// Effective settings of a topic with these overrides. An invalid override is ignored, and the others hold.

@@ -110,6 +110,15 @@ mod tests {
     }
 
     #[test]
+    fn stored_listeners_do_not_replace_those_of_the_start() {
+        let started = BrokerConfig::defaults();
+        let moved = ("listeners", "PLAINTEXT://localhost:1");
+        let (config, rejected) = apply(&started, &[moved, ("num.io.threads", "3")]);
+        assert_eq!(rejected, ["listeners"]);
+        assert_eq!((config.listeners, config.node.num_io_threads), (started.listeners, 3));
+    }
+
+    #[test]
     fn a_bad_value_leaves_the_last_valid_one() {
         let (config, _) = apply(&BrokerConfig::defaults(), &[("num.io.threads", "3")]);
         let (config, rejected) = apply(&config, &[("num.io.threads", "three")]);

@@ -215,3 +215,23 @@ fn alter_configs_replaces_all_settings() {
     assert_eq!(alter(&[("segment.ms", "60000")], false), (0, replaced));
     assert_eq!(alter(&[], false), (0, vec![]));
 }
+
+#[test]
+fn other_listeners_are_refused_and_stored_ones_block_no_other_key() {
+    let mut world = World::of(2);
+    for listeners in ["PLAINTEXT://localhost:1", "OTHER://:1"] {
+        let (code, message) = one(&mut world, (4, "1"), ("listeners", SET, Some(listeners)));
+        assert_eq!(code, ErrorCode::InvalidRequest);
+        assert!(message.unwrap().starts_with("Listeners cannot be changed while a node runs."));
+    }
+    let stored = ottla_protocol::messages::ConfigRecord {
+        resource_type: 4,
+        resource_name: "1".into(),
+        name: "listeners".into(),
+        value: Some("OTHER://:1".into()),
+        ..Default::default()
+    };
+    world.replay(&stored.into());
+    assert_eq!(one(&mut world, (4, "1"), ("log.retention.ms", SET, Some("900000"))), OK);
+    assert_eq!(one(&mut world, (4, "1"), ("listeners", DELETE, None)), OK);
+}
