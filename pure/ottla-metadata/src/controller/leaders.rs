@@ -39,7 +39,7 @@ impl TopicRules {
         let features = &image.features;
         Self {
             min_isr: min_isr.unwrap_or(1_usize).min(topic.replication_factor()),
-            unclean_elections: unclean.is_some_and(|text| text.trim() == "true"),
+            unclean_elections: unclean.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
             eligible_leader_replicas: features.has_eligible_leader_replicas(),
             directories: features.has_directories(),
             epoch_on_isr_shrink: !features.keeps_epoch_on_isr_shrink(),

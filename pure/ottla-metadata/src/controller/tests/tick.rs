@@ -75,3 +75,15 @@ fn the_loss_of_the_last_isr_member_elects_an_unclean_leader_at_once() {
     world.lose(&[0]);
     assert_eq!(world.led("t"), (1, vec![1], 1));
 }
+
+/// Python writes `True`, and the setting is stored as it was written.
+#[test]
+fn the_setting_for_unclean_elections_is_read_in_any_case() {
+    for (text, leader) in [("True", 1), ("TRUE", 1), ("False", -1)] {
+        let mut world = World::cluster(2);
+        world.topic_with("t", &[&[0, 1]], &[("unclean.leader.election.enable", text)]);
+        world.alter_isr("t", &[0]);
+        world.lose(&[0]);
+        assert_eq!(world.led("t").0, leader, "{text}");
+    }
+}
