@@ -196,6 +196,10 @@ impl Raft {
         self.peers.deadline().map_or(role, |peers| peers.min(role))
     }
 
+    pub fn settings(&self) -> &QuorumSettings {
+        &self.settings
+    }
+
     pub fn role(&self) -> RoleName {
         self.role.name()
     }

@@ -15,8 +15,8 @@ use super::RaftDriver;
 
 /// Empty in a request. An active leader answers with a [`BatchPrint`], or with no bytes if it has none to offer.
 const TAG: u32 = 10_003;
-/// A leader that the majority has replaced resigns within seconds. One that leads an old epoch for this long has a
-/// majority that has forgotten the later ones.
+/// A leader that the majority has replaced resigns after one and a half fetch timeouts. One that leads an old epoch for
+/// twice as long, and at least for this time, has a majority that has forgotten the later ones.
 const BEHIND_MAX: Duration = Duration::from_secs(30);
 /// A longer pause between two answers starts that time anew: the leader's process may have been stopped.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -45,6 +45,10 @@ impl HistoryChecks {
         *latest = now;
         now - *first
     }
+}
+
+fn behind_max(fetch_timeout_ms: i64) -> Duration {
+    BEHIND_MAX.max(Duration::from_millis(fetch_timeout_ms.unsigned_abs()) * 3)
 }
 
 /// Identifies the batch that holds the record at `offset`.
@@ -115,7 +119,8 @@ impl<E: Env> RaftDriver<E> {
         let Some(field) = answered.iter().find(|field| field.tag == TAG) else { return };
         if epoch < at.epoch {
             let behind = self.links.history.lock().note_behind(address, self.env.now());
-            if behind >= BEHIND_MAX {
+            let fetch_timeout_ms = self.core.lock().raft.settings().fetch_timeout_ms;
+            if behind >= behind_max(fetch_timeout_ms) {
                 let proof = format!(
                     "it leads epoch {epoch}, and this node has records of epoch {}",
                     at.epoch
@@ -127,7 +132,12 @@ impl<E: Env> RaftDriver<E> {
         // Before the read: a record that is committed later may replace the one that was read.
         let committed = self.view.borrow().high_watermark.max(self.log.committed);
         let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await else { return };
-        if own != theirs && (own.epoch == theirs.epoch || own.offset < committed) {
+        // The batch at which the fetch began may be uncommitted. A later leader may have replaced it here before this
+        // answer arrived.
+        let is_committed_there = (theirs.offset, theirs.epoch) != (at.offset - 1, at.epoch);
+        let must_agree =
+            own.epoch == theirs.epoch || (is_committed_there && own.offset < committed);
+        if own != theirs && must_agree {
             self.refuse_history(
                 address,
                 &format!("its record at offset {} is another one", own.offset),
@@ -160,5 +170,49 @@ impl<E: Env> RaftDriver<E> {
         let (header, _) = batches(&read).next()?.ok()?;
         let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
         (header.base_offset..header.next_offset()).contains(&offset).then_some(print)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_env::sim::Sim;
+    use ottla_protocol::messages::NoOpRecord;
+
+    use super::super::tests::quorum_of_one;
+    use super::*;
+
+    /// Whether a node ends that has committed a record of epoch 1, when a leader names another one of `their_epoch` at
+    /// that offset. The node's log ended there in `fetched_epoch` when it asked.
+    fn ends(fetched_epoch: i32, their_epoch: i32) -> bool {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let record = [NoOpRecord::default().into()];
+            let offset = raft.append(1, raft.next_offset(), &record, 20).await.unwrap();
+            raft.committed(1, offset).await.unwrap();
+            let theirs = BatchPrint { offset, epoch: their_epoch, crc: 0 };
+            let answered = [RawTaggedField { tag: TAG, data: theirs.encode().into() }];
+            let at = OffsetAndEpoch::new(offset + 1, fetched_epoch);
+            raft.check_history("n2:9093", at, their_epoch, &answered).await;
+            raft.core.lock().is_over
+        })
+    }
+
+    #[test]
+    fn a_late_answer_about_a_replaced_record_ends_no_node() {
+        assert!(!ends(0, 0));
+    }
+
+    #[test]
+    fn another_committed_record_ends_the_node() {
+        assert!(ends(1, 1), "the same epoch with other content");
+        assert!(ends(1, 2), "another epoch");
+    }
+
+    #[test]
+    fn a_replaced_leader_has_time_to_resign() {
+        assert_eq!(behind_max(2_000), BEHIND_MAX);
+        assert_eq!(behind_max(60_000), Duration::from_secs(180));
     }
 }
