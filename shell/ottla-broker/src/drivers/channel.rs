@@ -139,25 +139,36 @@ impl<E: Env> ControllerChannel<E> {
         request: BrokerRegistrationRequest,
         limit: Duration,
     ) -> Result<i64, Refusal> {
-        if self.controller.is_active() {
-            let version = *BrokerRegistrationRequest::VERSIONS.end();
-            let command = ControllerCommand::RegisterBroker {
-                request: request.clone(),
-                version,
-                unfence: true,
-            };
-            match self.controller.submit(command, false).await {
-                Ok(ControllerReply::Registered { broker_epoch }) => return Ok(broker_epoch),
-                Ok(ControllerReply::Refused(refusal)) => return Err(refusal),
-                Ok(_) => return Err(Refusal::bare(ErrorCode::UnknownServerError)),
-                Err(ErrorCode::NotController) => {}
-                Err(code) => return Err(Refusal::bare(code)),
-            }
+        if let Some(outcome) = self.register_here(&request).await {
+            return outcome;
         }
-        let response = self.call(request, limit).await.map_err(Refusal::bare)?;
+        let response = self.call(request.clone(), limit).await.map_err(Refusal::bare)?;
         match ErrorCode::from_code_or_unknown(response.error_code) {
             ErrorCode::None => Ok(response.broker_epoch),
+            // This node's controller may have become active meanwhile, and taken the request for another process's.
+            code @ ErrorCode::DuplicateBrokerRegistration => {
+                self.register_here(&request).await.unwrap_or(Err(Refusal::bare(code)))
+            }
             code => Err(Refusal::bare(code)),
+        }
+    }
+
+    /// `None` if the active controller is not in this process.
+    async fn register_here(
+        &self,
+        request: &BrokerRegistrationRequest,
+    ) -> Option<Result<i64, Refusal>> {
+        if !self.controller.is_active() {
+            return None;
+        }
+        let (request, version) = (request.clone(), *BrokerRegistrationRequest::VERSIONS.end());
+        let command = ControllerCommand::RegisterBroker { request, version, unfence: true };
+        match self.controller.submit(command, false).await {
+            Ok(ControllerReply::Registered { broker_epoch }) => Some(Ok(broker_epoch)),
+            Ok(ControllerReply::Refused(refusal)) => Some(Err(refusal)),
+            Ok(_) => Some(Err(Refusal::bare(ErrorCode::UnknownServerError))),
+            Err(ErrorCode::NotController) => None,
+            Err(code) => Some(Err(Refusal::bare(code))),
         }
     }
 
