@@ -98,6 +98,10 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 return Err(ErrorCode::NotCoordinator);
             }
         }
+        // A move may have replaced the log since the caller found it. Its shard must not evict that of the new log.
+        if !self.registry.is_current(partition) {
+            return Err(ErrorCode::NotCoordinator);
+        }
         let partition = Arc::clone(partition);
         let (awaited_until, loaded) = (self.env.now() + LOAD_WAIT, watch::Sender::new(None));
         let slot = Arc::new(ShardSlot { epoch, awaited_until, partition, loaded });
