@@ -180,6 +180,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Whether two names that differ only in case may be one file, as on the usual disks of macOS.
+    fn may_ignore_case(&self) -> bool {
+        false
+    }
+
     /// Tells an operator how to solve an error that a call on `path` returned: which limit to
     /// raise, or whose file to change. `None` if the disk has nothing to add to the error.
     fn advice(&self, _path: &Path, _error: &io::Error) -> Option<String> {

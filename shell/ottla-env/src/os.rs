@@ -1,5 +1,8 @@
 //! The real environment: tokio and the operating system. No other module uses either.
 
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("Ottla runs on Linux and macOS. On Windows, use WSL 2 or the container image.");
+
 mod advice;
 mod background;
 mod calls;
@@ -10,15 +13,19 @@ mod env;
 mod file;
 mod input;
 mod limits;
+#[cfg(target_os = "linux")]
+mod linux_file;
 mod log_output;
 mod memory;
 mod net;
 mod output;
 mod panic;
 mod pool;
+mod portable;
 mod process;
 mod processors;
 mod signals;
+#[cfg(target_os = "linux")]
 mod stable;
 mod surroundings;
 mod systemd;

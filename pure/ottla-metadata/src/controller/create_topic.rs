@@ -31,6 +31,9 @@ pub(super) fn create(
     validate_name(image, &topic.name)?;
     let shaped = internal_topics::shape_schemas(image, soft, topic)?;
     let topic = shaped.as_ref().unwrap_or(topic);
+    if soft.disks_ignore_case {
+        validate_case(image, &topic.name)?;
+    }
     let overrides = validate_configs(soft, topic)?;
     let partitions = partitions(image, soft, topic)?;
     let topic_id = unused_id(image, soft);
@@ -75,6 +78,17 @@ pub(super) fn validate_name(image: &MetadataImage, name: &Str) -> Result<(), Ref
         }
         None => Ok(()),
     }
+}
+
+/// Two topics must not share their folders.
+fn validate_case(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
+    let mut names =
+        image.topics.iter().map(|topic| &*topic.name).chain([topic_name::CLUSTER_METADATA]);
+    let Some(other) = names.find(|other| other.eq_ignore_ascii_case(name)) else { return Ok(()) };
+    let message = format!(
+        "Topic '{name}' collides with existing topic: {other}. The disks of this system ignore case; choose another name."
+    );
+    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }
 
 fn validate_configs(

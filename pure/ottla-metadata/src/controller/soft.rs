@@ -30,6 +30,8 @@ pub struct ControllerSoftState {
     pub wall_ms: Option<i64>,
     /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
     pub connected: BTreeMap<i32, i64>,
+    /// The disks may take `Orders-0` and `orders-0` for one folder.
+    pub disks_ignore_case: bool,
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,
     pub(super) logs: ReportedLogs,
@@ -50,6 +52,7 @@ impl ControllerSoftState {
             voters: vec![node_id],
             kraft_version: 0,
             wall_ms: None,
+            disks_ignore_case: false,
             connected: BTreeMap::new(),
             entropy: Entropy::new(seed),
             sessions: BrokerSessions::default(),

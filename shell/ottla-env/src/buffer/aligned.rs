@@ -9,10 +9,10 @@ use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
-use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous, munmap};
 
-/// Addresses and lengths are multiples of this: one page, and the largest block size of common
-/// disks.
+/// Addresses and lengths are multiples of this: the largest block size of common disks. The kernel's pages may be
+/// larger.
 pub const ALIGNMENT: usize = 4096;
 /// Buffers of at least this many bytes are mapped.
 const MAPPED_FROM: usize = 1 << 20;
@@ -54,7 +54,9 @@ impl AlignedBuffer {
     /// Asks the system for huge pages. A direct write from them takes half the time, because the disk gets few pieces.
     /// The first byte that is written to such a page takes 2 MiB of memory.
     pub fn prefer_huge_pages(&self) {
+        #[cfg(target_os = "linux")]
         if self.layout.size() >= MAPPED_FROM {
+            use rustix::mm::{Advice, madvise};
             let start = self.start.as_ptr().cast();
             // SAFETY: the range is the mapping from `zeroed`, and this advice does not change its contents.
             let _refused = unsafe { madvise(start, self.layout.size(), Advice::LinuxHugepage) };

@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
+
+use super::clock::coarse_now;
 
 /// The disk calls of this process.
 static CALLS: Mutex<DiskCalls> = Mutex::new(DiskCalls { threads: Vec::new(), last_look_ms: 0 });
@@ -89,9 +90,8 @@ impl DiskCalls {
     }
 }
 
-/// A cheap clock: it does not read the hardware, and it stops while the machine is suspended.
 fn now_ms() -> u64 {
-    let now = clock_gettime(ClockId::MonotonicCoarse);
+    let now = coarse_now();
     let ms = now.tv_sec.saturating_mul(1000).saturating_add(now.tv_nsec / 1_000_000);
     u64::try_from(ms).unwrap_or(0).max(1)
 }

@@ -7,6 +7,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use rustix::time::{ClockId, Timespec, clock_gettime};
+
 use crate::time::MonoTime;
 
 /// Longest sleep: longer than any process lives, and still within tokio's range.
@@ -31,6 +33,15 @@ impl ClockZero {
         let at = tokio::time::Instant::from_std(self.0 + ahead);
         OsSleep(Box::pin(tokio::time::sleep_until(at)))
     }
+}
+
+/// Monotonic time that is good to some milliseconds. On Linux it does not read the hardware.
+#[inline]
+pub(super) fn coarse_now() -> Timespec {
+    #[cfg(target_os = "linux")]
+    return clock_gettime(ClockId::MonotonicCoarse);
+    #[cfg(not(target_os = "linux"))]
+    clock_gettime(ClockId::Monotonic)
 }
 
 /// Reads the wall clock. Times before 1970 are negative.

@@ -11,10 +11,9 @@ use std::time::UNIX_EPOCH;
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
 
-use super::advice;
 use super::calls::watched;
 use super::file::{OsFile, uninterrupted};
-use super::{input, stable};
+use super::{advice, input, portable};
 use crate::disk::{Disk, Entry, File as _, FileKind, LockError, Metadata, OpenOptions};
 
 /// All file systems of the machine.
@@ -45,12 +44,16 @@ impl Disk for OsDisk {
         let mut os_options = fs::OpenOptions::new();
         os_options.read(options.read).write(options.write).create(options.create);
         os_options.create_new(options.create_new).truncate(options.truncate);
-        // `OFlags::DSYNC` of rustix is O_SYNC, with which each write also waits for the file system to store the file's times.
-        os_options.custom_flags(if options.dsync { libc::O_DSYNC } else { 0 });
-        let file = watched(|| os_options.open(path))?;
-        let direct = options.direct && stable::set_direct(&file);
-        let syncs_after = options.dsync && stable::ignores_dsync(&file);
-        Ok(OsFile::new(file, direct, syncs_after))
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            // `OFlags::DSYNC` of rustix is O_SYNC, with which each write also waits for the file system to store the file's times.
+            os_options.custom_flags(if options.dsync { libc::O_DSYNC } else { 0 });
+            let file = watched(|| os_options.open(path))?;
+            let direct = options.direct && super::stable::set_direct(&file);
+            let syncs_after = options.dsync && super::stable::ignores_dsync(&file);
+            return Ok(OsFile::new(file, direct, syncs_after));
+        }
+        Ok(OsFile::new(watched(|| os_options.open(path))?, false, options.dsync))
     }
 
     fn read_file(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
@@ -113,7 +116,7 @@ impl Disk for OsDisk {
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
         let mut os_options = fs::OpenOptions::new();
         os_options.read(true).custom_flags(OFlags::DIRECTORY.bits().cast_signed());
-        watched(|| os_options.open(path)?.sync_all())
+        watched(|| portable::sync_all(&os_options.open(path)?))
     }
 
     fn lock(&self, path: &Path) -> Result<OsLock, LockError> {
@@ -158,6 +161,10 @@ impl Disk for OsDisk {
 
     fn is_shared(&self) -> bool {
         true
+    }
+
+    fn may_ignore_case(&self) -> bool {
+        portable::is_on()
     }
 
     fn advice(&self, path: &Path, error: &io::Error) -> Option<String> {

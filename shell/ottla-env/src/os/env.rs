@@ -21,6 +21,7 @@ use super::limits;
 use super::memory;
 use super::net::{Families, OsListener, OsStream};
 use super::pool::ThreadPool;
+use super::portable;
 use crate::Env;
 use crate::failure::NodeFailure;
 use crate::task::{BoxedTask, Stopped, Task};
@@ -149,6 +150,12 @@ impl Env for OsEnv {
         self.inner.origin.sleep_until(at)
     }
 
+    #[cfg(target_os = "macos")]
+    fn fill_random(&self, into: &mut [u8]) {
+        portable::fill_random(into);
+    }
+
+    #[cfg(target_os = "linux")]
     fn fill_random(&self, into: &mut [u8]) {
         let mut done = 0;
         while done < into.len() {
@@ -216,7 +223,11 @@ impl Env for OsEnv {
     }
 
     fn memory_bytes(&self) -> Option<u64> {
-        memory::memory_bytes(Path::new("/"))
+        if portable::is_on() {
+            portable::machine_bytes()
+        } else {
+            memory::memory_bytes(Path::new("/"))
+        }
     }
 
     async fn nap(&self, duration: Duration) {

@@ -4,21 +4,22 @@
 #![allow(clippy::disallowed_types)]
 
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{FallocateFlags, fadvise, fallocate, sendfile};
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{Errno, pwritev};
 
 use super::calls::watched;
-use super::stable;
-use crate::buffer::AlignedBuffer;
+use super::portable;
+#[cfg(target_os = "linux")]
+use super::{linux_file, stable};
+use crate::buffer::{ALIGNMENT, AlignedBuffer};
 use crate::disk::{Advice, File};
 
-/// Most slices that pwritev(2) accepts in one call on Linux.
+/// Most slices that pwritev(2) accepts in one call.
 const SLICES_MAX: usize = 1024;
 /// Bytes written at once when a file is filled with zeroes. The page cache keeps each write as one
 /// piece, and ext4 visits all blocks of a piece on every later write into it: a write of 512 bytes
@@ -26,10 +27,6 @@ const SLICES_MAX: usize = 1024;
 const ZEROES_LEN: usize = 64 << 10;
 /// The same past the page cache, where each write waits for the disk.
 const DIRECT_ZEROES_LEN: usize = 1 << 20;
-
-/// Distance of two probes in bytes: the page cache reads ahead in steps of about this size.
-const PROBE_STEP: u64 = 64 << 10;
-const PAGE: u64 = 4096;
 
 /// Runs a call that may wait for the disk, and repeats it after EINTR: a signal interrupted it
 /// before it did anything.
@@ -42,23 +39,39 @@ pub(super) fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::R
     }
 }
 
-/// Number of pages that a range touches.
-fn pages_of(position: u64, len: u64) -> u64 {
-    (position + len).div_ceil(PAGE) - position / PAGE
-}
-
 /// An open file.
 #[derive(Debug)]
 pub struct OsFile {
     file: fs::File,
     direct: AtomicBool,
-    /// The file system ignores O_DSYNC, so each write is followed by a sync.
+    /// O_DSYNC does not reach the disk, so each write is followed by a sync.
     syncs_after: bool,
+    /// See [`linux_file::hides_its_pages`]. Asked only when the usual calls find no pages.
+    #[cfg(target_os = "linux")]
+    hides_its_pages: std::sync::OnceLock<bool>,
 }
 
 impl OsFile {
     pub(super) fn new(file: fs::File, direct: bool, syncs_after: bool) -> OsFile {
-        OsFile { file, direct: AtomicBool::new(direct), syncs_after }
+        OsFile {
+            file,
+            direct: AtomicBool::new(direct),
+            syncs_after,
+            #[cfg(target_os = "linux")]
+            hides_its_pages: std::sync::OnceLock::new(),
+        }
+    }
+
+    /// Writes without the sync that `syncs_after` asks for.
+    fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        watched(|| match self.is_direct() {
+            true => self.write_direct(bytes, position),
+            false => self.file.write_all_at(bytes, position),
+        })
+    }
+
+    fn end_write(&self) -> io::Result<()> {
+        if self.syncs_after { self.sync_data() } else { Ok(()) }
     }
 
     /// Writes past the page cache as long as the disk accepts it. The rest goes through the page
@@ -71,12 +84,13 @@ impl OsFile {
             match self.file.write_at(&bytes[done..], position + done as u64) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) if done + count == bytes.len() => return Ok(()),
-                Ok(count) => done = (done + count) / PAGE as usize * PAGE as usize,
+                Ok(count) => done = (done + count) / ALIGNMENT * ALIGNMENT,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => {}
                 Err(error) => return Err(error),
             }
             if done == before {
+                #[cfg(target_os = "linux")]
                 self.direct.store(!stable::clear_direct(&self.file), Ordering::Relaxed);
                 return self.file.write_all_at(&bytes[done..], position + done as u64);
             }
@@ -100,42 +114,41 @@ impl OsFile {
         }
     }
 
-    /// Sends a range to a non-blocking socket with sendfile(2).
+    /// Sends a range to a non-blocking socket.
     pub(super) fn send_to(
         &self,
         socket: impl AsFd,
         position: u64,
         len: usize,
     ) -> io::Result<usize> {
-        let mut at = position;
-        loop {
-            match watched(|| sendfile(&socket, &self.file, Some(&mut at), len)) {
-                Ok(count) => return Ok(count),
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
+        #[cfg(target_os = "linux")]
+        if !portable::is_on()
+            && let Some(sent) = linux_file::send(&self.file, &socket, position, len)
+        {
+            return sent;
         }
+        portable::send(&self.file, socket, position, len)
     }
 
-    /// Reads single bytes of the range to see if it is in memory, for kernels without cachestat(2).
-    fn probe(&self, position: u64, len: u64) -> bool {
-        let (end, mut at, mut byte) = (position + len, position, [0]);
-        while at < end {
-            if !matches!(self.try_read_at(&mut byte, at), Ok(1)) {
-                return false;
-            }
-            at = if at + 1 == end { end } else { (at + PROBE_STEP).min(end - 1) };
-        }
-        true
+    #[cfg(target_os = "linux")]
+    fn hides_its_pages(&self) -> bool {
+        *self.hides_its_pages.get_or_init(|| linux_file::hides_its_pages(&self.file))
     }
 
-    /// Calls fallocate(2). Returns `false` if the file system does not support it.
+    /// Reserves space and extends the file. Returns `false` if the file system cannot do that.
     fn extend_to(&self, len: u64) -> io::Result<bool> {
+        // On macOS the call adds `len` bytes to the space that the file has, and cuts a longer file.
+        if portable::is_on() && !self.is_empty()? {
+            return Ok(false);
+        }
         loop {
             match watched(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
                 Ok(()) => return Ok(true),
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(false),
                 Err(Errno::INTR) => {}
+                // The first two are one number on Linux.
+                Err(error) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&error) => {
+                    return Ok(false);
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -147,7 +160,7 @@ impl OsFile {
         let mut position = 0;
         while position < len {
             let count = usize::try_from(len - position).unwrap_or(piece).min(piece);
-            self.write_all_at(&zeroes[..count], position)?;
+            self.write(&zeroes[..count], position)?;
             position += count as u64;
         }
         Ok(())
@@ -160,33 +173,34 @@ impl File for OsFile {
     }
 
     fn try_read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let mut into = [IoSliceMut::new(buf)];
-        loop {
-            match preadv2(&self.file, &mut into, position, ReadWriteFlags::NOWAIT) {
-                Err(Errno::INTR) => {}
-                // The file system does not support the flag, so it is unknown what is in memory.
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    return Err(io::ErrorKind::WouldBlock.into());
-                }
-                answer => return Ok(answer?),
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            match linux_file::read_cached(&self.file, buf, position) {
+                Some(read) => return read,
+                None if self.hides_its_pages() => {}
+                None => return Err(io::ErrorKind::WouldBlock.into()),
             }
+        }
+        match portable::is_cached(&self.file, position, buf.len() as u64) {
+            true => self.read_at(buf, position),
+            false => Err(io::ErrorKind::WouldBlock.into()),
         }
     }
 
     fn is_cached(&self, position: u64, len: u64) -> bool {
-        residence::resident_pages(&self.file, position, len)
-            .map_or_else(|| self.probe(position, len), |pages| pages >= pages_of(position, len))
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            let is_cached = linux_file::is_cached(&self.file, position, len);
+            if is_cached || !self.hides_its_pages() {
+                return is_cached;
+            }
+        }
+        portable::is_cached(&self.file, position, len)
     }
 
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        watched(|| {
-            if self.is_direct() {
-                self.write_direct(bytes, position)?;
-            } else {
-                self.file.write_all_at(bytes, position)?;
-            }
-            if self.syncs_after { self.file.sync_data() } else { Ok(()) }
-        })
+        self.write(bytes, position)?;
+        self.end_write()
     }
 
     fn write_all_vectored_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
@@ -197,7 +211,7 @@ impl File for OsFile {
                 (rest, skip) = (&rest[1..], 0);
             }
             if rest.is_empty() {
-                return Ok(());
+                return self.end_write();
             }
             let mut count = self.write_some(rest, skip, position)?;
             position += count as u64;
@@ -212,11 +226,11 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        watched(|| self.file.sync_data())
+        if portable::is_on() { self.sync_all() } else { watched(|| self.file.sync_data()) }
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        watched(|| self.file.sync_all())
+        watched(|| portable::sync_all(&self.file))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -246,109 +260,81 @@ impl File for OsFile {
         self.direct.load(Ordering::Relaxed)
     }
 
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()> {
-        writeback::start(&self.file, position, len)
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            return linux_file::start_writeback(&self.file, position, len);
+        }
+        Ok(())
     }
 
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
     fn advise(&self, position: u64, len: u64, advice: Advice) {
-        let advice = match advice {
-            Advice::WillNeed => rustix::fs::Advice::WillNeed,
-            Advice::DontNeed => rustix::fs::Advice::DontNeed,
-        };
-        // A length of zero means "to the end of the file" for both.
-        let _ = fadvise(&self.file, position, NonZeroU64::new(len), advice);
-    }
-}
-
-mod writeback {
-    //! Binding of sync_file_range(2): no crate we use has one.
-
-    #![allow(unsafe_code)]
-
-    use std::ffi::{c_int, c_uint};
-    use std::fs::File;
-    use std::io;
-    use std::os::fd::AsRawFd;
-
-    /// Starts writing dirty pages and does not wait for them.
-    const SYNC_FILE_RANGE_WRITE: c_uint = 2;
-
-    unsafe extern "C" {
-        fn sync_file_range(fd: c_int, offset: i64, nbytes: i64, flags: c_uint) -> c_int;
-    }
-
-    pub(super) fn start(file: &File, position: u64, len: u64) -> io::Result<()> {
-        let position = i64::try_from(position).map_err(io::Error::other)?;
-        let len = i64::try_from(len).map_err(io::Error::other)?;
-        // SAFETY: the descriptor is open while `file` is borrowed; no memory is passed.
-        let answer =
-            unsafe { sync_file_range(file.as_raw_fd(), position, len, SYNC_FILE_RANGE_WRITE) };
-        if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-    }
-}
-
-mod residence {
-    //! Binding of cachestat(2), which tells how much of a file is in memory: no crate we use has
-    //! one.
-
-    #![allow(unsafe_code)]
-
-    use std::ffi::{c_long, c_uint};
-    use std::fs::File;
-    use std::os::fd::AsRawFd;
-
-    /// Number of the system call on every architecture. It exists since Linux 6.5.
-    const CACHESTAT: c_long = 451;
-
-    #[repr(C)]
-    struct ByteRange {
-        start: u64,
-        len: u64,
-    }
-
-    #[repr(C)]
-    #[derive(Default)]
-    struct PageCounts {
-        cached: u64,
-        dirty: u64,
-        writeback: u64,
-        evicted: u64,
-        recently_evicted: u64,
-    }
-
-    unsafe extern "C" {
-        fn syscall(number: c_long, ...) -> c_long;
-    }
-
-    /// Number of pages in memory among those the range touches; `None` if the kernel does not
-    /// support the call.
-    pub(super) fn resident_pages(file: &File, position: u64, len: u64) -> Option<u64> {
-        let range = ByteRange { start: position, len };
-        let mut counts = PageCounts::default();
-        let (from, into) = (std::ptr::from_ref(&range), std::ptr::from_mut(&mut counts));
-        // SAFETY: both structures have the kernel's layout and live throughout the call; the
-        // descriptor is open while `file` is borrowed.
-        let answer = unsafe { syscall(CACHESTAT, file.as_raw_fd(), from, into, 0 as c_uint) };
-        (answer == 0).then_some(counts.cached)
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            linux_file::advise(&self.file, position, len, advice);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use rustix::fs::fcntl_getfl;
 
+    use super::*;
     use crate::disk::{Disk, OpenOptions};
     use crate::os::OsDisk;
 
-    /// Goal: a durable write waits for its bytes, and for no commit of the file system's journal.
+    fn unnamed(folder: &Path, name: &str, options: &OpenOptions) -> OsFile {
+        let path = folder.join(format!("ottla-{name}-{}", std::process::id()));
+        let file = OsDisk.open(&path, options).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        file
+    }
+
+    /// Goal: a durable write waits for its bytes, and for no commit of the file system's journal. The portable way trusts
+    /// no flag.
     #[test]
     fn a_durable_file_has_the_flag_for_its_data_alone() {
-        let path = std::env::temp_dir().join(format!("ottla-dsync-{}", std::process::id()));
-        for (dsync, expected) in [(true, libc::O_DSYNC), (false, 0)] {
+        for dsync in [true, false] {
             let options = OpenOptions { dsync, direct: true, ..OpenOptions::read_write_create() };
-            let flags = fcntl_getfl(&OsDisk.open(&path, &options).unwrap().file).unwrap();
-            std::fs::remove_file(&path).unwrap();
-            assert_eq!(flags.bits().cast_signed() & libc::O_SYNC, expected);
+            let file = unnamed(&std::env::temp_dir(), "dsync", &options);
+            let flags = fcntl_getfl(&file.file).unwrap().bits().cast_signed();
+            let flags = flags & (libc::O_SYNC | libc::O_DSYNC);
+            if portable::is_on() {
+                assert_eq!((flags, file.syncs_after, file.is_direct()), (0, dsync, false));
+            } else {
+                assert_eq!(flags, if dsync { libc::O_DSYNC } else { 0 });
+            }
+        }
+    }
+
+    /// /dev/null takes every write and refuses every sync, so an error shows that a sync followed.
+    #[test]
+    fn both_kinds_of_durable_write_end_with_a_sync() {
+        for syncs_after in [true, false] {
+            let null = fs::OpenOptions::new().write(true).open("/dev/null").unwrap();
+            let file = OsFile::new(null, false, syncs_after);
+            let writes = [file.write_all_at(b"a", 0), file.write_all_vectored_at(&[b"a"], 0)];
+            assert_eq!(writes.map(|write| write.is_err()), [syncs_after; 2]);
+        }
+    }
+
+    #[test]
+    fn written_bytes_are_found_in_memory_and_others_are_not() {
+        let mut folders = vec![std::env::temp_dir()];
+        // A tmpfs, which hides its pages as overlayfs does.
+        folders.extend(cfg!(target_os = "linux").then(|| "/dev/shm".into()));
+        for folder in folders {
+            let file = unnamed(&folder, "cached", &OpenOptions::read_write_create());
+            file.write_all_at(&vec![7; 200_000], 0).unwrap();
+            let mut bytes = [0; 3];
+            assert_eq!((file.try_read_at(&mut bytes, 65_535).unwrap(), bytes), (3, [7; 3]));
+            assert!(file.is_cached(70_001, 129_999), "{folder:?}");
+            assert!(!file.is_cached(70_001, 8 << 20), "{folder:?}");
         }
     }
 }

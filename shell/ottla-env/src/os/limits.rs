@@ -3,25 +3,13 @@
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
-use std::ffi::{c_int, c_ulong};
 
-use rustix::fs::{Mode, OFlags, open};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::thread::disable_transparent_huge_pages;
-use rustix::time::{ClockId, clock_gettime};
+
+use super::clock::coarse_now;
 
 /// Shortest time between two collections of a worker's heap, in nanoseconds.
 const COLLECT_EVERY: i64 = 20_000_000;
-
-/// PR_SET_THP_DISABLE, and its flag PR_THP_DISABLE_EXCEPT_ADVISED of Linux 6.18, which no crate we use has.
-const THP_DISABLE: c_int = 41;
-const EXCEPT_ADVISED: c_ulong = 2;
-const ON: c_ulong = 1;
-const UNUSED: c_ulong = 0;
-
-unsafe extern "C" {
-    fn prctl(option: c_int, ...) -> c_int;
-}
 
 thread_local! {
     /// Time of this thread's last collection.
@@ -32,11 +20,25 @@ thread_local! {
 /// `None` if there is none. If the system refuses, the soft limit stays.
 pub fn raise_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    if limit.current != limit.maximum && setrlimit(Resource::Nofile, raised).is_ok() {
-        return limit.maximum;
+    #[cfg(target_os = "linux")]
+    let most = limit.maximum;
+    // The hard limit is infinite there, and a setting of the kernel decides.
+    #[cfg(target_os = "macos")]
+    let most = limit.maximum.into_iter().chain(files_per_process()).min();
+    let raised = Rlimit { current: most, maximum: limit.maximum };
+    if limit.current != most && setrlimit(Resource::Nofile, raised).is_ok() {
+        return most;
     }
     limit.current
+}
+
+#[cfg(target_os = "macos")]
+fn files_per_process() -> Option<u64> {
+    let (mut value, mut len) = (0 as libc::c_int, size_of::<libc::c_int>());
+    let (name, into) = (c"kern.maxfilesperproc".as_ptr(), (&raw mut value).cast());
+    // SAFETY: the name ends with a zero, the call writes at most `len` bytes to `value`, and it sets nothing.
+    let answer = unsafe { libc::sysctlbyname(name, into, &raw mut len, std::ptr::null_mut(), 0) };
+    u64::try_from(value).ok().filter(|_| answer == 0)
 }
 
 /// Current limit of open files and sockets for this process.
@@ -47,20 +49,8 @@ pub(super) fn open_files_max() -> Option<u64> {
 /// Keeps transparent huge pages to the buffers that ask for them. Elsewhere the process would keep 2 MiB for the first
 /// byte touched in each page, several times the memory it uses. If the system refuses, nothing changes.
 pub fn use_small_pages() {
-    // SAFETY: the call takes only numbers.
-    let is_set = unsafe { prctl(THP_DISABLE, ON, EXCEPT_ADVISED, UNUSED, UNUSED) } == 0;
-    if !is_set && !is_huge_on_request() {
-        let _refused = disable_transparent_huge_pages(true);
-    }
-}
-
-/// Whether the system gives huge pages only to memory that asks for them. Allocates nothing.
-fn is_huge_on_request() -> bool {
-    let mut text = [0; 64];
-    let path = c"/sys/kernel/mm/transparent_hugepage/enabled";
-    let opened = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-    let length = opened.and_then(|file| rustix::io::read(file, &mut text)).unwrap_or(0);
-    str::from_utf8(&text[..length]).is_ok_and(|text| text.contains("[madvise]"))
+    #[cfg(target_os = "linux")]
+    huge_pages::restrict();
 }
 
 /// Call before a worker goes to sleep. Collects memory of this thread's heap that other threads
@@ -68,7 +58,7 @@ fn is_huge_on_request() -> bool {
 /// thread asks for more memory of the same size.
 pub(super) fn collect_before_sleep() {
     // This runs after every burst of work, so it uses a clock that does not read the hardware.
-    let now = clock_gettime(ClockId::MonotonicCoarse);
+    let now = coarse_now();
     let now = now.tv_sec.saturating_mul(1_000_000_000).saturating_add(now.tv_nsec);
     COLLECTED.with(|collected| {
         if now - collected.get() >= COLLECT_EVERY {
@@ -84,4 +74,39 @@ pub(super) fn collect_before_sleep() {
 pub fn give_back_memory() {
     // SAFETY: any thread may call it at any time; it touches only the allocator's own lists.
     unsafe { libmimalloc_sys::mi_collect(false) }
+}
+
+#[cfg(target_os = "linux")]
+mod huge_pages {
+    use std::ffi::{c_int, c_ulong};
+
+    use rustix::fs::{Mode, OFlags, open};
+    use rustix::thread::disable_transparent_huge_pages;
+
+    /// PR_SET_THP_DISABLE, and its flag PR_THP_DISABLE_EXCEPT_ADVISED of Linux 6.18, which no crate we use has.
+    const THP_DISABLE: c_int = 41;
+    const EXCEPT_ADVISED: c_ulong = 2;
+    const ON: c_ulong = 1;
+    const UNUSED: c_ulong = 0;
+
+    unsafe extern "C" {
+        fn prctl(option: c_int, ...) -> c_int;
+    }
+
+    pub(super) fn restrict() {
+        // SAFETY: the call takes only numbers.
+        let is_set = unsafe { prctl(THP_DISABLE, ON, EXCEPT_ADVISED, UNUSED, UNUSED) } == 0;
+        if !is_set && !is_huge_on_request() {
+            let _refused = disable_transparent_huge_pages(true);
+        }
+    }
+
+    /// Whether the system gives huge pages only to memory that asks for them. Allocates nothing.
+    fn is_huge_on_request() -> bool {
+        let mut text = [0; 64];
+        let path = c"/sys/kernel/mm/transparent_hugepage/enabled";
+        let opened = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
+        let length = opened.and_then(|file| rustix::io::read(file, &mut text)).unwrap_or(0);
+        str::from_utf8(&text[..length]).is_ok_and(|text| text.contains("[madvise]"))
+    }
 }

@@ -12,8 +12,8 @@ use rustix::io::Errno;
 /// Longest wait for a slow reader. It is waited for once; then lines are dropped until the reader
 /// continues.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-/// Bytes that a writable pipe accepts at once (PIPE_BUF).
-const PIPE_BYTES: usize = 4096;
+/// Bytes that a writable pipe accepts at once.
+const PIPE_BYTES: usize = libc::PIPE_BUF;
 
 /// A stream of log lines. Writing never fails and takes at most [`WAIT_MAX`]. The exception is a
 /// file on a disk that hangs, which blocks one thread.

@@ -10,7 +10,6 @@ use std::task::Poll;
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::Interest;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -176,11 +175,16 @@ impl Stream for OsStream {
         self.0.try_write_vectored(bufs)
     }
     fn try_write_vectored_more(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        let flags = SendFlags::MORE | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-        self.0.try_io(Interest::WRITABLE, || {
-            let mut control = SendAncillaryBuffer::default();
-            Ok(sendmsg(&self.0, bufs, &mut control, flags)?)
-        })
+        #[cfg(target_os = "linux")]
+        if !super::portable::is_on() {
+            use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+            let flags = SendFlags::MORE | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+            return self.0.try_io(Interest::WRITABLE, || {
+                let mut control = SendAncillaryBuffer::default();
+                Ok(sendmsg(&self.0, bufs, &mut control, flags)?)
+            });
+        }
+        self.0.try_write_vectored(bufs)
     }
     fn try_send_file(&self, file: &OsFile, position: u64, len: usize) -> io::Result<usize> {
         self.0.try_io(Interest::WRITABLE, || file.send_to(&self.0, position, len))

@@ -16,7 +16,8 @@ pub async fn output_closed() {
         // With no requested events, `poll` reports only errors and hang-ups.
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
         while poll(&mut watched, None).is_err_and(|error| error == rustix::io::Errno::INTR) {}
-        if !watched[0].revents().is_empty() {
+        // macOS cannot watch a terminal, and answers POLLNVAL.
+        if watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
             let _nobody_waits = sender.send(());
         }
     };

@@ -5,8 +5,9 @@ use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, getppid, kill_process};
+use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 
 /// A child process. Dropping this does not end it; see [`end_with_parent`].
 pub struct OsProcess {
@@ -78,7 +79,27 @@ impl OsProcess {
 /// # Errors
 /// If the operating system refuses.
 pub fn end_with_parent(parent: u32) -> io::Result<bool> {
-    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
-    let now = getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-    Ok(now == Some(parent))
+    #[cfg(target_os = "linux")]
+    if !super::portable::is_on() {
+        rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
+        return Ok(is_child_of(parent));
+    }
+    if !is_child_of(parent) {
+        return Ok(false);
+    }
+    #[expect(clippy::disallowed_methods, reason = "there is no runtime yet")]
+    let watch = move || {
+        while is_child_of(parent) {
+            std::thread::sleep(PARENT_LOOK_PAUSE);
+        }
+        let _own_process = kill_process(getpid(), Signal::TERM);
+    };
+    std::thread::Builder::new().name("ottla-parent".to_owned()).spawn(watch).map(|_| true)
+}
+
+/// Time between two looks at the parent, where the system sends no signal at its end.
+const PARENT_LOOK_PAUSE: Duration = Duration::from_millis(200);
+
+fn is_child_of(parent: u32) -> bool {
+    getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok()) == Some(parent)
 }

@@ -11,8 +11,6 @@ use crate::time::MonoTime;
 /// Signals within this time count as one: `timeout`, npm and compose signal both the process and
 /// its group.
 const ONE_SIGNAL: Duration = Duration::from_secs(1);
-/// The bit of SIGHUP in a mask of signals.
-const HANGUP_BIT: u64 = 1;
 
 /// A request to shut down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,9 +78,12 @@ async fn next_hangup(hangup: Option<&mut Stream>) {
 }
 
 /// Whether the process was started with SIGHUP ignored. `false` if the kernel does not say.
+#[expect(unsafe_code, reason = "rustix has no safe way to read a signal's action")]
 fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & HANGUP_BIT != 0)
+    // SAFETY: zeroes are a valid action. Without a new action, the call only writes the current one.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }

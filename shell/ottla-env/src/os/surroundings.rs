@@ -51,6 +51,10 @@ impl Sibling {
     /// # Errors
     /// If /proc cannot be read.
     pub fn all() -> io::Result<Vec<Sibling>> {
+        if super::portable::is_on() {
+            let advice = "this needs Linux; find the server with `pgrep -fl server-start`, and stop it with `kill`";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, advice));
+        }
         let program = fs::read_link("/proc/self/exe")?.into_os_string();
         let mut replaced = program.clone();
         replaced.push(" (deleted)");

@@ -215,9 +215,25 @@ fn removing_a_folder_keeps_the_files_behind_links() {
     std::fs::remove_dir_all(&root).unwrap();
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_file_system_without_a_size_is_not_full() {
     let unknown = OsDisk.space(std::path::Path::new("/proc")).unwrap_err();
     assert_eq!(unknown.kind(), std::io::ErrorKind::Unsupported);
     assert!(OsDisk.space(&std::env::temp_dir()).unwrap().1 > 0);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_portable_way_finds_at_least_the_memory_that_this_process_may_use() {
+    let limit = memory::memory_bytes(std::path::Path::new("/"));
+    assert!(portable::machine_bytes().unwrap() >= limit.unwrap());
+}
+
+#[test]
+fn the_tests_of_files_pass_the_portable_way() {
+    let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
+    let ran = tests.arg("os::file::").env("OTTLA_PORTABLE", "1").output().unwrap();
+    let report = String::from_utf8_lossy(&ran.stdout);
+    assert!(ran.status.success() && !report.contains(" 0 passed"), "{report}");
 }

@@ -1,4 +1,4 @@
-//! Reads the resources of this process from /proc and from the runtime.
+//! Reads the resources of this process from /proc and from the runtime. macOS has no /proc, so it lacks most.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ pub(super) fn read(runtime: &Handle) -> ProcessUsage {
     let text = |path| std::fs::read_to_string(path).unwrap_or_default();
     let (status, io) = (text("/proc/self/status"), text("/proc/self/io"));
     let bytes = |name| number(&status, name).map(|kib| kib * 1024);
+    let files = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
     let metrics = runtime.metrics();
     let workers = metrics.num_workers();
     let busy: Duration = (0..workers).map(|at| metrics.worker_total_busy_duration(at)).sum();
@@ -20,7 +21,7 @@ pub(super) fn read(runtime: &Handle) -> ProcessUsage {
         heap_bytes: bytes("RssAnon:"),
         virtual_bytes: bytes("VmSize:"),
         threads: number(&status, "Threads:"),
-        open_files: std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
+        open_files: std::fs::read_dir(files).ok().map(|files| files.count() as u64),
         disk_read_bytes: number(&io, "read_bytes:"),
         disk_written_bytes: number(&io, "write_bytes:"),
         worker_busy_time: u32::try_from(workers).ok().and_then(|count| busy.checked_div(count)),

@@ -16,6 +16,7 @@ mod node;
 mod mistakes;
 mod perf;
 mod readers;
+mod portable;
 mod released;
 mod schema_commands;
 mod scripts;

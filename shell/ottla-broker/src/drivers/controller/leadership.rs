@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Disk, Env};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::{ControllerCommand, ControllerSoftState};
 use ottla_protocol::messages::AbortTransactionRecord;
@@ -169,6 +169,7 @@ impl<E: Env> ControllerDriver<E> {
         seed.fill_with(|| self.env.random_u64());
         let mut soft = ControllerSoftState::new(self.node.node_id, self.config.get(), seed);
         soft.cluster_id = Some(Str::copy_from(&self.node.cluster_id));
+        soft.disks_ignore_case = self.env.disk().may_ignore_case();
         let is_founder = controller.image().features.is_empty();
         let mut machine = ControllerMachine { epoch, controller, soft, last_offset, is_founder };
         // A new cluster has no records yet: write the first ones.

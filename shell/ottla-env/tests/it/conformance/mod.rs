@@ -97,6 +97,15 @@ promises! {
     timers::random_bytes_differ,
 }
 
+/// The switch holds for a whole process, so the tests of the real environment run again in another one.
+#[test]
+fn the_portable_way_keeps_the_promises() {
+    let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
+    let ran = tests.arg("::os_env::").env("OTTLA_PORTABLE", "1").output().unwrap();
+    let report = String::from_utf8_lossy(&ran.stdout);
+    assert!(ran.status.success() && !report.contains(" 0 passed"), "{report}");
+}
+
 /// Creates a folder for a test that uses files.
 fn folder<E: Env>(env: &E, root: PathBuf) -> PathBuf {
     let folder = root.join("folder");

@@ -112,7 +112,8 @@ fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<Runn
     // Variables meant for one node must not reach all of them.
     let without = |name: &str| {
         let is_ours = name.starts_with("KAFKA_") || name.starts_with("OTTLA_");
-        (is_ours && !matches!(name, "OTTLA_LOG" | "OTTLA_LOG_FORMAT")) || name == "CLUSTER_ID"
+        (is_ours && !matches!(name, "OTTLA_LOG" | "OTTLA_LOG_FORMAT" | "OTTLA_PORTABLE"))
+            || name == "CLUSTER_ID"
     };
     let process = OsProcess::again(&arguments, &log, without)?;
     Ok(Running { member: member.clone(), process, ended: false })

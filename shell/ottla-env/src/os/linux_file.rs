@@ -1,0 +1,175 @@
+//! The calls on files that only Linux has. `portable` has their stand-ins.
+
+#![allow(clippy::disallowed_types)]
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::AsFd;
+
+use rustix::fs::{fadvise, fstatfs, sendfile};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::param::page_size;
+
+use super::calls::watched;
+use crate::disk::Advice;
+
+pub(super) use writeback::start as start_writeback;
+
+/// Distance of two probes in bytes: the page cache reads ahead in steps of about this size.
+const PROBE_STEP: u64 = 64 << 10;
+/// The root of a container. Its files have no pages: those of the file system below have them.
+const OVERLAY: i64 = 0x794c_7630;
+const TMPFS: i64 = 0x0102_1994;
+
+/// Sends a range to a non-blocking socket. `None` if the file system has no sendfile(2).
+pub(super) fn send(
+    file: &File,
+    socket: impl AsFd,
+    mut at: u64,
+    len: usize,
+) -> Option<io::Result<usize>> {
+    loop {
+        match watched(|| sendfile(&socket, file, Some(&mut at), len)) {
+            Err(Errno::INTR) => {}
+            Err(Errno::INVAL | Errno::NOSYS) => return None,
+            answer => return Some(answer.map_err(Into::into)),
+        }
+    }
+}
+
+/// Reads bytes that are in memory. `None` if the file system cannot read without waiting.
+pub(super) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> Option<io::Result<usize>> {
+    let mut into = [IoSliceMut::new(buf)];
+    loop {
+        match preadv2(file, &mut into, position, ReadWriteFlags::NOWAIT) {
+            Err(Errno::INTR) => {}
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => return None,
+            answer => return Some(answer.map_err(Into::into)),
+        }
+    }
+}
+
+/// Whether the whole range is known to be in memory.
+pub(super) fn is_cached(file: &File, position: u64, len: u64) -> bool {
+    match residence::resident_pages(file, position, len) {
+        Some(pages) => pages >= pages_of(position, len, page_size() as u64),
+        None => probe(file, position, len),
+    }
+}
+
+/// Whether only a mapping shows which pages are in memory. Network file systems do not count: a read of a cached page
+/// may still wait for their server.
+pub(super) fn hides_its_pages(file: &File) -> bool {
+    fstatfs(file).is_ok_and(|found| matches!(found.f_type, OVERLAY | TMPFS))
+}
+
+pub(super) fn advise(file: &File, position: u64, len: u64, advice: Advice) {
+    let advice = match advice {
+        Advice::WillNeed => rustix::fs::Advice::WillNeed,
+        Advice::DontNeed => rustix::fs::Advice::DontNeed,
+    };
+    // A length of zero means "to the end of the file" for both.
+    let _ = fadvise(file, position, NonZeroU64::new(len), advice);
+}
+
+/// Number of pages that a range touches.
+fn pages_of(position: u64, len: u64, page: u64) -> u64 {
+    (position + len).div_ceil(page) - position / page
+}
+
+/// Reads single bytes of the range to see if it is in memory, for kernels without cachestat(2).
+fn probe(file: &File, position: u64, len: u64) -> bool {
+    let (end, mut at, mut byte) = (position + len, position, [0]);
+    while at < end {
+        if !matches!(read_cached(file, &mut byte, at), Some(Ok(1))) {
+            return false;
+        }
+        at = if at + 1 == end { end } else { (at + PROBE_STEP).min(end - 1) };
+    }
+    true
+}
+
+mod writeback {
+    //! Binding of sync_file_range(2): no crate we use has one.
+
+    #![allow(unsafe_code)]
+
+    use std::ffi::{c_int, c_uint};
+    use std::fs::File;
+    use std::io;
+    use std::os::fd::AsRawFd;
+
+    /// Starts writing dirty pages and does not wait for them.
+    const SYNC_FILE_RANGE_WRITE: c_uint = 2;
+
+    unsafe extern "C" {
+        fn sync_file_range(fd: c_int, offset: i64, nbytes: i64, flags: c_uint) -> c_int;
+    }
+
+    pub(in crate::os) fn start(file: &File, position: u64, len: u64) -> io::Result<()> {
+        let position = i64::try_from(position).map_err(io::Error::other)?;
+        let len = i64::try_from(len).map_err(io::Error::other)?;
+        // SAFETY: the descriptor is open while `file` is borrowed; no memory is passed.
+        let answer =
+            unsafe { sync_file_range(file.as_raw_fd(), position, len, SYNC_FILE_RANGE_WRITE) };
+        if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    }
+}
+
+mod residence {
+    //! Binding of cachestat(2), which tells how much of a file is in memory: no crate we use has
+    //! one.
+
+    #![allow(unsafe_code)]
+
+    use std::ffi::{c_long, c_uint};
+    use std::fs::File;
+    use std::os::fd::AsRawFd;
+
+    /// Number of the system call on every architecture. It exists since Linux 6.5.
+    const CACHESTAT: c_long = 451;
+
+    #[repr(C)]
+    struct ByteRange {
+        start: u64,
+        len: u64,
+    }
+
+    #[repr(C)]
+    #[derive(Default)]
+    struct PageCounts {
+        cached: u64,
+        dirty: u64,
+        writeback: u64,
+        evicted: u64,
+        recently_evicted: u64,
+    }
+
+    unsafe extern "C" {
+        fn syscall(number: c_long, ...) -> c_long;
+    }
+
+    /// Number of pages in memory among those the range touches; `None` if the kernel does not
+    /// support the call.
+    pub(super) fn resident_pages(file: &File, position: u64, len: u64) -> Option<u64> {
+        let range = ByteRange { start: position, len };
+        let mut counts = PageCounts::default();
+        let (from, into) = (std::ptr::from_ref(&range), std::ptr::from_mut(&mut counts));
+        // SAFETY: both structures have the kernel's layout and live throughout the call; the
+        // descriptor is open while `file` is borrowed.
+        let answer = unsafe { syscall(CACHESTAT, file.as_raw_fd(), from, into, 0 as c_uint) };
+        (answer == 0).then_some(counts.cached)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::pages_of;
+
+    #[test]
+    fn a_range_is_counted_in_the_pages_of_the_kernel() {
+        let counts = [4 << 10, 16 << 10, 64 << 10].map(|page| pages_of(1, 128 << 10, page));
+        assert_eq!(counts, [33, 9, 3]);
+    }
+}
