@@ -1,9 +1,11 @@
 """The packages for Debian, npm and PyPI. Each function takes the level of compression and returns the file."""
 
 import base64
+import email.utils
 import gzip
 import hashlib
 import json
+import os
 import shutil
 import tarfile
 import zipfile
@@ -11,6 +13,8 @@ from pathlib import Path
 
 from binary import PACKAGING, REPOSITORY, SUMMARY, Binary, fresh, output, put
 
+CHANGES = REPOSITORY / "CHANGELOG.md"
+MAINTAINER = "The Ottla project"
 COMPLETIONS = {
     "bash": "bash-completion/completions/ottla",
     "zsh": "zsh/vendor-completions/_ottla",
@@ -26,6 +30,8 @@ def deb(binary: Binary, out: Path, level: int) -> Path:
     put(root / "usr/lib/systemd/system/ottla.service", (source / "ottla.service").read_bytes())
     put(root / "etc/ottla/server.properties", (source / "server.properties").read_bytes())
     put(root / "usr/share/doc/ottla/copyright", (REPOSITORY / "LICENSE").read_bytes())
+    for name, text in [("changelog", changelog(binary.version)), ("NEWS", CHANGES.read_text())]:
+        put(root / f"usr/share/doc/ottla/{name}.gz", gzip.compress(text.encode(), mtime=0))
     for shell, path in COMPLETIONS.items():
         put(root / "usr/share" / path, binary.ask("completion", shell))
     binary.ask("man", root / "usr/share/man/man1")
@@ -40,7 +46,7 @@ def deb(binary: Binary, out: Path, level: int) -> Path:
         "Package": "ottla",
         "Version": binary.version,
         "Architecture": binary.architecture,
-        "Maintainer": "The Ottla project",
+        "Maintainer": MAINTAINER,
         "Installed-Size": sum(path.lstat().st_size for path in root.rglob("*")) // 1024,
         "Depends": f"passwd, init-system-helpers{libraries}",
         "Section": "net",
@@ -52,6 +58,13 @@ def deb(binary: Binary, out: Path, level: int) -> Path:
     output("dpkg-deb", "--root-owner-group", "-Zxz" if level else "-Znone", "--build", root, package)
     shutil.rmtree(root)
     return package
+
+
+def changelog(version: str) -> str:
+    """One entry in Debian's format. The project has no mail address."""
+    date = email.utils.formatdate(float(os.environ.get("SOURCE_DATE_EPOCH") or CHANGES.stat().st_mtime))
+    entry = f"  * Ottla {version}. NEWS.gz in this folder lists the changes."
+    return f"ottla ({version}) unstable; urgency=medium\n\n{entry}\n\n -- {MAINTAINER} <>  {date}\n"
 
 
 def npm(binary: Binary, out: Path, level: int) -> Path:

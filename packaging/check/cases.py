@@ -165,6 +165,14 @@ def each_client_is_told_an_address_that_it_reaches(host: Host) -> None:
     refused(start(host, variables={"OTTLA_GATEWAY_PORTS": "29092"}), "is not HOST_PORT:CONTAINER_PORT")
 
 
+def the_health_port_has_both_families(host: Host) -> None:
+    node = start(host).wait_for(READY)
+    expect(node.shell("ottla health"), "ready\n")
+    if not node.shell("cat /proc/net/if_inet6 || true"):
+        raise Skipped("this machine has no IPv6")
+    expect(node.shell("wget -qO- 'http://[::1]:9404/readyz'"), "ready\n")
+
+
 def start_scripts_may_format_and_start_zookeeper(host: Host) -> None:
     script = """echo clientPort=2999 > zoo.properties; zookeeper-server-start zoo.properties &
         cd /etc/confluent/docker; . ./bash-config; sed -i /ZOOKEEPER/d configure; : > ensure
@@ -199,11 +207,12 @@ def the_pods_of_the_helm_chart_form_a_cluster(host: Host) -> str | None:
     kinds = {document["kind"]: document for document in yaml.safe_load_all(rendered)}
     file = host.scratch / "server.properties"
     file.write_text(kinds["ConfigMap"]["data"][file.name])
-    command = kinds["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["args"]
+    container = kinds["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]
+    command, probe = container["args"], container["readinessProbe"]["httpGet"]["path"]
     flags = {"command": command, "read_only": True, "volumes": {f"/etc/ottla/{file.name}": file}}
     pods = [start(host, hostname=f"k-{one}", names=[f"k-{one}.k-nodes.n.svc"], **flags) for one in range(4)]
     for pod in pods:
-        expect(pod.wait_for(READY).shell(f"wget -qO- {pod.address}:9404/readyz").strip(), "ready")
+        expect(pod.wait_for(READY).shell(f"wget -qO- '{pod.address}:9404{probe}'").strip(), "ready")
     pods[3].shell("ottla topic create t --replicas 4")
     return None
 
@@ -219,6 +228,7 @@ CASES: list[Callable[[Host], str | None]] = [
     a_volume_keeps_its_cluster_and_names_its_owner,
     init_scripts_run_once_and_a_mounted_file_counts,
     each_client_is_told_an_address_that_it_reaches,
+    the_health_port_has_both_families,
     start_scripts_may_format_and_start_zookeeper,
     the_stop_script_stops_only_what_the_start_script_started,
     the_pods_of_the_helm_chart_form_a_cluster,

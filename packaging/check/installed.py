@@ -1,6 +1,7 @@
 """The packages, installed in a temporary folder and used there."""
 
 import gzip
+import importlib.util
 import os
 import shutil
 import socket
@@ -18,6 +19,7 @@ echo 'Hello Ottla user!' | ottla produce test-topic
 ottla consume test-topic --exit"""
 # An application's variable that would stop a broker.
 HOSTILE = {"KAFKA_NUM_PARTITIONS": "many"}
+EXTEND = b"EXTEND_TIMEOUT_USEC=60000000"
 
 IN_NODE = """
 import assert from 'node:assert/strict'
@@ -47,6 +49,9 @@ def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -
     root = scratch / "debian"
     run("dpkg-deb", "--extract", next(scratch.glob("*.deb")), root)
     expect(b"partitions" in gzip.decompress((root / "usr/share/man/man1/ottla-topic-create.1.gz").read_bytes()), True)
+    changes = gzip.decompress((root / "usr/share/doc/ottla/changelog.gz").read_bytes()).decode()
+    version = run("dpkg-deb", "--field", next(scratch.glob("*.deb")), "Version").strip()
+    expect(changes.split()[:2], ["ottla", f"({version})"])
     unit = (root / "usr/lib/systemd/system/ottla.service").read_text()
     command = [
         f"{root}{word}" if word[0] == "/" else word for word in unit.split("ExecStart=")[1].splitlines()[0].split()
@@ -59,7 +64,10 @@ def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -
     with systemd, (root / "log").open("w") as log:
         node = subprocess.Popen(command, cwd=root, env=variables, stdout=log, stderr=subprocess.DEVNULL)
         try:
-            expect([systemd.recv(64), systemd.recv(64)], [b"READY=1", b"WATCHDOG=1"])
+            expect(systemd.recv(64), EXTEND)
+            while (message := systemd.recv(64)) == EXTEND:
+                pass
+            expect([message, systemd.recv(64)], [b"READY=1", b"WATCHDOG=1"])
             use_commands(root, (root / "log").read_text().splitlines()[1].split()[1])
             node.terminate()
             while (message := systemd.recv(64)) == b"WATCHDOG=1":
@@ -120,9 +128,19 @@ def the_helm_chart_is_well_formed(_scratch: Path) -> str:
     return run("helm", "lint", "--strict", PACKAGING / "helm/ottla").splitlines()[-1]
 
 
+def each_alert_fires_with_the_labels_of_the_chart(scratch: Path) -> str:
+    if not (shutil.which("helm") and shutil.which("promtool") and importlib.util.find_spec("yaml")):
+        raise Skipped("it needs helm, promtool and PyYAML")
+    # Imported late, so that the other checks run without PyYAML.
+    import alerts
+
+    return alerts.check(scratch)
+
+
 CASES: list[Callable[[Path], str | None]] = [
     the_debian_package_does_the_main_job_and_reports_to_systemd,
     the_npm_package_runs_a_broker,
     the_wheel_runs_a_broker,
     the_helm_chart_is_well_formed,
+    each_alert_fires_with_the_labels_of_the_chart,
 ]

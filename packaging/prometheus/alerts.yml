@@ -1,4 +1,4 @@
-# Alerts for the jobs of prometheus.yml.
+# Alerts for the jobs of prometheus.yml, and for those of the Helm chart's ServiceMonitor.
 groups:
   - name: ottla
     rules:
@@ -8,6 +8,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer. Check its process and its log."
+
+      # Kubernetes removes the target of a pod that it cannot place, so `up` is missing instead of 0.
+      - alert: OttlaNoNodes
+        expr: absent(up{job="kafka-broker"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus has no target with job=kafka-broker. Check the nodes and the scrape settings."
 
       - alert: OttlaNodeNotReady
         expr: ottla_ready == 0

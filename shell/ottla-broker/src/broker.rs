@@ -41,6 +41,8 @@ use wiring::{
 
 /// Time limit for requests in progress to finish after the node begins to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
+/// The same if no controller has let this broker go. Requests then wait for replicas that have stopped too.
+const DRAIN_ALONE_MAX: Duration = Duration::from_secs(1);
 /// Time limit for the controller to move this broker's leaderships to others before it stops.
 const LEAVE_MAX: Duration = Duration::from_secs(10);
 /// Time limit for connections to close after [`DRAIN_MAX`].
@@ -223,11 +225,12 @@ impl<E: Env> Broker<E> {
         }
         // The audit topic can be written only while this node still serves.
         self.finish_audit().await;
-        self.node.lifecycle.leave(LEAVE_MAX).await;
+        let has_left = self.node.lifecycle.leave(LEAVE_MAX).await;
+        let drain_max = if has_left { DRAIN_MAX } else { DRAIN_ALONE_MAX };
         self.phase.send_replace(NodePhase::Draining);
         self.node.coordinators.groups.stop().await;
         self.node.coordinators.transactions.stop().await;
-        if env.timeout(DRAIN_MAX, self.listening.gate.empty()).await.is_err() {
+        if env.timeout(drain_max, self.listening.gate.empty()).await.is_err() {
             self.phase.send_replace(NodePhase::Closing);
             let closed = env.timeout(CLOSE_MAX, self.listening.gate.empty()).await;
             if closed.is_err() {

@@ -2,6 +2,7 @@
 //! holds each lock only to copy a few numbers, and none while it writes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_env::Env;
 
@@ -35,6 +36,7 @@ pub struct Monitor<E: Env> {
     /// Apart from the coordinators' connections, so that a scrape never holds up a transaction.
     peers: Arc<BrokerConnections<E>>,
     started_ms: i64,
+    has_caught_up: AtomicBool,
 }
 
 impl<E: Env> Monitor<E> {
@@ -43,7 +45,14 @@ impl<E: Env> Monitor<E> {
         node.meters.start_clock(env.clone());
         let started_ms = env.wall_ms().saturating_sub_unsigned(env.now().as_millis());
         let peers = BrokerConnections::new(env, node.config.clone(), Arc::clone(&node.metadata));
-        Self { node, budget, recent: Default::default(), peers, started_ms }
+        Self {
+            node,
+            budget,
+            recent: Default::default(),
+            peers,
+            started_ms,
+            has_caught_up: false.into(),
+        }
     }
 
     /// # Errors
@@ -61,6 +70,27 @@ impl<E: Env> Monitor<E> {
         } else {
             node.raft.watch().borrow().leader.map(drop).ok_or("the metadata quorum has no leader")
         }
+    }
+
+    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0, so
+    /// that a load which slows all followers takes no broker from its clients.
+    ///
+    /// A replica without a leader cannot catch up, and the new replica of a reassignment replaces none. Neither counts.
+    pub fn replicas_catching_up(&self) -> usize {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return 0;
+        }
+        let (image, id) = (self.node.metadata.image(), self.node.identity.node_id);
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions.iter());
+        let behind = partitions.filter(|(_, partition)| {
+            partition.leader >= 0
+                && partition.replicas.contains(&id)
+                && !partition.isr.contains(&id)
+                && !partition.adding_replicas.contains(&id)
+        });
+        let count = behind.count();
+        self.has_caught_up.fetch_or(count == 0, Ordering::Relaxed);
+        count
     }
 
     /// False on a node that is only a controller.

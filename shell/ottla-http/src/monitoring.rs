@@ -55,7 +55,12 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
             Open,
             "Succeeds while this node serves clients",
             ready,
-        ),
+        )
+        .query(&[(
+            "synced",
+            "boolean",
+            "true also waits for the first catch-up of all replicas",
+        )]),
     ];
     short.map(|route| route.answers(200, TEXT)).into_iter().chain(pages).collect()
 }
@@ -73,8 +78,19 @@ async fn alive(call: HttpCall) -> HttpResult<HttpResponse> {
 }
 
 async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
-    call.node()?.scrapes.monitor.check_ready().map_err(|reason| HttpError::new(503, reason))?;
-    line("ready")
+    let monitor = &call.node()?.scrapes.monitor;
+    monitor.check_ready().map_err(|reason| HttpError::new(503, reason))?;
+    // Other parameters are ignored, because load balancers add their own.
+    let mut parameters = call.head.uri.query().unwrap_or_default().split('&');
+    let behind = match parameters.find_map(|parameter| parameter.strip_prefix("synced=")) {
+        Some("true") => monitor.replicas_catching_up(),
+        Some("false") | None => 0,
+        Some(_) => return Err(HttpError::new(400, "the parameter is synced=true|false")),
+    };
+    match behind {
+        0 => line("ready"),
+        _ => Err(HttpError::new(503, format!("replicas that have yet to catch up: {behind}"))),
+    }
 }
 
 async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {

@@ -89,7 +89,7 @@ impl HttpServer {
         let strangers = Arc::new(Strangers::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
-        for (one, (address, listener)) in wanted.iter().zip(listeners) {
+        for (one, (address, listener)) in listeners {
             let scheme = if one.has_tls { "https" } else { "http" };
             tracing::info!("metrics and health checks are at {scheme}://{address}");
             let keys = keys.clone().filter(|_| one.has_tls);
@@ -126,13 +126,13 @@ pub(crate) async fn resolve(env: &OsEnv, host: &str, port: u16) -> io::Result<So
 
 type HttpSocket = (SocketAddr, OsListener);
 
-async fn bind_all(
+async fn bind_all<'a>(
     env: &OsEnv,
     config: &BrokerConfig,
-    wanted: &[HttpAddress],
-) -> Result<Vec<HttpSocket>, String> {
+    wanted: &'a [HttpAddress],
+) -> Result<Vec<(&'a HttpAddress, HttpSocket)>, String> {
     let mut bound = Vec::new();
-    for HttpAddress { host, port, .. } in wanted {
+    for entry @ HttpAddress { host, port, .. } in wanted {
         let binding = async {
             if !config.layers.is_set(KEY)
                 && config.listeners.iter().any(|listener| listener.port == *port)
@@ -150,9 +150,15 @@ async fn bind_all(
             Ok::<_, io::Error>((listener.local_addr()?, listener))
         };
         let shown = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-        bound.push(
-            binding.await.map_err(|error| format!("cannot listen on {shown}:{port}: {error}"))?,
-        );
+        match binding.await {
+            Ok(socket) => bound.push((entry, socket)),
+            // The machine has no IPv6, and another entry serves the port.
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrNotAvailable
+                    && host == "::"
+                    && wanted.iter().any(|one| one.port == *port && one.host != *host) => {}
+            Err(error) => return Err(format!("cannot listen on {shown}:{port}: {error}")),
+        }
     }
     Ok(bound)
 }

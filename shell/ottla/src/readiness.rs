@@ -1,10 +1,22 @@
 //! Tells the program that has started a node how the node is: systemd by its socket, Testcontainers by a log line.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
 use ottla_tools::output::announce;
+
+/// Each message gives a start this much more time.
+const START_EXTENSION: Duration = Duration::from_secs(60);
+
+/// Keeps systemd from killing a long recovery, which would only begin again. The node itself ends if a disk hangs.
+pub(crate) async fn extend_start(env: &OsEnv) -> Infallible {
+    loop {
+        notify(&format!("EXTEND_TIMEOUT_USEC={}", START_EXTENSION.as_micros()));
+        env.sleep(START_EXTENSION / 3).await;
+    }
+}
 
 /// The node accepts clients. With `as_kafka` it also prints the words that scripts look for in Kafka's log.
 pub(crate) fn ready(node_id: i32, as_kafka: bool) {

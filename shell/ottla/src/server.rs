@@ -163,6 +163,7 @@ async fn serve(
     let starting = ottla_on_os::start_as(claim, env.clone(), config.layers.clone());
     let broker = tokio::select! {
         biased;
+        never = readiness::extend_start(&env) => match never {},
         started = starting => started,
         (_, signal) = signals.next_named() => {
             tracing::info!(signal, "stopped while starting");

@@ -48,8 +48,10 @@ spec:
             - { name: controller, containerPort: 9093 }
             - { name: http, containerPort: 9404 }
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            # A rolling update stops the next pod only after this one's replicas are in sync again.
+            httpGet: { path: "/readyz?synced=true", port: http }
             periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             timeoutSeconds: 5

@@ -32,6 +32,19 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "ottla.labels" . | nindent 6 }}
+  {{- $cluster := printf "%s/%s" .Release.Namespace .Release.Name | quote }}
+  # Ottla's alerts and dashboard select by the labels job and kafka_cluster.
   endpoints:
-    - { port: http, path: /metrics }
+    - port: http
+      path: /metrics
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: kafka-broker }
+        - { action: replace, targetLabel: kafka_cluster, replacement: {{ $cluster }} }
+    - port: http
+      path: /metrics/cluster
+      relabelings:
+        # Each broker gives the whole cluster, so one is asked.
+        - { action: keep, sourceLabels: [__meta_kubernetes_pod_name], regex: {{ printf "%s-0" .Release.Name | quote }} }
+        - { action: replace, targetLabel: job, replacement: kafka-exporter }
+        - { action: replace, targetLabel: kafka_cluster, replacement: {{ $cluster }} }
 {{- end }}

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use ottla_config::FlushMode;
 use ottla_env::{Env, Task};
-use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use tokio::sync::watch;
 
@@ -24,6 +23,7 @@ mod controllers;
 mod endpoints;
 mod full_disk;
 mod heartbeat;
+mod leaving;
 mod log_reports;
 mod quorum_watch;
 mod registration;
@@ -32,8 +32,6 @@ mod successor;
 
 /// The broker epoch before the registration.
 const NO_EPOCH: i64 = -1;
-/// Longest wait of the last live broker for the controller to note its stop.
-const LAST_WORD_MAX: Duration = Duration::from_secs(1);
 
 /// The reason why this node cannot join its cluster. Each text says what to do next.
 #[derive(Debug)]
@@ -202,35 +200,6 @@ impl<E: Env> LifecycleDriver<E> {
                 Err(ErrorCode::NotController) => return Ok(()),
                 Err(code) => return refused(code.name().to_owned()),
             }
-        }
-    }
-
-    /// Asks the controller to move this broker's leaderships to others before the broker stops. Waits for at most
-    /// `limit`.
-    pub(crate) async fn leave(&self, limit: Duration) {
-        let image = self.metadata.image();
-        let others = image.live_brokers().any(|broker| broker.id != self.node.node_id);
-        let hands_over = self.config.get().node.controlled_shutdown_enable;
-        let is_silent = self.broker_epoch() == NO_EPOCH || self.metadata.failed().is_some();
-        // The last broker has nobody to hand over to. But only a controller that knows of the stop can tell a backup of
-        // this process from its crash. The last voter has no quorum to tell.
-        let is_last = !others && image.brokers.len() > 1 && !self.config.get().is_controller();
-        let tells = others || (is_last && !planted(Plant::LastBrokerLeavesSilently));
-        if !tells || !hands_over || is_silent {
-            return;
-        }
-        let limit = if others { limit } else { limit.min(LAST_WORD_MAX) };
-        self.note_run(RunStage::Stopping).await;
-        self.wants_shutdown.send_replace(true);
-        let mut may_shut_down = self.may_shut_down.subscribe();
-        let agreed =
-            async move { may_shut_down.wait_for(|may_shut_down| *may_shut_down).await.is_ok() };
-        if !self.env.timeout(limit, agreed).await.unwrap_or(false) && others {
-            tracing::warn!(
-                waited_s = limit.as_secs(),
-                "this broker stops before the controller has moved its leaderships; its partitions \
-                 have no leader until the controller notices"
-            );
         }
     }
 }

@@ -14,6 +14,8 @@ pub(super) enum MetricKind {
     Gauge,
     /// Recent times by the label `quantile`, and `_count`.
     Quantiles,
+    /// Only `_sum` and `_count`.
+    Summary,
     Histogram,
 }
 
@@ -336,7 +338,7 @@ catalogue! {
         /// Stand-in: threads of the process.
         JVM_THREADS: Gauge[] = "jvm_threads_current";
         /// Stand-in: _sum and _count are always 0, because there is no garbage collector.
-        JVM_COLLECTIONS: Quantiles[gc] = "jvm_gc_collection_seconds";
+        JVM_COLLECTIONS: Summary[gc] = "jvm_gc_collection_seconds";
     }
     "The whole cluster, at /metrics/cluster" {
         /// 0 if a broker did not give all offsets and groups. Some series are then missing.

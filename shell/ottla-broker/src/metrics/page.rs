@@ -40,11 +40,13 @@ pub(super) struct MetricsPage<'a> {
     /// Of the current family.
     name: &'static str,
     labels: &'static [&'static str],
+    /// The family is the `_count` of a metric with quantiles.
+    is_count: bool,
 }
 
 impl<'a> MetricsPage<'a> {
     pub(super) fn new(options: PageOptions, sink: PageSink<'a>) -> Self {
-        Self { options, piece: Vec::new(), sink, name: "", labels: &[] }
+        Self { options, piece: Vec::new(), sink, name: "", labels: &[], is_count: false }
     }
 
     /// Has `rows` write the series of a metric, once for each of its names.
@@ -61,14 +63,25 @@ impl<'a> MetricsPage<'a> {
             let kind = match metric.kind {
                 MetricKind::Counter if name.ends_with("_total") => "counter",
                 MetricKind::Gauge => "gauge",
+                MetricKind::Summary => "summary",
                 MetricKind::Histogram => "histogram",
                 // Collectors would add `_total` to such a counter, and Prometheus 3 would respell a summary's `0.50`.
                 MetricKind::Counter | MetricKind::Quantiles => "untyped",
             };
             let _in_memory =
                 writeln!(self.piece, "# HELP {name} {}\n# TYPE {name} {kind}", metric.help);
-            (self.name, self.labels) = (name, metric.labels);
+            (self.name, self.labels, self.is_count) = (name, metric.labels, false);
             rows(self);
+            // The count of an untyped metric is a family of its own.
+            if metric.kind == MetricKind::Quantiles {
+                let _in_memory = writeln!(
+                    self.piece,
+                    "# HELP {name}_count Events since the start. The recent ones are in {name}.\n\
+                     # TYPE {name}_count untyped"
+                );
+                self.is_count = true;
+                rows(self);
+            }
         }
     }
 
@@ -89,6 +102,9 @@ impl<'a> MetricsPage<'a> {
         recent: &BucketCounts,
         count: u64,
     ) {
+        if self.is_count {
+            return self.part("_count", labels, None, &count);
+        }
         for (name, per_mille) in QUANTILES {
             self.part(
                 "",
@@ -97,7 +113,6 @@ impl<'a> MetricsPage<'a> {
                 &(recent.quantile(per_mille) as f64 / 1e3),
             );
         }
-        self.part("_count", labels, None, &count);
     }
 
     /// A histogram with a bucket for each of these powers of two. Bounds and sum are divided by `per_unit`.

@@ -43,6 +43,8 @@ mod roles;
 
 mod secured;
 
+mod stopping;
+
 mod storm;
 
 mod takeover;

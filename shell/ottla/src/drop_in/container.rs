@@ -39,7 +39,7 @@ pub(crate) fn complete(settings: &mut Vec<Setting>) -> Result<Vec<String>, Strin
         .retain(|set| variable(set).is_none() || !set.value.trim().is_empty() || may_be_empty(set));
     let given = Layers::new(settings.clone());
     let mut defaults = listener_defaults(&given);
-    defaults.push(("ottla.http.listen", "0.0.0.0:9404".to_owned()));
+    defaults.push(("ottla.http.listen", "0.0.0.0:9404,[::]:9404".to_owned()));
     if !given.is_set("log.dirs") && !given.is_set("log.dir") {
         let found = volume().map_err(|error| {
             format!("cannot find out which volume has the data: {error}; set KAFKA_LOG_DIRS")

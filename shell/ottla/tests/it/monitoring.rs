@@ -51,6 +51,18 @@ fn the_pages_count_what_clients_did_and_have_every_documented_name() {
     for name in reference.split('`').skip(3).step_by(2) {
         assert_eq!(page.matches(&format!("# TYPE {name} ")).count(), 1, "{name}");
     }
+    // Each series follows the help text of its own family.
+    let (mut family, mut has_parts) = ("", false);
+    for line in page.lines() {
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["#", "HELP", name, _, ..] => family = name,
+            ["#", "TYPE", _, kind] => has_parts = ["histogram", "summary"].contains(&kind),
+            _ => {
+                let name = line.split(['{', ' ']).next().unwrap();
+                assert!(name == family || (has_parts && name.starts_with(family)), "{line}");
+            }
+        }
+    }
     let small = node.get("/metrics?names=strimzi&partitions=false");
     assert_eq!(
         ["bytesin_total", "persec", "partition="].map(|word| small.contains(word)),
@@ -65,6 +77,8 @@ fn bad_requests_get_a_status_and_silent_clients_lock_nobody_out() {
     let long = format!("GET / HTTP/1.1\r\nA: {}\r\n\r\n", "a".repeat(20_000));
     for (request, status) in [
         ("GET /readyz HTTP/1.0\r\n\r\n", "200"),
+        ("GET /readyz?synced=true HTTP/1.0\r\n\r\n", "200"),
+        ("GET /readyz?synced=yes HTTP/1.0\r\n\r\n", "400"),
         ("GET /other HTTP/1.1\r\n\r\n", "404"),
         ("GET /metrics?names=x HTTP/1.1\r\n\r\n", "400"),
         ("POST /metrics HTTP/1.1\r\n\r\nbody", "405"),

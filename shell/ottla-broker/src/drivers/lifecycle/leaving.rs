@@ -1,0 +1,73 @@
+//! The controlled shutdown: a broker waits for the controller to move its leaderships, as long as that can happen.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
+use ottla_plant::{Plant, planted};
+
+use super::{LifecycleDriver, NO_EPOCH};
+use crate::log::RunStage;
+
+/// Longest wait of the last live broker for the controller to note its stop.
+const LAST_WORD_MAX: Duration = Duration::from_secs(1);
+/// After this many election timeouts without a leader, the controllers have probably stopped too.
+const ELECTIONS_MAX: u32 = 2;
+
+impl<E: Env> LifecycleDriver<E> {
+    /// Asks the controller to move this broker's leaderships to others before the broker stops. Waits for at most
+    /// `limit`. Returns `false` if the broker asked in vain.
+    pub(crate) async fn leave(&self, limit: Duration) -> bool {
+        let image = self.metadata.image();
+        let others = image.live_brokers().any(|broker| broker.id != self.node.node_id);
+        let hands_over = self.config.get().node.controlled_shutdown_enable;
+        let is_silent = self.broker_epoch() == NO_EPOCH || self.metadata.failed().is_some();
+        // The last broker has nobody to hand over to. But only a controller that knows of the stop can tell a backup of
+        // this process from its crash. The last voter has no quorum to tell.
+        let is_last = !others && image.brokers.len() > 1 && !self.config.get().is_controller();
+        let tells = others || (is_last && !planted(Plant::LastBrokerLeavesSilently));
+        if !tells || !hands_over || is_silent {
+            return true;
+        }
+        self.note_run(RunStage::Stopping).await;
+        self.wants_shutdown.send_replace(true);
+        let mut may_shut_down = self.may_shut_down.subscribe();
+        let agreed = async move { may_shut_down.wait_for(|may| *may).await.is_ok() };
+        let reason = tokio::select! {
+            biased;
+            agreed = agreed => return agreed,
+            () = self.until_last() => return false,
+            () = self.until_without_controller() => "the metadata quorum has no leader",
+            () = self.env.sleep(limit) => "the controller did not finish in time",
+        };
+        tracing::warn!(
+            reason,
+            "this broker stops before the controller has moved its leaderships; its partitions \
+             have no leader until the controller notices"
+        );
+        false
+    }
+
+    /// Completes [`LAST_WORD_MAX`] after all other brokers have begun to stop.
+    async fn until_last(&self) {
+        let has_heir = |image: &MetadataImage| {
+            image.brokers.iter().any(|broker| broker.id != self.node.node_id && broker.is_active())
+        };
+        let _stopped =
+            self.metadata.watch_image().wait_for(|image| !has_heir(image)).await.is_err();
+        self.env.sleep(LAST_WORD_MAX).await;
+    }
+
+    /// Completes when the quorum has had no leader for [`ELECTIONS_MAX`] election timeouts.
+    async fn until_without_controller(&self) {
+        let election_ms = u64::try_from(self.config.get().quorum.election_timeout_ms).unwrap_or(0);
+        let patience = Duration::from_millis(election_ms) * ELECTIONS_MAX;
+        let mut view = self.raft.watch();
+        while view.wait_for(|now| now.leader.is_none()).await.is_ok() {
+            let elected = async { view.wait_for(|now| now.leader.is_some()).await.is_ok() };
+            if self.env.timeout(patience, elected).await.is_err() {
+                return;
+            }
+        }
+    }
+}

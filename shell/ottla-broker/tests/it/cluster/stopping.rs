@@ -1,0 +1,98 @@
+//! Stops and restarts as Docker and Kubernetes make them.
+
+use ottla_protocol::messages::ProduceRequest;
+use ottla_protocol::records::BatchOptions;
+
+use super::*;
+use crate::world::{batch, produce_request};
+
+/// `docker stop` kills after 10 s.
+const STOP_MAX: Duration = Duration::from_secs(6);
+
+/// Goal: no node waits long for controllers or replicas that have stopped too, in whichever order the signals arrive.
+#[test]
+fn all_nodes_stop_at_once_in_a_few_seconds() {
+    let layouts: [&[&str]; 3] = [
+        &["broker,controller"; 3],
+        &["broker,controller", "broker", "broker"],
+        &["broker", "broker", "broker", "controller", "controller", "controller"],
+    ];
+    for seed in 0..12 {
+        Cluster::new(700 + seed, layouts[seed as usize % 3]).run(async |cluster| {
+            let nodes = cluster.start().await;
+            let mut client = cluster.connect(&nodes[0]).await;
+            assert_eq!(create(&mut client, "t", 1, 3).await.topics[0].error_code, 0);
+            let mut stops = Vec::new();
+            for node in nodes {
+                let pause = Duration::from_millis(cluster.sim.random_below(1 + seed / 3 * 40));
+                let mut client = Client::try_open(&cluster.client, node.address).await.ok();
+                let (env, (sender, stopped)) = (node.env.clone(), oneshot::channel());
+                let clock = cluster.client.clone();
+                cluster.client.spawn("producer", async move {
+                    let records = batch(BatchOptions::default(), &["v"]);
+                    let request = ProduceRequest {
+                        acks: -1,
+                        timeout_ms: 30_000,
+                        ..produce_request("t", records)
+                    };
+                    while let Some(open) = &mut client
+                        && open.try_call(9, &request).await.is_some()
+                    {
+                        clock.sleep(Duration::from_millis(10)).await;
+                    }
+                });
+                env.clone().spawn("stop", async move {
+                    env.sleep(pause).await;
+                    let began = env.now();
+                    node.broker.shutdown().await;
+                    sender.send(env.now() - began).unwrap();
+                });
+                stops.push(stopped);
+            }
+            for (at, stopped) in stops.into_iter().enumerate() {
+                let took = stopped.await.unwrap();
+                assert!(took < STOP_MAX, "seed {seed}: node {at} took {took:?}");
+            }
+        });
+    }
+}
+
+/// Goal: a rolling update can wait until the restarted broker is in sync, and a later lag does not count.
+#[test]
+fn only_the_first_catch_up_is_waited_for() {
+    Cluster::new(720, &["broker", "broker", "controller"]).run(async |cluster| {
+        let mut nodes = cluster.start_with(&[("replica.lag.time.max.ms", "1000")]).await;
+        let mut client = cluster.connect(&nodes[0]).await;
+        assert_eq!(create(&mut client, "t", 2, 2).await.topics[0].error_code, 0);
+        nodes.remove(1).broker.shutdown().await;
+        cluster.kill(1);
+        cluster.revive(1);
+        cluster.sim.cut("n1", "n2");
+        let restarted = cluster.start_one(1).await;
+        let monitor = restarted.broker.monitor();
+        assert_eq!((monitor.check_ready(), monitor.replicas_catching_up()), (Ok(()), 2));
+
+        let until_in_sync = async |count: usize| {
+            let deadline = cluster.client.now() + FORMING_MAX;
+            let mut asked = cluster.connect(&restarted).await;
+            let is_reached = |answer: MetadataResponse| {
+                answer.topics[0].partitions.iter().all(|one| one.isr_nodes.len() == count)
+            };
+            while !is_reached(metadata(&mut asked, &["t"]).await) {
+                assert!(cluster.client.now() < deadline, "not {count} in-sync replicas");
+                cluster.client.sleep(Duration::from_millis(100)).await;
+            }
+        };
+        cluster.sim.heal("n1", "n2");
+        until_in_sync(2).await;
+        assert_eq!(monitor.replicas_catching_up(), 0);
+        cluster.sim.cut("n1", "n2");
+        for index in 0..2 {
+            let mut request = produce_request("t", batch(BatchOptions::default(), &["v"]));
+            (request.acks, request.topic_data[0].partition_data[0].index) = (1, index);
+            client.call(9, &request).await;
+        }
+        until_in_sync(1).await;
+        assert_eq!(monitor.replicas_catching_up(), 0);
+    });
+}
