@@ -93,6 +93,8 @@ pub(crate) struct LifecycleDriver<E: Env> {
     wants_shutdown: watch::Sender<bool>,
     /// The controller allows this broker to stop.
     may_shut_down: watch::Sender<bool>,
+    /// Changes with each heartbeat that a controller has accepted.
+    heartbeat_answers: watch::Sender<()>,
     /// A disk call hangs, and this broker has asked to be fenced.
     has_hung_disk: AtomicBool,
     report_round: parking_lot::Mutex<log_reports::ReportRound>,
@@ -120,6 +122,7 @@ impl<E: Env> LifecycleDriver<E> {
             other_cluster: watch::Sender::new(None),
             wants_shutdown: watch::Sender::new(false),
             may_shut_down: watch::Sender::new(false),
+            heartbeat_answers: watch::Sender::new(()),
             has_hung_disk: AtomicBool::new(false),
             report_round: parking_lot::Mutex::default(),
         })

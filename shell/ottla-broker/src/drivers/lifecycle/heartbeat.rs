@@ -187,6 +187,8 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
         } else if answer.error_code == 0 && answer.should_shut_down {
             driver.may_shut_down.send_replace(true);
             return;
+        } else if answer.error_code == 0 {
+            driver.heartbeat_answers.send_replace(());
         }
     }
 }

@@ -11,8 +11,6 @@ use crate::log::RunStage;
 
 /// Longest wait of the last live broker for the controller to note its stop.
 const LAST_WORD_MAX: Duration = Duration::from_secs(1);
-/// After this many election timeouts without a leader, the controllers have probably stopped too.
-const ELECTIONS_MAX: u32 = 2;
 
 impl<E: Env> LifecycleDriver<E> {
     /// Asks the controller to move this broker's leaderships to others before the broker stops. Waits for at most
@@ -37,7 +35,7 @@ impl<E: Env> LifecycleDriver<E> {
             biased;
             agreed = agreed => return agreed,
             () = self.until_last() => return false,
-            () = self.until_without_controller() => "the metadata quorum has no leader",
+            () = self.until_without_controller() => "no controller answers",
             () = self.env.sleep(limit) => "the controller did not finish in time",
         };
         tracing::warn!(
@@ -58,16 +56,13 @@ impl<E: Env> LifecycleDriver<E> {
         self.env.sleep(LAST_WORD_MAX).await;
     }
 
-    /// Completes when the quorum has had no leader for [`ELECTIONS_MAX`] election timeouts.
+    /// Completes when no controller has answered for as long as the quorum needs to replace a dead leader. The
+    /// controllers have then probably stopped too.
     async fn until_without_controller(&self) {
-        let election_ms = u64::try_from(self.config.get().quorum.election_timeout_ms).unwrap_or(0);
-        let patience = Duration::from_millis(election_ms) * ELECTIONS_MAX;
-        let mut view = self.raft.watch();
-        while view.wait_for(|now| now.leader.is_none()).await.is_ok() {
-            let elected = async { view.wait_for(|now| now.leader.is_some()).await.is_ok() };
-            if self.env.timeout(patience, elected).await.is_err() {
-                return;
-            }
-        }
+        let config = self.config.get();
+        let ms = config.quorum.fetch_timeout_ms.saturating_add(config.quorum.election_timeout_ms);
+        let patience = Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+        let mut answers = self.heartbeat_answers.subscribe();
+        while let Ok(Ok(())) = self.env.timeout(patience, answers.changed()).await {}
     }
 }
