@@ -65,13 +65,32 @@ pub(super) fn segments(disk: &SimDisk, folder: &Path) -> std::io::Result<Vec<Pat
     Ok(entries.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// The names of the values in the intact batches of these segments.
+/// The names of the values in these segments. A damaged batch is an error.
 pub(super) fn values(disk: &SimDisk, segments: &[PathBuf]) -> std::io::Result<BTreeSet<String>> {
+    read_values(disk, segments, false)
+}
+
+/// The same for a node that may have lost its power. Its next start mends torn batches from the write-ahead log.
+pub(super) fn intact_values(
+    disk: &SimDisk,
+    segments: &[PathBuf],
+) -> std::io::Result<BTreeSet<String>> {
+    read_values(disk, segments, true)
+}
+
+fn read_values(
+    disk: &SimDisk,
+    segments: &[PathBuf],
+    may_be_torn: bool,
+) -> std::io::Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for segment in segments {
         let bytes = Bytes::from(disk.read_file(segment, SEGMENT_MAX)?);
         for (header, batch) in batches(&bytes).map_while(Result::ok) {
-            header.verify_crc(&batch).map_err(std::io::Error::other)?;
+            match header.verify_crc(&batch) {
+                Err(_) if may_be_torn => continue,
+                checked => checked.map_err(std::io::Error::other)?,
+            }
             let read = records(&header, &batch, SEGMENT_MAX as usize);
             for record in read.map_err(std::io::Error::other)? {
                 let value = record.map_err(std::io::Error::other)?.value.unwrap_or_default();

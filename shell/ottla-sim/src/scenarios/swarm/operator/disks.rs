@@ -66,12 +66,12 @@ pub(super) fn blunder(
     let mut removed = BTreeSet::new();
     match mistake {
         FileMistake::RemoveFolder => {
-            removed = files::values(disk, &segments)?;
+            removed = files::intact_values(disk, &segments)?;
             disk.remove_dir_all(folder)?;
         }
         FileMistake::RemoveOldestSegment => {
             let Some(oldest) = segments.first() else { return Ok(removed) };
-            removed = files::values(disk, &segments[..1])?;
+            removed = files::intact_values(disk, &segments[..1])?;
             for entry in disk.read_dir(folder)? {
                 let path = folder.join(entry.name);
                 if path.file_stem() == oldest.file_stem() {
@@ -84,7 +84,7 @@ pub(super) fn blunder(
             let other = Path::new(if folder.starts_with(DATA) { MORE } else { DATA });
             let target = other.join(folder.file_name().unwrap_or_default());
             // An unfinished move has a copy there. A node ignores a folder without records, and would leave it there.
-            if !disk.try_exists(&target)? && !files::values(disk, &segments)?.is_empty() {
+            if !disk.try_exists(&target)? && !files::intact_values(disk, &segments)?.is_empty() {
                 disk.rename(folder, &target)?;
             }
         }
