@@ -1,0 +1,123 @@
+// Starts Ottla nodes on this machine, for `npm start` and the tests.
+import { execFileSync, spawn } from 'node:child_process'
+import { randomInt } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+/** @typedef {{ tlsDir: string, username: string, password: string }} Security */
+
+const OTTLA = process.env.OTTLA ?? 'ottla'
+const READY_WITHIN_MS = 120_000
+
+/** @param {string} dir @param {number} count @param {Security} [security] */
+export async function startCluster(dir, count, security) {
+  mkdirSync(dir, { recursive: true })
+  const ports = []
+  for (let id = 1; id <= count; id++)
+    ports.push({
+      id,
+      kafka: await freePort(),
+      controller: await freePort(),
+      health: await freePort(),
+      https: await freePort(),
+    })
+  const voters = ports.map(({ id, controller }) => `${id}@127.0.0.1:${controller}`).join()
+  const nodes = ports.map(({ id, kafka, controller, health, https }) => {
+    const config = {
+      'node.id': id,
+      'process.roles': 'broker,controller',
+      'log.dirs': join(dir, `data-${id}`),
+      listeners: `CLIENTS://127.0.0.1:${kafka},CONTROLLER://127.0.0.1:${controller}`,
+      'listener.security.protocol.map': 'CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT',
+      'inter.broker.listener.name': 'CLIENTS',
+      'controller.listener.names': 'CONTROLLER',
+      'controller.quorum.voters': voters,
+      'ottla.http.listen': `127.0.0.1:${health}` + (security ? `,https://127.0.0.1:${https}` : ''),
+      'group.initial.rebalance.delay.ms': 0,
+      'group.min.session.timeout.ms': 1000,
+      'offsets.topic.num.partitions': 3,
+      'offsets.topic.replication.factor': Math.min(3, count),
+      'transaction.state.log.num.partitions': 3,
+      'transaction.state.log.replication.factor': Math.min(3, count),
+      'transaction.state.log.min.isr': count < 3 ? 1 : 2,
+      ...(security && secured(security)),
+    }
+    const file = join(dir, `node-${id}.properties`)
+    writeFileSync(
+      file,
+      Object.entries(config)
+        .map(([key, value]) => `${key}=${value}\n`)
+        .join(''),
+      { mode: 0o600 },
+    )
+    return startNode(file, join(dir, `node-${id}.log`), health)
+  })
+  return {
+    nodes: await Promise.all(nodes),
+    brokers: ports.map(({ kafka }) => `127.0.0.1:${kafka}`).join(),
+    registries: ports
+      .map(({ health, https }) => (security ? `https://127.0.0.1:${https}` : `http://127.0.0.1:${health}`))
+      .join(),
+  }
+}
+
+/** Makes a CA and a node's certificate in `dir`. @param {string} dir */
+export function makeCertificates(dir) {
+  execFileSync(OTTLA, ['cert', 'dev'], { cwd: dir, stdio: 'ignore' })
+  return join(dir, 'ottla-tls')
+}
+
+/** TLS and a login with SCRAM, for clients and between the nodes. @param {Security} security */
+function secured({ tlsDir, username, password }) {
+  return {
+    'listener.security.protocol.map': 'CLIENTS:SASL_SSL,CONTROLLER:SASL_SSL',
+    'ssl.keystore.type': 'PEM',
+    'ssl.keystore.location': join(tlsDir, 'server.pem'),
+    'ssl.truststore.type': 'PEM',
+    'ssl.truststore.location': join(tlsDir, 'ca.pem'),
+    'sasl.enabled.mechanisms': 'SCRAM-SHA-512',
+    'sasl.mechanism.inter.broker.protocol': 'SCRAM-SHA-512',
+    'sasl.mechanism.controller.protocol': 'SCRAM-SHA-512',
+    'sasl.jaas.config': `org.apache.kafka.common.security.scram.ScramLoginModule required username="${username}" password="${password}";`,
+  }
+}
+
+/** @param {string} config @param {string} logFile @param {number} healthPort */
+async function startNode(config, logFile, healthPort) {
+  const output = openSync(logFile, 'a')
+  // A node reads KAFKA_… as its own settings. Its own process group keeps Ctrl-C from it until the services have stopped.
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA|SCHEMA_REGISTRY_)/.test(name)),
+  )
+  const node = spawn(OTTLA, ['server', '--config', config], { env, stdio: ['ignore', output, output], detached: true })
+  await once(node, 'spawn').catch(error => {
+    throw new Error(`cannot run "${OTTLA}" (${error.code}). Install Ottla, or set OTTLA to its path.`)
+  })
+  process.prependListener('exit', () => node.kill('SIGKILL'))
+  for (
+    const deadline = Date.now() + READY_WITHIN_MS;
+    node.exitCode === null && Date.now() < deadline;
+    await sleep(100)
+  ) {
+    const answer = await fetch(`http://127.0.0.1:${healthPort}/readyz`).catch(() => undefined)
+    if (answer?.ok) return node
+  }
+  throw new Error(`a node has not started:\n${readFileSync(logFile, 'utf8').slice(-2000)}`)
+}
+
+/** A port below those that the system gives to outgoing connections, so that it stays free. @returns {Promise<number>} */
+export async function freePort() {
+  const port = randomInt(10_000, 32_000)
+  return (await isFree(port)) ? port : freePort()
+}
+
+/** @param {number} port @returns {Promise<boolean>} */
+export function isFree(port) {
+  const server = createServer()
+  return new Promise(resolve =>
+    server.on('error', () => resolve(false)).listen(port, '127.0.0.1', () => server.close(() => resolve(true))),
+  )
+}

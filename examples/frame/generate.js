@@ -1,0 +1,42 @@
+// Seeded chance, and the loop that runs a generator at a rate.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import rand from 'pure-rand'
+import { isStopping } from './lifetime.js'
+import { settings } from './settings.js'
+
+const TICK_MS = 100
+
+/** @param {number} seed */
+export function chance(seed) {
+  const source = rand.xoroshiro128plus(seed)
+  /** From `least` to `most`, both included. @param {number} least @param {number} most */
+  const int = (least, most) => rand.unsafeUniformIntDistribution(least, most, source)
+  return {
+    int,
+    /** @param {number} n */
+    oneIn: n => int(1, n) === 1,
+    /** @template T @param {readonly T[]} items */
+    pick: items => items[int(0, items.length - 1)],
+  }
+}
+
+/** Whether Node.js was started with this module. @param {ImportMeta} meta */
+export const isMain = meta => process.argv[1] === fileURLToPath(meta.url)
+
+/**
+ * Sends RATE events a second. It waits for each send, so a slow cluster slows it down and no queue grows.
+ * @template T @param {(now: number) => T[]} next @param {(events: T[]) => Promise<unknown>} send
+ */
+export async function atRate(next, send) {
+  const { rate } = settings()
+  for (let last = Date.now(), due = 0; !isStopping(); await sleep(Math.max(0, last + TICK_MS - Date.now()))) {
+    const now = Date.now()
+    due += (rate * Math.min(now - last, 1000)) / 1000
+    last = now
+    const events = []
+    while (events.length < due) events.push(...next(now))
+    due -= events.length
+    await send(events)
+  }
+}
