@@ -4,7 +4,12 @@ scratch=$(mktemp -d)
 touch "$scratch"/{passed,skipped,failed}
 declare -A jobs_by_name
 clean_up() {
-  for job in "${jobs_by_name[@]}"; do kill -- "-$job" 2>/dev/null || true; done
+  for job in "${!jobs_by_name[@]}"; do
+    kill -- "-${jobs_by_name[$job]}" 2>/dev/null || true
+    # If a time limit has ended the run, these lines name the step that hung.
+    echo "== the run ends without the result of $job. Its last lines:"
+    tail -n 20 "$scratch/job-$job" || true
+  done
   rm -rf "$scratch"
 }
 trap clean_up EXIT
