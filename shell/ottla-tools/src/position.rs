@@ -142,7 +142,8 @@ fn zone_minutes(zone: &str) -> Option<i64> {
     let digits: String = zone[1..].chars().filter(|c| *c != ':').collect();
     let (hours, minutes) = digits.split_at_checked(2)?;
     let minutes: i64 = if minutes.is_empty() { 0 } else { minutes.parse().ok()? };
-    Some(sign * (hours.parse::<i64>().ok()? * 60 + minutes))
+    let hours: i64 = hours.parse().ok()?;
+    ((0..24).contains(&hours) && (0..60).contains(&minutes)).then(|| sign * (hours * 60 + minutes))
 }
 
 /// Days since 1970-01-01 in the Gregorian calendar. Years begin in March here, so that the leap day is the last day.

@@ -71,7 +71,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     let image = container::is_image().then_some(container::VARIABLE);
     let implied = implied::listeners(all, environment.image.as_deref().or(image));
     notes.extend(environment.ignored_note());
-    notes.extend(environment.notes.into_iter().chain(implied.notes));
+    notes.extend(implied.notes);
     let quoted = implied.settings.iter().filter_map(Setting::quoted);
     let warnings = environment
         .warnings
@@ -86,8 +86,9 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     let layers = find_metadata(&OsDisk, layers);
     let as_kafka = flags.as_kafka || image.is_some();
     let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
-    if zookeeper.is_some() {
-        notes.retain(|note| !note.contains("ZOOKEEPER_CONNECT is not needed"));
+    // The notes of the environment all say that ZooKeeper is not needed.
+    if zookeeper.is_none() {
+        notes.extend(environment.notes);
     }
     Ok(Loaded { layers, notes, warnings, mistakes, joining, as_kafka, zookeeper })
 }

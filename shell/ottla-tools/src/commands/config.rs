@@ -175,13 +175,13 @@ async fn change(
     wanted: Vec<(&String, Option<&String>)>,
     dry_run: bool,
 ) -> CommandResult {
-    // Brokers store any key without complaint, so a mistyped one would look like a success.
-    for (key, _) in
-        wanted.iter().filter(|(key, value)| value.is_some() && find_broker(key).is_none())
-    {
-        if matches!(resource, Resource::Broker(_))
-            && !in_force(admin, resource).await?.iter().any(|(_, one)| *one.name == ***key)
-        {
+    // Brokers store any key of their own and remove any key at all, so a mistyped one would look like a success.
+    let doubtful = wanted.iter().filter(|(key, value)| match resource {
+        Resource::Broker(_) => find_broker(key).is_none(),
+        _ => value.is_none(),
+    });
+    for (key, _) in doubtful {
+        if !in_force(admin, resource).await?.iter().any(|(_, one)| *one.name == ***key) {
             return Err(unknown(key));
         }
     }

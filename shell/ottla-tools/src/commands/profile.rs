@@ -29,6 +29,7 @@ pub enum ProfileCommand {
             short,
             long,
             value_name = "HOST:PORT",
+            value_parser = clap::builder::NonEmptyStringValueParser::new(),
             alias = "bootstrap-server",
             alias = "brokers"
         )]

@@ -194,11 +194,11 @@ async fn abort(admin: &Admin<OsEnv>, flags: &AbortTransaction) -> CommandResult 
     // An unknown id is an error. Otherwise the request would create it.
     let described = admin.describe_transaction(&id).await?;
     if &*described.state != "Ongoing" {
-        output::print(&format!("{id} has no open transaction\n"));
+        output::print(&format!("{} has no open transaction\n", output::shown(&id)));
         return Ok(Exit::Done);
     }
     admin.abort_transaction(&id).await?;
-    output::print(&format!("{id} aborted\n"));
+    output::print(&format!("{} aborted\n", output::shown(&id)));
     Ok(Exit::Done)
 }
 

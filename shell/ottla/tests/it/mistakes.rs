@@ -42,6 +42,22 @@ fn input_is_taken_whole_or_refused() {
 }
 
 #[test]
+fn a_new_group_starts_at_a_time_ago() {
+    let here = Linked::new(PLAINTEXT);
+    let lines = r#"printf '{"value":"old","timestamp":1}\n{"value":"new"}\n'"#;
+    here.check("$O topic create t -c retention.ms=-1 $S", 0, "t created\n", "");
+    here.check(&format!("{lines} | $O produce t -i jsonl --keep-timestamp $S"), 0, "", "");
+    here.check("$O consume t -e -g g --from @-1h $S", 0, "new\n", "");
+}
+
+#[test]
+fn json_that_loses_bytes_comes_with_a_warning() {
+    let here = Linked::new(PLAINTEXT);
+    let line = r"printf 'a\xff\n' | $O produce t $S; $O cat -b $B -CeqJ -t t > /dev/null";
+    here.check(line, 0, "", "not UTF-8");
+}
+
+#[test]
 fn a_list_of_topics_gives_an_acl_for_each() {
     let authorizer =
         "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -79,6 +95,12 @@ fn settings_of_a_running_cluster_change() {
     here.check("$O topic create t -c max.message.bytes=2MB $S", 0, "t created\n", "");
     get("max.message.bytes -t t", "max.message.bytes 2000000 Topic\n");
     here.check("$O config set retention.ms=1 $S", 5, "", "need --topic");
+    here.check("$O config unset log.retension.ms $S", 5, "", "no key");
+    here.check("$O config unset log.retention.ms -t t $S", 5, "", "no key");
+    here.check("$O config unset retention.ms -t t $S", 0, "retention.ms unset\n", "");
+    let stray = "kafka-configs $S --alter --entity-type brokers --entity-default --add-config a.b=1 > /dev/null; \
+                 $O config unset a.b $S";
+    here.check(stray, 0, "a.b unset\n", "");
     here.check("$O config get nothing $S", 5, "", "no key");
     here.check("$O config get --broker 9 $S", 5, "", "no broker 9");
     here.check("$O config set retention.ms=1 -t missing $S", 5, "", "missing");
@@ -105,6 +127,7 @@ fn a_profile_names_the_cluster_and_keeps_its_login_to_itself() {
     check("OTTLA_BOOTSTRAP=: OTTLA_COMMAND_CONFIG=login $O topic list --profile a", 0, none, "");
     check("OTTLA_PROFILE=a OTTLA_BOOTSTRAP=$B $O topic list", 2, "", "unset one");
     check("$O profile set c -b $B --command-config <(echo)", 2, "", "pipe");
+    check("$O profile set c -b ''", 2, "", "--bootstrap");
     check("$O profile delete b; $O topic list --profile b", 2, "b deleted\n", "no profile \"b\"");
     check("echo 'bootstrp = 1' >> .config/ottla/config.toml; $O profile use a", 2, "", "bootstrp");
 }

@@ -1,10 +1,13 @@
 //! A record as kcat prints it: by a format string or as JSON, with unpacked numbers.
 
+use std::sync::Once;
+
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
 use ottla_client::cluster::Cluster;
 use ottla_protocol::records::TimestampType;
 
+use crate::scripts::call::note;
 use crate::scripts::error::{ScriptOutcome, usage};
 use crate::scripts::flags::ScriptFlags;
 use crate::scripts::layout::{joined, or, quoted};
@@ -18,6 +21,7 @@ pub(super) struct CatPrinter {
     /// The letters of `-s`; a plain `s` copies the bytes.
     key_letters: String,
     value_letters: String,
+    loss_warning: Once,
 }
 
 impl CatPrinter {
@@ -52,6 +56,7 @@ impl CatPrinter {
             null,
             key_letters: key.to_owned(),
             value_letters: value.to_owned(),
+            loss_warning: Once::new(),
         })
     }
 
@@ -82,9 +87,7 @@ impl CatPrinter {
             template.write_with(record, texts, number, out);
             return Ok(());
         }
-        let text = |bytes: &Option<Bytes>| {
-            or(bytes.as_ref().map(|bytes| quoted(&String::from_utf8_lossy(bytes))), "null")
-        };
+        let text = |bytes: &Option<Bytes>| or(bytes.as_ref().map(|bytes| self.json(bytes)), "null");
         let kind = if record.timestamp_type == TimestampType::LogAppendTime {
             "logappend"
         } else {
@@ -102,6 +105,16 @@ impl CatPrinter {
         json += &format!(r#""key":{},"payload":{}}}"#, text(&key), text(&value));
         out.extend(json.as_bytes().iter().chain(&self.record_end));
         Ok(())
+    }
+
+    /// kcat's JSON has no form for bytes that are not UTF-8.
+    fn json(&self, bytes: &[u8]) -> String {
+        if str::from_utf8(bytes).is_err() {
+            self.loss_warning.call_once(|| {
+                note("warning: -J replaces bytes that are not UTF-8; `ottla consume -o jsonl` keeps them");
+            });
+        }
+        quoted(&String::from_utf8_lossy(bytes))
     }
 }
 
