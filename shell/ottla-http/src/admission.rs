@@ -46,9 +46,9 @@ impl AdmissionRules {
     /// Sets the caller of `call`.
     pub(crate) async fn admit(&self, right: RouteRight, call: &mut HttpCall) -> HttpResult<()> {
         if right == RouteRight::Open || right == RouteRight::Metrics && !self.metrics_need_login {
-            // Prometheus and probes may use any name for this node.
+            // Prometheus may use any name for this node. So may probes, some of which look like a browser.
             let headers = &call.head.headers;
-            return if sites::is_from_browser(headers) {
+            return if right == RouteRight::Metrics && sites::is_from_browser(headers) {
                 self.sites.check_host(headers)
             } else {
                 Ok(())

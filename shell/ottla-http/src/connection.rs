@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,7 +16,9 @@ use ottla_broker::callers::Credentials;
 use ottla_env::os::{OsEnv, OsSleep, OsStream};
 use ottla_env::{Env, Stream as _};
 use ottla_tls::{ServerTls, handshake_failure};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{
+    AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf,
+};
 
 use crate::dispatch::HttpDispatcher;
 use crate::peer::HttpPeer;
@@ -72,6 +75,8 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
         certified: certified.flatten(),
         login: Default::default(),
         page_until: Default::default(),
+        is_watched: false.into(),
+        has_left: false.into(),
         place,
     });
     tokio::select! {
@@ -129,6 +134,7 @@ async fn exchange(
         let (dispatcher, peer) = (Arc::clone(dispatcher), Arc::clone(peer));
         async move { Ok::<_, Infallible>(dispatcher.answer(peer, request).await) }
     });
+    let stream = BufReader::with_capacity(1, stream);
     let stream = ImpatientStream { stream, env: &dispatcher.env, peer, stalled: None };
     // With `half_close` a handler runs to its end even if its client leaves, and a probe may close its side at once.
     let served = http1::Builder::new()
@@ -143,15 +149,24 @@ async fn exchange(
     }
 }
 
-/// Fails a write that makes no progress.
+/// Fails a write that makes no progress, and notices a client that leaves.
 struct ImpatientStream<'a> {
-    stream: Box<dyn PeerStream + 'a>,
+    /// The buffer takes the byte that a look for the end may find.
+    stream: BufReader<Box<dyn PeerStream + 'a>>,
     env: &'a OsEnv,
     peer: &'a HttpPeer,
     stalled: Option<OsSleep>,
 }
 
 impl ImpatientStream<'_> {
+    fn look_for_end(&mut self, cx: &mut Context<'_>) {
+        if self.peer.is_watched.load(Relaxed)
+            && let Poll::Ready(Ok([]) | Err(_)) = Pin::new(&mut self.stream).poll_fill_buf(cx)
+        {
+            self.peer.has_left.store(true, Relaxed);
+        }
+    }
+
     fn limited<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -203,6 +218,8 @@ impl AsyncWrite for ImpatientStream<'_> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // While a handler waits, hyper does not read. But it flushes each time that its task wakes.
+        self.look_for_end(cx);
         let polled = Pin::new(&mut self.stream).poll_flush(cx);
         self.limited(cx, polled)
     }

@@ -20,7 +20,7 @@ use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::{HttpRoute, RouteRight};
 use crate::table::RouteTable;
-use crate::{monitoring, request_body};
+use crate::{events, monitoring, request_body};
 
 /// Limit for the path and the headers of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -46,8 +46,12 @@ impl HttpDispatcher {
             self.table.routes.iter().find(|route| route.method == method && route.fits(path));
         let is_open = route
             .is_some_and(|route| matches!(route.right, RouteRight::Open | RouteRight::Metrics));
-        let granted =
-            check_size(&head).and_then(|()| self.rules.sites.check_origin(&head.headers, is_open));
+        let has_login =
+            peer.certified.is_some() || head.headers.contains_key(header::AUTHORIZATION);
+        let granted = check_size(&head)
+            .and_then(|()| self.rules.sites.check_origin(&head, is_open, has_login));
+        let is_event_source =
+            route.is_some_and(|route| events::is_for_browser(route, &head.headers));
         let error_type =
             route.map_or_else(|| wants_json(&head.headers).then_some(JSON), HttpRoute::error_type);
         let (answered, granted) = match (granted, route) {
@@ -55,7 +59,10 @@ impl HttpDispatcher {
             (Ok(granted), None) => (self.without_route(&head, error_type), granted),
             (Ok(granted), Some(route)) => (self.call(route, peer, head, body).await, granted),
         };
-        let mut response = answered.unwrap_or_else(|error| failure(&error, error_type));
+        let mut response = answered.unwrap_or_else(|error| match error.status.is_server_error() {
+            true if is_event_source => events::try_again(&error),
+            _ => failure(&error, error_type),
+        });
         let headers = response.headers_mut();
         headers.extend(granted);
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -95,8 +102,14 @@ impl HttpDispatcher {
                 Some(lone) => &lone.memory,
                 None => &call.node()?.memory,
             };
-            let (bytes, memory) =
-                request_body::read(&self.env, memory, &call.head.headers, body).await?;
+            let (bytes, memory) = request_body::read(
+                &self.env,
+                memory,
+                &call.head.headers,
+                body,
+                route.body_bytes_max,
+            )
+            .await?;
             (call.body, _held) = (bytes, Some(memory));
         }
         let accepts_gzip = call.accepts_gzip();

@@ -3,9 +3,12 @@
 
 use std::sync::Arc;
 
-use hyper::Method;
+use hyper::header::ACCEPT;
+use hyper::{HeaderMap, Method};
 use ottla_protocol::acl::AclOperation;
 
+use crate::answer::{self, HttpResponse};
+use crate::error::HttpError;
 use crate::route::{HttpRoute, RouteRight, with};
 
 mod position;
@@ -37,4 +40,15 @@ pub(crate) fn routes(tails: &Arc<TopicTails>) -> Vec<HttpRoute> {
         ("partition", "string", "Only these partitions, separated by commas"),
         ("format", "string", "auto (default), json, string or binary. A key or value that does not fit comes as binary."),
     ])]
+}
+
+/// Whether an `EventSource` may have sent the request.
+pub(crate) fn is_for_browser(route: &HttpRoute, headers: &HeaderMap) -> bool {
+    route.answers.1 == stream::MEDIA_TYPE
+        && headers.get(ACCEPT).is_some_and(|accepted| accepted == stream::MEDIA_TYPE)
+}
+
+/// A passing fault, such as a node that starts. After any status but 200, a browser would never connect again.
+pub(crate) fn try_again(error: &HttpError) -> HttpResponse {
+    answer::whole(stream::MEDIA_TYPE, format!("{}{}", stream::RETRY, stream::failure(error)))
 }

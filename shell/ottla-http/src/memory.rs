@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{HttpError, HttpResult};
 
@@ -11,34 +12,47 @@ use crate::error::{HttpError, HttpResult};
 pub(crate) struct HttpMemory {
     pub(crate) limit_bytes: usize,
     used: AtomicUsize,
+    /// One permit for work that can wait, and that goes on although no memory is spare.
+    exception: Arc<Semaphore>,
 }
 
 /// Bytes that count as used until this is dropped.
 pub(crate) struct HeldMemory {
     memory: Arc<HttpMemory>,
     bytes: usize,
+    _exception: Option<OwnedSemaphorePermit>,
 }
 
 impl HttpMemory {
     pub(crate) fn new(limit_bytes: usize) -> Arc<HttpMemory> {
-        Arc::new(HttpMemory { limit_bytes, used: AtomicUsize::new(0) })
+        Arc::new(HttpMemory {
+            limit_bytes,
+            used: AtomicUsize::new(0),
+            exception: Arc::new(Semaphore::new(1)),
+        })
     }
 
     pub(crate) fn hold(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
-        let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0 };
+        let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0, _exception: None };
         held.resize(bytes).map(|()| held)
     }
 
-    /// For work that can wait. `None` while half of the memory is in use.
+    /// For work that can wait. While half of the memory is in use, only one at a time gets any: consumer instances
+    /// and open streams may keep that half for ever.
     pub(crate) fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
-        (self.used.load(Relaxed) < self.limit_bytes / 2).then(|| self.hold(bytes).ok())?
+        let exception = match self.used.load(Relaxed) < self.limit_bytes / 2 {
+            true => None,
+            false => Some(Arc::clone(&self.exception).try_acquire_owned().ok()?),
+        };
+        let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0, _exception: exception };
+        held.resize(bytes).ok().map(|()| held)
     }
 }
 
 impl HeldMemory {
     /// Holds `bytes` in all.
     pub(crate) fn resize(&mut self, bytes: usize) -> HttpResult<()> {
-        let HttpMemory { limit_bytes, used } = &*self.memory;
+        let HttpMemory { limit_bytes, used, .. } = &*self.memory;
         let fits =
             |used: usize| (used - self.bytes).checked_add(bytes).filter(|sum| sum <= limit_bytes);
         used.fetch_update(Relaxed, Relaxed, fits).map_err(|_| {

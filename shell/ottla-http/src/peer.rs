@@ -1,6 +1,7 @@
 //! The state of one connection that its requests share.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 
 use hyper::header::HeaderValue;
 use ottla_broker::callers::CallerLogin;
@@ -23,6 +24,10 @@ pub(crate) struct HttpPeer {
     pub(crate) login: Mutex<Option<(Option<HeaderValue>, CallerLogin)>>,
     /// The time by which the client must have taken the page of metrics that it gets.
     pub(crate) page_until: Mutex<Option<MonoTime>>,
+    /// A handler sets this if it needs `has_left`. It costs a read, so other connections do without.
+    pub(crate) is_watched: AtomicBool,
+    /// The client has closed its side of the connection.
+    pub(crate) has_left: AtomicBool,
     pub(crate) place: ConnectionPlace,
 }
 

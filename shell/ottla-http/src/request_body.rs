@@ -43,6 +43,7 @@ pub(crate) async fn read(
     memory: &Arc<HttpMemory>,
     headers: &HeaderMap,
     body: Incoming,
+    bytes_max: usize,
 ) -> HttpResult<(Bytes, HeldMemory)> {
     let is_packed = match headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()) {
         None | Some(b"identity") => false,
@@ -51,7 +52,7 @@ pub(crate) async fn read(
             return Err(HttpError::new(415, "Content-Encoding must be gzip, or be left out"));
         }
     };
-    let (limit, mut held) = (bytes_within(memory), memory.hold(0)?);
+    let (limit, mut held) = (bytes_max.min(bytes_within(memory)), memory.hold(0)?);
     if body.is_end_stream() {
         return Ok((Bytes::new(), held));
     }

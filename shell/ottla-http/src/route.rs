@@ -24,6 +24,8 @@ pub(crate) struct HttpRoute {
     pub(crate) takes: Option<(&'static [&'static str], BodySchema)>,
     /// The handler reads the body itself, from [`HttpCall::stream`].
     pub(crate) takes_stream: bool,
+    /// A limit for the body, if the route has a lower one than the node.
+    pub(crate) body_bytes_max: usize,
     /// Status and media type of a success.
     pub(crate) answers: (u16, &'static str),
     /// Further media types of a success.
@@ -73,6 +75,7 @@ impl HttpRoute {
             query: &[],
             takes: None,
             takes_stream: false,
+            body_bytes_max: usize::MAX,
             answers,
             other_answers: &[],
             handler,

@@ -3,8 +3,9 @@
 
 use std::net::IpAddr;
 
-use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method};
 use ottla_config::{Advertised, BrokerConfig};
 
 use crate::error::{HttpError, HttpResult};
@@ -43,9 +44,11 @@ impl SiteRules {
     /// a link of any site.
     pub(crate) fn check_origin(
         &self,
-        headers: &HeaderMap,
+        head: &Parts,
         may_navigate: bool,
+        has_login: bool,
     ) -> HttpResult<HeaderMap> {
+        let headers = &head.headers;
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
         let refused = |site: &str| {
             let advice = "add its origin to ottla.http.allowed.origins";
@@ -67,6 +70,10 @@ impl SiteRules {
             granted
                 .insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         } else if self.origins.iter().any(|allowed| allowed == "*") {
+            if has_login && !is_own && could_be_form(head) {
+                let text = "a page of another site must send its login with a Content-Type of JSON";
+                return Err(HttpError::new(403, text));
+            }
             granted.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
         } else if !is_own {
             return Err(refused(origin));
@@ -91,6 +98,14 @@ impl SiteRules {
             format!("{name} is not a name of this node; add it to ottla.http.allowed.hosts"),
         ))
     }
+}
+
+/// A browser sends such a request with its own logins, and does not ask first whether the node allows that.
+fn could_be_form(head: &Parts) -> bool {
+    let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let media_type = media_type.unwrap_or_default().to_ascii_lowercase();
+    let kind = media_type.strip_prefix("application/");
+    head.method == Method::POST && kind.is_none_or(|kind| kind.starts_with("x-www-form-urlencoded"))
 }
 
 /// Whether a browser may have sent the request. A script can change these headers, but not remove both.

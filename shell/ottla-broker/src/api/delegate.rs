@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use ottla_config::SecurityProtocol;
 use ottla_env::{Env, contained};
 use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestHeader};
 use ottla_protocol::{ApiKey, Decoder, ErrorCode, Message};
@@ -40,7 +41,9 @@ pub(crate) fn serve<E: Env>(
         config.inter_broker_listener().is_some_and(|own| own.name == *context.listener);
     let is_known =
         is_for_brokers && header.request_api_version == 0 && request.request_data.is_empty();
+    // Callers are users. The node's own principal never needs this request.
     let principal = request.request_principal.and_then(Principal::from_bytes);
+    let principal = principal.filter(|principal| principal.kind == "User");
     let host = envelope::address(&request.client_host_address);
     let (principal, host) = principal.zip(host).filter(|_| is_known).ok_or_else(unknown)?;
     (context.version, context.correlation_id) = (0, header.correlation_id);
@@ -51,9 +54,14 @@ pub(crate) fn serve<E: Env>(
         None => Ok(()),
     };
     if allowed.is_ok() {
-        let detail =
-            format!("over HTTP, through {} at {}", context.principal.text(), context.peer.ip());
-        (context.principal, context.peer) = (principal, SocketAddr::new(host, 0));
+        let detail = if node.security.authorizer.is_some() || is_like_this_node(node, context) {
+            let (sender, peer) = (context.principal.text(), context.peer.ip());
+            (context.principal, context.peer) = (principal, SocketAddr::new(host, 0));
+            format!("over HTTP, through {sender} at {peer}")
+        } else {
+            // All have the same rights, so a broker loses none. A user must not get another's quota or audit lines.
+            format!("claims to act for the HTTP caller {} at {host}", principal.text())
+        };
         if node.security.audit.is_on() {
             let source = context.audit_source(&node.env);
             node.security.audit.record(AuditEvent::Login, &source, &[("detail", &detail)]);
@@ -61,4 +69,11 @@ pub(crate) fn serve<E: Env>(
     }
     let error_code = allowed.err().unwrap_or(ErrorCode::None).code();
     answer::encode(KEY, context, &EnvelopeResponse { error_code, ..Default::default() })
+}
+
+/// Whether the sender has logged in as this node does. Without an authorizer, nothing else marks a broker.
+fn is_like_this_node<E: Env>(node: &Node<E>, context: &RequestContext) -> bool {
+    let protocol = node.config.get().inter_broker_listener().map(|own| own.protocol);
+    protocol == Some(SecurityProtocol::Plaintext)
+        || node.config.keyring().logs_in_to_brokers_as(&context.principal.name)
 }

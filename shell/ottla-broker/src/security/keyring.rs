@@ -213,6 +213,13 @@ impl Keyring {
         })
     }
 
+    /// Whether this node logs in to other brokers with the password of `user`.
+    pub(crate) fn logs_in_to_brokers_as(&self, user: &str) -> bool {
+        let keys = self.keys.lock();
+        let peer = keys.peers[PeerRole::Broker as usize].as_ref();
+        peer.is_ok_and(|(source, _)| source.login.as_ref().is_some_and(|own| own.user == user))
+    }
+
     /// Connects to another node. Logs a refused certificate or login, because callers only try again.
     pub(crate) async fn connect<E: Env>(
         &self,

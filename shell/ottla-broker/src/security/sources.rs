@@ -33,7 +33,7 @@ pub fn https_settings(disk: &impl Disk, layers: &Layers) -> Result<TlsSettings, 
 #[derive(Clone, PartialEq)]
 pub(super) struct PeerSource {
     tls: Option<TlsSettings>,
-    login: Option<Login>,
+    pub(super) login: Option<Login>,
     token: Option<TokenLogin>,
 }
 

@@ -19,11 +19,13 @@ use super::start;
 use super::tail::{self, TailRead, TopicTail, TopicTails};
 use crate::answer::{self, HttpResponse, PieceSender};
 use crate::call::HttpCall;
-use crate::error::HttpResult;
+use crate::error::{HttpError, HttpResult};
 use crate::records::topics::{self, FoundTopic};
 use crate::started::StartedNode;
 
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";
+/// A browser connects again after so many milliseconds.
+pub(super) const RETRY: &str = "retry: 1000\n";
 /// No further event joins a piece of this size.
 const PIECE_BYTES: usize = 32 << 10;
 /// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
@@ -53,17 +55,22 @@ pub(super) async fn serve(tails: Arc<TopicTails>, call: HttpCall) -> HttpResult<
     let tail = stream.tails.join(&stream.node, &stream.topic, format)?;
     let mut response = answer::stream(MEDIA_TYPE, async move |sender| {
         // An id without data: a browser that loses the stream before its first record still resumes here.
-        let mut first = String::from("retry: 1000\n");
+        let mut first = String::from(RETRY);
         position::write_id(&mut first, &stream.topic_id, &stream.offsets);
         sender.send(first + "\n").await;
         if let Err(error) = stream.follow(tail, &sender).await {
-            sender.send(format!("event: failure\ndata: {}\n\n", error.to_json())).await;
+            sender.send(failure(&error)).await;
         }
         Ok(())
     });
     // nginx would collect the events.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
+}
+
+/// The last event of a stream.
+pub(super) fn failure(error: &HttpError) -> String {
+    format!("event: failure\ndata: {}\n\n", error.to_json())
 }
 
 impl EventStream {

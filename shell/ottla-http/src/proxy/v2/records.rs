@@ -2,11 +2,13 @@
 
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hyper::Method;
 use hyper::header::ACCEPT;
 use ottla_client::ConsumedRecord;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
 
 use super::media;
 use crate::answer::{self, HttpResponse};
@@ -41,9 +43,14 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     if call.head.method == Method::HEAD {
         return Ok(answer::whole(media_type, ""));
     }
+    call.peer.is_watched.store(true, Relaxed);
     let (node, mut turn) = (call.node()?, instance.turn().await?);
     let (schemas, mut memory) = (RecordSchemas::of(node)?, node.memory.hold(0)?);
     let records = turn.poll(wait).await?;
+    if let Err(error) = check_receiver(&call, &records) {
+        turn.put_back(&records);
+        return Err(error);
+    }
     let (mut text, mut bytes, mut taken) = (String::from("["), 0, 0);
     for record in &records {
         bytes += [&record.key, &record.value]
@@ -74,6 +81,18 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     text.truncate(text.trim_end_matches(',').len());
     text.push(']');
     Ok(answer::whole(media_type, memory.with(text)))
+}
+
+fn check_receiver(call: &HttpCall, records: &[ConsumedRecord]) -> HttpResult<()> {
+    // A client that has given up would never see the records, and the next commit would pass them.
+    if call.peer.has_left.load(Relaxed) {
+        return Err(HttpError::new(400, "keep the connection open until the records have come"));
+    }
+    // The instance has fetched them earlier, and for the address that created it.
+    call.check_login()?;
+    records.chunk_by(|one, next| one.topic == next.topic).try_for_each(|same| {
+        call.require(AclOperation::Read, AclResourceType::Topic, &same[0].topic)
+    })
 }
 
 async fn write(

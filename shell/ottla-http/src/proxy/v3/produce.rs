@@ -86,7 +86,13 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     state.producers.writer(&call).await?;
     let (mut body, mut splitter) = (call.stream.take(), ObjectSplitter::default());
     if let Some(packed) = body.take_if(|_| call.head.headers.contains_key(CONTENT_ENCODING)) {
-        let read = request_body::read(&call.env, &call.node()?.memory, &call.head.headers, packed);
+        let read = request_body::read(
+            &call.env,
+            &call.node()?.memory,
+            &call.head.headers,
+            packed,
+            usize::MAX,
+        );
         splitter.push(&read.await?.0);
     }
     // Before the response begins: a client that has sent `Expect: 100-continue` waits for this.

@@ -57,6 +57,18 @@ impl WebClient {
         path: &str,
         body: &str,
     ) -> WebResponse {
+        let request = self.ask(&mut stream, method, path, body);
+        WebResponse::read(stream, request)
+    }
+
+    /// Sends a request and does not wait. Returns its name for messages.
+    pub(super) fn ask(
+        &self,
+        stream: &mut BufReader<TcpStream>,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> String {
         let has = |name: &str| self.headers.iter().any(|header| header.starts_with(name));
         let mut lines = vec![format!("{method} {path} HTTP/1.1")];
         lines.extend((!has("Host")).then(|| format!("Host: {}", self.address)));
@@ -67,11 +79,16 @@ impl WebClient {
             .get_mut()
             .write_all(format!("{}\r\n\r\n{body}", lines.join("\r\n")).as_bytes())
             .unwrap();
+        format!("{} {:?}", lines[0], self.headers)
+    }
+}
+
+impl WebResponse {
+    pub(super) fn read(mut stream: BufReader<TcpStream>, request: String) -> WebResponse {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
-            assert!(stream.read_line(&mut head).unwrap() > 0, "no response to {}", lines[0]);
+            assert!(stream.read_line(&mut head).unwrap() > 0, "no response to {request}");
         }
-        let request = format!("{} {:?}", lines[0], self.headers);
         WebResponse {
             status: head[9..12].parse().unwrap(),
             head: head.to_ascii_lowercase(),
@@ -79,9 +96,7 @@ impl WebClient {
             request,
         }
     }
-}
 
-impl WebResponse {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }

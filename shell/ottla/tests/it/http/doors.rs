@@ -1,4 +1,4 @@
-//! Who gets in: strangers, pages of other sites, and users.
+//! The admission of strangers, of pages of other sites, and of users.
 
 use super::{JSON_RECORDS, WebNode, until};
 
@@ -57,6 +57,8 @@ fn pages_of_other_sites_get_nothing() {
             "{headers:?}"
         );
     }
+    let probe = node.client().with("Host: other.example").with("User-Agent: Mozilla/5.0 (probe)");
+    assert_eq!(["/readyz", "/metrics"].map(|path| probe.get(path).status), [200, 403]);
     let asking = node
         .client()
         .with("Origin: https://shop.example")
@@ -110,4 +112,32 @@ fn a_scram_login_ends_with_its_password_and_failures_are_limited() {
         (guess.get("/topics").status == 429 && ann.get("/topics").status == 429).then_some(())
     });
     ann.send_on(of_ann.stream, "GET", "/topics", "").expect(200);
+}
+
+#[test]
+fn a_star_among_the_origins_lets_no_form_use_the_login_of_a_browser() {
+    let node = WebNode::start(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        r#"ottla.scram.first.users=user_ann="p""#,
+        "ottla.http.allowed.origins=*",
+    ]);
+    let page = node.client().login("ann", "p").with("Origin: https://other.example");
+    for (header, status) in [
+        ("Accept: */*", 403),
+        ("Content-Type: text/plain; a=application/json", 403),
+        ("Content-Type: Application/X-WWW-Form-Urlencoded", 403),
+        ("Content-Type: application/json", 200),
+    ] {
+        page.with(header).send("POST", "/consumers/g", "{}").expect(status);
+    }
+}
+
+#[test]
+fn only_a_body_with_records_may_be_large() {
+    let node = WebNode::start(&[]);
+    let client = node.client().with(JSON_RECORDS);
+    let body = format!(r#"{{"records":[{{}}],"other":[{}0]}}"#, "0,".repeat(1 << 19));
+    client.send("POST", "/topics/t", &body).expect(200);
+    assert_eq!(client.send("POST", "/consumers/g", &body).refusal(), 413);
 }

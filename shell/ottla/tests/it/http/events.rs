@@ -158,3 +158,33 @@ fn all_streams_of_a_topic_share_one_read_of_the_log() {
     let (before, after) = (counts.next().unwrap(), counts.next().unwrap());
     assert_eq!(after[1] - before[1], after[0] - before[0]);
 }
+
+#[test]
+fn a_stream_reads_older_records_although_instances_keep_half_of_the_memory() {
+    let node = WebNode::start(&["ottla.memory.budget=16777216"]);
+    let client = node.client();
+    write_numbers(&client, "t", 0..2, 1);
+    let mut statuses = (0..9).map(|_| client.send("POST", "/consumers/g", "").status);
+    assert_eq!(statuses.find(|status| *status != 200), Some(429));
+    assert_eq!(EventReader::open(&client, "/topics/t/events?from=earliest").values(2), [0, 1]);
+}
+
+#[test]
+fn a_browser_is_told_to_come_again_after_a_passing_fault() {
+    let node = WebNode::start(&["ottla.memory.budget=16777216"]);
+    let (client, mut streams) = (node.client(), Vec::new());
+    let is_refused = |path: &String| {
+        streams.push(client.get(path));
+        streams.last().unwrap().status == 503
+    };
+    let paths = (0..5).flat_map(|topic| {
+        node.create_topic(&client, &topic.to_string(), 1);
+        ["auto", "json", "string", "binary"]
+            .map(|name| format!("/topics/{topic}/events?format={name}"))
+    });
+    let path = paths.collect::<Vec<_>>().into_iter().find(is_refused).unwrap();
+    let browser = client.with("Accept: text/event-stream");
+    let mut answer = browser.get(&path);
+    assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/event-stream")));
+    assert!(answer.text().starts_with("retry: 1000\nevent: failure\ndata: {\"error_code\":503"));
+}

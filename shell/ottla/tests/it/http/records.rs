@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use super::client::WebClient;
+use super::client::{WebClient, WebResponse};
 use super::{JSON_RECORDS, WebNode, until, write_numbers};
 
 /// Creates an instance that reads a topic from its beginning. Returns its path.
@@ -155,6 +155,19 @@ fn an_instance_passes_only_the_records_that_it_returned() {
     assert_eq!([&lag["total_lag"], &lag["max_lag_client_id"]], [&json!(3), &json!("ottla-http")]);
     client.send("DELETE", &instance, "").expect(204);
     assert_eq!(values(&client, &subscribe(&client, ("a%20b", "i"), "json", "t"), ""), [2]);
+}
+
+#[test]
+fn an_instance_keeps_the_records_for_which_its_client_did_not_wait() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    let (instance, mut stream) = (subscribe(&client, ("g", "i"), "json", "t"), client.connect());
+    let request = client.ask(&mut stream, "GET", &format!("{instance}/records?timeout=30000"), "");
+    stream.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
+    write_numbers(&client, "t", 0..1, 1);
+    assert_eq!(WebResponse::read(stream, request).refusal(), 400);
+    assert_eq!(values(&client, &instance, ""), [0]);
 }
 
 #[test]

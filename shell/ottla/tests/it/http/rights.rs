@@ -2,7 +2,8 @@
 
 use ottla_client::{ClientOptions, Connection, Login, LoginMechanism};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::EnvelopeRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::{CreateTopicsRequest, EnvelopeRequest};
 use serde_json::{Value, json};
 
 use super::client::WebClient;
@@ -40,20 +41,70 @@ fn on_three_nodes_every_broker_sees_the_caller() {
     read.sort_unstable();
     assert_eq!(read, [0, 1, 2]);
     // A user who sends what a broker sends stays itself.
-    let login =
-        Login { mechanism: LoginMechanism::Plain, user: "nobody".into(), password: "p".into() };
+    let answer = create_topic_as(&nodes[1], "nobody", b"\x05User\x06admin");
+    assert_eq!(answer, Some(ErrorCode::ClusterAuthorizationFailed.code()));
+    assert_eq!(create_topic_as(&nodes[1], "admin", b"\x06Ottla\x05node"), None);
+}
+
+/// Logs in as `user`, and names a principal as a broker does. If that is accepted, creates a topic with the user's name.
+/// Returns the error code of the naming, or `None` if the node hangs up.
+fn create_topic_as(node: &WebNode, user: &str, principal: &[u8]) -> Option<i16> {
+    let login = Login { mechanism: LoginMechanism::Plain, user: user.into(), password: "p".into() };
     let envelope = EnvelopeRequest {
-        request_principal: Some(b"\0\0\x05User\x06admin\0\0"[..].into()),
+        request_principal: Some([b"\0\0", principal, b"\0\0"].concat().into()),
         client_host_address: vec![127, 0, 0, 1].into(),
         ..Default::default()
     };
-    let address = nodes[1].node.address.to_string();
-    let answer = ottla_env::os::run(Some(1), async |env| {
+    let topic = CreatableTopic {
+        name: user.to_owned().into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let creation =
+        CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let address = node.node.address.to_string();
+    let code = ottla_env::os::run(Some(1), async |env| {
         let connection =
-            Connection::open_as(&env, &address, &ClientOptions::default(), &login).await;
-        connection.unwrap().call_unlisted(&envelope, 0).await.unwrap()
+            Connection::open_as(&env, &address, &ClientOptions::default(), &login).await.unwrap();
+        let code = connection.call_unlisted(&envelope, 0).await.ok()?.error_code;
+        if code == 0 {
+            connection.call_unlisted(&creation, 5).await.unwrap();
+        }
+        Some(code)
     });
-    assert_eq!(answer.unwrap().error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    code.unwrap()
+}
+
+#[test]
+fn without_an_authorizer_only_the_user_of_the_brokers_can_name_a_caller() {
+    let node = start_with(None, "");
+    for (user, logged) in [("nobody", "User:nobody"), ("admin", "User:ann")] {
+        assert_eq!(create_topic_as(&node, user, b"\x05User\x04ann"), Some(0));
+        let resource = format!("TOPIC:{user}");
+        let audit = node.file_with("audit", &resource);
+        let line = audit.lines().find(|line| line.contains(&resource)).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["principal"], logged);
+    }
+}
+
+#[test]
+fn an_instance_gives_no_records_that_the_caller_may_not_read_now() {
+    let node = start(None);
+    let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
+    node.create_topic(&admin, "t", 1);
+    // More than one answer takes, so the instance keeps the rest.
+    write_numbers(&admin, "t", 0..10_001, 1);
+    allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
+    allow(&node, "nobody", "ALLOW", "READ", ("group", "g"));
+    nobody
+        .send("POST", "/consumers/g", r#"{"name":"i","auto.offset.reset":"earliest"}"#)
+        .expect(200);
+    nobody.send("POST", "/consumers/g/instances/i/subscription", r#"{"topics":["t"]}"#).expect(204);
+    let records = || nobody.get("/consumers/g/instances/i/records?timeout=30000");
+    assert_eq!(records().expect(200)[0]["offset"], 0);
+    allow(&node, "nobody", "DENY", "READ", ("topic", "t"));
+    assert_eq!(records().refusal(), 40301);
 }
 
 #[test]
@@ -73,6 +124,10 @@ fn a_stream_ends_when_its_caller_loses_the_right() {
 }
 
 fn start(join: Option<&WebNode>) -> WebNode {
+    start_with(join, "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+}
+
+fn start_with(join: Option<&WebNode>, authorizer: &str) -> WebNode {
     let mut login = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="p" user_admin="p" user_nobody="p""#.to_owned();
     for (operation, (kind, _)) in
         OPERATIONS.iter().flat_map(|operation| RESOURCES.map(|one| (operation, one)))
@@ -91,7 +146,7 @@ fn start(join: Option<&WebNode>) -> WebNode {
         "sasl.enabled.mechanisms=PLAIN",
         "sasl.mechanism.inter.broker.protocol=PLAIN",
         "sasl.mechanism.controller.protocol=PLAIN",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        &format!("authorizer.class.name={authorizer}"),
         "super.users=User:admin",
         "ottla.audit.file=audit",
         "ottla.http.metrics.login.enable=true",
