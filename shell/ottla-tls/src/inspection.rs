@@ -69,7 +69,8 @@ pub fn inspect(
         let store = CertificateStore::open(bytes, password.as_deref(), StoreUse::Trust);
         let trusted =
             store.and_then(CertificateStore::roots).map_err(|fault| format!("{name}: {fault}"))?;
-        errors.extend(trusted.check(first, &chain[1..], role, now).err());
+        let names_host = named.iter().any(|host| matches!(host, ServerName::DnsName(_)));
+        errors.extend(trusted.check(first, &chain[1..], role, names_host, now).err());
     }
     let explained = errors.iter().map(|error| match error {
         Error::InvalidCertificate(fault) => advice::of_certificate(fault),

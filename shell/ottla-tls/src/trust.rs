@@ -55,12 +55,13 @@ impl TrustedCertificates {
         (!trusted.pinned.is_empty()).then_some(trusted)
     }
 
-    /// Checks everything but the host name.
+    /// Checks everything but the host name. `names_host` tells whether the caller will look for a DNS name in it.
     pub(crate) fn check(
         &self,
         own: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         role: HandshakeRole,
+        names_host: bool,
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = leaf_copy(own)?;
@@ -74,17 +75,29 @@ impl TrustedCertificates {
                 .is_ok_and(|one| one.version() == X509Version::V3 && may_sign_certificates(&one))
         };
         let issuers: Vec<_> = issuers.iter().filter(may_issue).cloned().collect();
-        let checks: Vec<_> =
-            curves::algorithms().all.iter().map(|one| leaf.check_by(*one)).collect();
-        let checks: Vec<_> =
-            checks.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
         let usage = match role {
             HandshakeRole::Server => KeyUsage::server_auth(),
             HandshakeRole::Client => KeyUsage::client_auth(),
         };
-        let copy = EndEntityCert::try_from(&leaf.copy).map_err(fault)?;
-        copy.verify_for_usage(&checks, &self.authorities, &issuers, now, usage, None, None)
-            .map_err(fault)?;
+        let verify = |leaf: &LeafCopy<'_>, authorities: &[TrustAnchor<'_>]| {
+            let checks: Vec<_> =
+                curves::algorithms().all.iter().map(|one| leaf.check_by(*one)).collect();
+            let checks: Vec<_> =
+                checks.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
+            let copy = EndEntityCert::try_from(&leaf.copy)?;
+            copy.verify_for_usage(&checks, authorities, &issuers, now, usage, None, None).map(drop)
+        };
+        match verify(&leaf, &self.authorities) {
+            // A CN such as `ann` names no host here. As in Java, only the constraints of intermediates hold for it.
+            Err(webpki::Error::NameConstraintViolation) if !names_host => {
+                let plain = LeafCopy::new(own, false).ok_or(CertificateError::BadEncoding)?;
+                let mut unlimited = self.authorities.clone();
+                unlimited.iter_mut().for_each(|one| one.name_constraints = None);
+                verify(&plain, &self.authorities).and_then(|()| verify(&leaf, &unlimited))
+            }
+            verdict => verdict,
+        }
+        .map_err(fault)?;
         if suits(&leaf.original, role) {
             Ok(())
         } else {
@@ -125,7 +138,7 @@ fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {
 }
 
 fn leaf_copy<'a>(own: &'a CertificateDer<'_>) -> Result<LeafCopy<'a>, Error> {
-    LeafCopy::new(own).ok_or(CertificateError::BadEncoding.into())
+    LeafCopy::new(own, true).ok_or(CertificateError::BadEncoding.into())
 }
 
 /// The variant decides the alert that the peer gets, and our advice.

@@ -89,12 +89,18 @@ impl WebEndpoint {
         if !address.is_secure {
             return exchange(stream?, request).await;
         }
-        let mut settings = self.tls.clone().map_err(io::Error::other)?;
-        if !address.has_origin_of(&self.address) {
-            settings = settings.without_keystore();
-        }
+        let settings = self.tls_towards(address).map_err(io::Error::other)?;
         let tls = ClientTls::new(&settings).map_err(io::Error::other)?;
         exchange(tls.connect(&address.host, stream?).await?, request).await
+    }
+
+    fn tls_towards(&self, address: &WebAddress) -> Result<TlsSettings, String> {
+        let settings = self.tls.clone()?;
+        Ok(if address.has_origin_of(&self.address) {
+            settings
+        } else {
+            settings.without_keystore()
+        })
     }
 }
 
@@ -211,6 +217,26 @@ fn fault(error: hyper::Error) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn our_certificate_goes_to_the_first_origin_alone() {
+        let store = |key: &str| (key == "ssl.keystore.location").then(|| "own".to_owned());
+        let own = TlsSettings::read(store, |_| Ok(b"key".to_vec())).unwrap();
+        let address = WebAddress::parse("https://id.example/keys").unwrap();
+        let endpoint = WebEndpoint { address, tls: Ok(own.clone()) };
+        for (url, is_shown) in [
+            ("https://ID.example:443/other", true),
+            ("https://id.example:444/keys", false),
+            ("https://cdn.id.example/keys", false),
+        ] {
+            let used = endpoint.tls_towards(&WebAddress::parse(url).unwrap()).unwrap();
+            assert_eq!(
+                [used == own, used != own.clone().without_keystore()],
+                [is_shown; 2],
+                "{url}"
+            );
+        }
+    }
 
     #[test]
     fn a_redirect_is_followed_only_if_it_is_safe() {

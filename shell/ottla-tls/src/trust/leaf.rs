@@ -27,8 +27,9 @@ pub(super) struct LeafCopy<'a> {
 
 impl<'a> LeafCopy<'a> {
     /// `None` if the certificate is damaged.
-    pub(super) fn new(bytes: &'a [u8]) -> Option<LeafCopy<'a>> {
+    pub(super) fn new(bytes: &'a [u8], adds_host: bool) -> Option<LeafCopy<'a>> {
         let original = name::parse(bytes).ok()?;
+        let host = name::host_in_subject(&original).filter(|_| adds_host);
         let [body, algorithm, signature] = der::fields(bytes)?[..] else { return None };
         let mut fields = der::values(body.content)?;
         let extensions = match fields.pop_if(|last| last.tag == EXTENSIONS_FIELD) {
@@ -36,7 +37,7 @@ impl<'a> LeafCopy<'a> {
             Some(_) => return None,
             None => Vec::new(),
         };
-        let extensions = copied_extensions(&original, &extensions)?;
+        let extensions = copied_extensions(&original, &extensions, host)?;
         let version = usize::from(fields.first()?.tag == der::FIELD_0);
         let mut parts = vec![&VERSION_3[..]];
         parts.extend(fields[version..].iter().map(|field| field.whole));
@@ -58,11 +59,11 @@ impl<'a> LeafCopy<'a> {
 fn copied_extensions(
     original: &X509Certificate<'_>,
     encoded: &[der::DerValue<'_>],
+    host: Option<&str>,
 ) -> Option<Vec<u8>> {
     // The map refuses an extension that appears twice.
     original.extensions_map().ok().filter(|map| map.len() == encoded.len())?;
-    let mut added =
-        name::host_in_subject(original).map(|host| der::encode(DNS_NAME, &[host.as_bytes()]));
+    let mut added = host.map(|host| der::encode(DNS_NAME, &[host.as_bytes()]));
     let names = |list: &[&[u8]]| {
         let value = der::encode(der::OCTETS, &[&der::encode(der::SEQUENCE, list)]);
         der::encode(der::SEQUENCE, &[&ALTERNATIVE_NAMES, &value])

@@ -31,7 +31,8 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trusted.check(own, issuers, HandshakeRole::Server, now)?;
+        let names_host = self.checks_host && matches!(host, ServerName::DnsName(_));
+        self.trusted.check(own, issuers, HandshakeRole::Server, names_host, now)?;
         if self.checks_host {
             check_host(own, host)?;
         }
@@ -76,7 +77,7 @@ impl ClientCertVerifier for ClientVerifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.check(own, issuers, HandshakeRole::Client, now)?;
+        self.trusted.check(own, issuers, HandshakeRole::Client, false, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -12,12 +12,13 @@ use tokio::io::duplex;
 
 use super::{handshake, value};
 
-/// Java checks neither the dates of a pinned certificate, nor the name constraints of a CA in the truststore.
-const STRICTER: [&str; 4] = [
+/// Java does not check the name constraints of a CA in the truststore. Ottla holds a server's CN against them.
+const STRICTER_FOR_SERVERS: &str = "below-elsewhere\telsewhere";
+/// Java does not check the dates of a pinned certificate.
+const STRICTER: [&str; 3] = [
     "expired-own-ca\texpired-own-ca",
     "expired-own-version1\texpired-own-version1",
     "expired-pinned\texpired-pinned",
-    "below-elsewhere\telsewhere",
 ];
 
 /// The sections of the bundle with these names.
@@ -50,6 +51,7 @@ async fn a_peer_counts_only_if_java_accepts_it() {
             panic!()
         };
         let is_stricter = STRICTER.iter().any(|start| row.starts_with(start));
+        let as_server = if row.starts_with(STRICTER_FOR_SERVERS) { "false" } else { as_server };
         let expected = [as_server, as_client].map(|verdict| verdict == "true" && !is_stricter);
         for version in ["protocol=TLSv1.2", "protocol=TLSv1.3"] {
             let shown = settings(peer, "ca256", version);
