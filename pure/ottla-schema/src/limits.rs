@@ -12,6 +12,9 @@ pub const MAX_REFERENCES: usize = 1000;
 /// Bytes of a name with its namespace or package. Every type repeats those, so a long one would multiply the schema's size.
 pub const MAX_FULL_NAME_BYTES: usize = 1024;
 
+/// Bytes of all full names in an Avro schema, or of the paths to all values in a JSON Schema. The libraries keep a copy for each use.
+pub const MAX_SPELLED_OUT_BYTES: usize = 64 << 20;
+
 /// Fields, values or types directly inside one Protobuf file, message or enum.
 pub const MAX_PROTOBUF_MEMBERS: usize = 10_000;
 
@@ -29,6 +32,15 @@ pub const MAX_PATTERNS: usize = 1000;
 
 /// Levels of nesting in a payload. Protobuf's own libraries have the same limit.
 pub const MAX_PAYLOAD_DEPTH: usize = 100;
+
+/// Values in a JSON payload. Parsed, each takes up to 160 bytes.
+pub const MAX_JSON_VALUES: usize = 2_000_000;
+
+/// Objects in a JSON payload. Parsed, each takes over 600 bytes.
+pub const MAX_JSON_OBJECTS: usize = 250_000;
+
+/// Steps to check one payload, or all keys or values of one batch. With compression, a small batch has many bytes.
+pub const MAX_CHECK_STEPS: usize = 50_000_000;
 
 /// Bytes of the result when a payload is turned into JSON or made from it.
 pub const MAX_CONVERTED_BYTES: usize = 64 << 20;

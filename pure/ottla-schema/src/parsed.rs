@@ -9,7 +9,10 @@ use crate::format::{JsonStyle, SchemaFormat};
 use crate::incompatibility::{FORMAT_CHANGED, Incompatibility};
 use crate::json::JsonSchema;
 use crate::json_text::JsonText;
-use crate::limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES};
+use crate::limits::{
+    MAX_CHECK_STEPS, MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES,
+    payload_steps,
+};
 use crate::protobuf::ProtobufSchema;
 
 /// A valid schema, with its references resolved.
@@ -120,10 +123,33 @@ impl ParsedSchema {
 
     /// Checks that the whole payload decodes.
     pub fn validate(&self, path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
-        contained(PayloadError::new, || match &self.model {
-            SchemaModel::Avro(schema) => schema.validate(payload),
+        self.validate_within(path, payload, &mut { MAX_CHECK_STEPS })
+    }
+
+    /// Takes its steps from those that a batch has left. Protobuf needs none: each of its steps reads a byte.
+    pub(crate) fn validate_within(
+        &self,
+        path: &[i32],
+        payload: &[u8],
+        shared_steps: &mut usize,
+    ) -> Result<(), PayloadError> {
+        let own = match &self.model {
+            SchemaModel::Json(schema) => schema.steps_for(payload),
+            _ => payload_steps(payload.len()),
+        };
+        let granted = own.min(*shared_steps);
+        let mut left = granted;
+        let checked = contained(PayloadError::new, || match &self.model {
+            SchemaModel::Avro(schema) => schema.validate(payload, &mut left),
             SchemaModel::Protobuf(schema) => schema.validate(path, payload),
-            SchemaModel::Json(schema) => schema.validate(payload),
+            SchemaModel::Json(schema) => schema.validate(payload, &mut left),
+        });
+        *shared_steps -= granted - left;
+        checked.map_err(|error| match shared_steps {
+            0 => PayloadError::new(format_args!(
+                "the check takes over {MAX_CHECK_STEPS} steps: send smaller batches or records"
+            )),
+            _ => error,
         })
     }
 

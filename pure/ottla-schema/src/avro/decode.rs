@@ -14,35 +14,25 @@ use crate::json_text::Quoted;
 use crate::limits::{MAX_CONVERTED_BYTES, MAX_PAYLOAD_DEPTH, payload_steps};
 
 impl AvroSchema {
-    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
-        self.decode(None, payload).map(drop)
+    pub(crate) fn validate(&self, payload: &[u8], steps: &mut usize) -> Result<(), PayloadError> {
+        let mut decoder = self.decoder(None, payload, *steps);
+        let checked = decoder.whole();
+        *steps = decoder.steps;
+        checked
     }
 
     pub(crate) fn to_json(&self, style: JsonStyle, payload: &[u8]) -> Result<String, PayloadError> {
-        self.decode(Some(style), payload)
+        let mut decoder = self.decoder(Some(style), payload, payload_steps(payload.len()));
+        decoder.whole().map(|()| decoder.json)
     }
 
-    fn decode(&self, style: Option<JsonStyle>, payload: &[u8]) -> Result<String, PayloadError> {
-        let mut decoder = AvroDecoder {
-            schema: self,
-            rest: payload,
-            style,
-            json: String::new(),
-            steps: payload_steps(payload.len()),
-        };
-        let root = &self.types[self.root];
-        // Confluent's serializers write a value of the schema "bytes" without its length.
-        if matches!(root.shape, AvroShape::Bytes) {
-            decoder.binary(root, payload)?;
-            return Ok(decoder.json);
-        }
-        decoder.value(self.root, 0)?;
-        match decoder.rest.len() {
-            0 => Ok(decoder.json),
-            left => Err(PayloadError::new(format_args!(
-                "{left} bytes follow the value: the writer used another schema"
-            ))),
-        }
+    fn decoder<'a>(
+        &'a self,
+        style: Option<JsonStyle>,
+        rest: &'a [u8],
+        steps: usize,
+    ) -> AvroDecoder<'a> {
+        AvroDecoder { schema: self, rest, style, json: String::new(), steps }
     }
 }
 
@@ -56,6 +46,21 @@ struct AvroDecoder<'a> {
 }
 
 impl<'a> AvroDecoder<'a> {
+    fn whole(&mut self) -> Result<(), PayloadError> {
+        let root = &self.schema.types[self.schema.root];
+        // Confluent's serializers write a value of the schema "bytes" without its length.
+        if matches!(root.shape, AvroShape::Bytes) {
+            return self.binary(root, self.rest);
+        }
+        self.value(self.schema.root, 0)?;
+        match self.rest.len() {
+            0 => Ok(()),
+            left => Err(PayloadError::new(format_args!(
+                "{left} bytes follow the value: the writer used another schema"
+            ))),
+        }
+    }
+
     fn value(&mut self, of: usize, depth: usize) -> Result<(), PayloadError> {
         self.check_limits(depth)?;
         let this = &self.schema.types[of];

@@ -186,6 +186,12 @@ fn number(value: usize) -> JsonText {
     JsonText::Number(value.to_string())
 }
 
+/// The most bytes that [`legal`] makes of a name.
+pub(super) fn spelled_bytes(name: &str) -> usize {
+    let is_kept = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    name.bytes().map(|byte| if is_kept(byte) { 1 } else { "_u2d_".len() }).sum()
+}
+
 /// Spells a name in the specification's alphabet.
 fn legal(name: &str) -> String {
     let mut spelled = String::new();

@@ -9,9 +9,10 @@ use super::decimal::MAX_DECIMAL_DIGITS;
 use super::model::{
     AvroField, AvroName, AvroSchema, AvroShape, AvroType, DecimalDigits, split_name,
 };
+use super::print::spelled_bytes;
 use crate::error::SchemaError;
 use crate::json_text::{JsonMembers, JsonText, comment_length, string_length};
-use crate::limits::MAX_FULL_NAME_BYTES;
+use crate::limits::{MAX_FULL_NAME_BYTES, MAX_SPELLED_OUT_BYTES};
 
 impl AvroSchema {
     pub(crate) fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
@@ -22,6 +23,7 @@ impl AvroSchema {
             named: BTreeMap::new(),
             awaited: BTreeMap::new(),
             definitions: BTreeMap::new(),
+            name_bytes: 0,
         };
         for ((name, _), json) in references.iter().zip(&imported) {
             let json = json.as_ref().map_err(Clone::clone);
@@ -40,6 +42,8 @@ struct TypeReader<'j> {
     awaited: BTreeMap<String, usize>,
     /// The definitions of the document that is being read.
     definitions: BTreeMap<String, &'j JsonText>,
+    /// The size of all full names so far, each as often as it is used.
+    name_bytes: usize,
 }
 
 impl<'j> TypeReader<'j> {
@@ -92,8 +96,19 @@ impl<'j> TypeReader<'j> {
         Ok(self.add(shape, json, &[]))
     }
 
-    fn look_up(&mut self, name: &str, namespace: &str) -> Result<usize, SchemaError> {
+    fn full_name(&mut self, name: &str, namespace: &str) -> Result<String, SchemaError> {
         let full = full_name(name, namespace)?;
+        self.name_bytes += spelled_bytes(&full);
+        if self.name_bytes > MAX_SPELLED_OUT_BYTES {
+            return Err(SchemaError::new(format_args!(
+                "with their namespaces, the names take over {MAX_SPELLED_OUT_BYTES} bytes"
+            )));
+        }
+        Ok(full)
+    }
+
+    fn look_up(&mut self, name: &str, namespace: &str) -> Result<usize, SchemaError> {
+        let full = self.full_name(name, namespace)?;
         if let Some(at) = self.named.get(&full).or(self.awaited.get(&full)).or(self.named.get(name))
         {
             return Ok(*at);
@@ -109,7 +124,7 @@ impl<'j> TypeReader<'j> {
         keyword: &str,
         enclosing: &str,
     ) -> Result<usize, SchemaError> {
-        let full = full_name(
+        let full = self.full_name(
             text_of(json, "name")?,
             json.get("namespace").and_then(JsonText::as_str).unwrap_or(enclosing),
         )?;
@@ -128,7 +143,7 @@ impl<'j> TypeReader<'j> {
         let namespace = split_name(&full).0;
         let aliases = texts(json, "aliases")?
             .iter()
-            .map(|alias| full_name(alias, namespace))
+            .map(|alias| self.full_name(alias, namespace))
             .collect::<Result<_, _>>()?;
         let mut at = match keyword {
             "enum" => {

@@ -9,7 +9,9 @@ use serde_json::Value;
 
 use super::keywords::{IN_PLACE, Subschema, SubschemaKey, reference_of};
 use crate::error::SchemaError;
-use crate::limits::{MAX_IN_PLACE_DEPTH, MAX_SCHEMA_BYTES_WITH_REFERENCES, MAX_SUBSCHEMAS};
+use crate::limits::{
+    MAX_IN_PLACE_DEPTH, MAX_SCHEMA_BYTES_WITH_REFERENCES, MAX_SPELLED_OUT_BYTES, MAX_SUBSCHEMAS,
+};
 
 /// The schema itself is the first node.
 pub(super) struct SchemaGraph {
@@ -21,6 +23,13 @@ impl SchemaGraph {
         mut root: Value,
         mut references: Vec<(String, Value)>,
     ) -> Result<Self, SchemaError> {
+        let imported = references.iter().map(|(name, document)| path_bytes(document, name.len()));
+        if imported.fold(path_bytes(&root, 0), usize::saturating_add) > MAX_SPELLED_OUT_BYTES {
+            return Err(SchemaError::new(format_args!(
+                "the paths to all values take over {MAX_SPELLED_OUT_BYTES} bytes: shorten the \
+                 longest names and $id"
+            )));
+        }
         let draft = settle_draft(&mut root).unwrap_or(Draft::Draft7);
         references.iter_mut().for_each(|(_, document)| _ = settle_draft(document));
         let references = Arc::new(references);
@@ -138,6 +147,22 @@ impl SchemaGraph {
 
 /// The address of a schema without an `$id`. Nothing is ever fetched from it.
 const BASE: &str = "https://schema.invalid/-";
+
+/// The size of the addresses of a value and of all values in it. The library keeps one for each keyword.
+fn path_bytes(value: &Value, own: usize) -> usize {
+    match value {
+        Value::Array(items) => {
+            items.iter().map(|item| path_bytes(item, own + 1)).fold(own, usize::saturating_add)
+        }
+        Value::Object(members) => {
+            let ids = ["$id", "id"].into_iter().filter_map(|key| members.get(key)?.as_str());
+            let own = own + ids.map(str::len).sum::<usize>();
+            let below = members.iter().map(|(key, value)| path_bytes(value, own + 1 + key.len()));
+            below.fold(own, usize::saturating_add)
+        }
+        _ => own,
+    }
+}
 
 /// Spells `$schema` as the library knows it, or removes an unknown one, which the library would try to fetch.
 fn settle_draft(document: &mut Value) -> Option<Draft> {

@@ -1,7 +1,8 @@
 //! Runs `jsonschema` with a bound on its steps and on its stack.
 //!
 //! The library has neither bound, and a recursive schema lets a small payload take exponential time. So it gets the graph
-//! as one document, in which a keyword of ours stands before every shared subschema and every branch of a long list.
+//! as one document, in which a keyword of ours stands before every shared subschema and every branch of a list, and
+//! beside the keywords of every subschema that has others below it.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -13,11 +14,10 @@ use serde_json::{Map, Value, json};
 use super::graph::SchemaGraph;
 use super::keywords::SubschemaKey;
 use crate::error::{PayloadError, SchemaError};
-use crate::limits::{MAX_PATTERNS, payload_steps};
+use crate::limits::MAX_PATTERNS;
 
 pub(super) struct BoundedValidator {
     validator: Validator,
-    subschemas: usize,
 }
 
 impl BoundedValidator {
@@ -62,12 +62,13 @@ impl BoundedValidator {
                     .to_owned();
                 SchemaError::new(error).within(format_args!("invalid {keyword:?}"))
             })?;
-        Ok(Self { validator, subschemas: graph.nodes.len() })
+        Ok(Self { validator })
     }
 
-    pub(super) fn check(&self, value: &Value, bytes: usize) -> Result<(), PayloadError> {
-        let steps = payload_steps(bytes) + self.subschemas;
-        match within_budget(steps, || self.validator.is_valid(value)) {
+    pub(super) fn check(&self, value: &Value, steps: &mut usize) -> Result<(), PayloadError> {
+        let verdict = within_budget(*steps, || self.validator.is_valid(value));
+        *steps = BUDGET.get().0;
+        match verdict {
             Some(true) => Ok(()),
             // An explanation keeps the errors of all branches in memory, so it gets few steps.
             Some(false) => Err(within_budget(MAX_STEPS_TO_EXPLAIN, || {
@@ -89,7 +90,6 @@ const MAX_STEPS_TO_EXPLAIN: usize = 100_000;
 const PATTERN_BYTES: usize = 128 << 20;
 /// Threads have 2 MiB. The rest is for the caller, and for the levels between two meters.
 const MAX_STACK_BYTES: usize = 768 << 10;
-const MAX_UNMETERED_BRANCHES: usize = 8;
 
 /// Names the field, and leaves its value out: the message may reach a log.
 fn explained(error: &ValidationError<'_>) -> PayloadError {
@@ -120,11 +120,8 @@ fn spelled(graph: &SchemaGraph, shared: &BTreeSet<usize>, at: usize) -> Value {
         let value = match below.first_key_value() {
             Some((_, target)) if *keyword == "$ref" => format!("#/$defs/{target}").into(),
             Some((SubschemaKey::Only, only)) => placed(graph, shared, *only),
-            Some((SubschemaKey::Index(_), _)) if below.len() > MAX_UNMETERED_BRANCHES => {
-                below.values().map(|child| metered(placed(graph, shared, *child))).collect()
-            }
             Some((SubschemaKey::Index(_), _)) => {
-                below.values().map(|child| placed(graph, shared, *child)).collect()
+                below.values().map(|child| metered(placed(graph, shared, *child))).collect()
             }
             _ => node
                 .named(keyword)
@@ -132,6 +129,7 @@ fn spelled(graph: &SchemaGraph, shared: &BTreeSet<usize>, at: usize) -> Value {
                 .collect(),
         };
         members.insert((*keyword).to_owned(), value);
+        members.insert(METER.to_owned(), true.into());
     }
     members.into()
 }
@@ -163,13 +161,20 @@ impl<'i> Keyword<'i> for StepMeter {
         Ok(())
     }
 
-    fn is_valid(&self, _: &'i Value) -> bool {
+    fn is_valid(&self, instance: &'i Value) -> bool {
+        // The subschema may look at each part of the value without passing another meter.
+        let parts = match instance {
+            Value::String(text) => text.len() / 64,
+            Value::Array(items) => items.len() / 4,
+            Value::Object(members) => members.len() / 4,
+            _ => 0,
+        };
         let (steps, start) = BUDGET.get();
         if steps == 0 || start.abs_diff(stack_position()) > MAX_STACK_BYTES {
             // Answering "invalid" would only send the library into the next branch. This does not call the panic hook.
             resume_unwind(Box::new(()));
         }
-        BUDGET.set((steps - 1, start));
+        BUDGET.set((steps.saturating_sub(1 + parts), start));
         true
     }
 }

@@ -10,6 +10,8 @@ use crate::json_text::string_length;
 use crate::limits::{MAX_FULL_NAME_BYTES, MAX_OPTION_DEPTH, MAX_PROTOBUF_MEMBERS};
 
 pub(super) fn check_bounds(file: &mut FileDescriptorProto) -> Result<(), SchemaError> {
+    // The library keeps every prefix of the package, also in a file without members.
+    check_members(0, std::iter::once(file.package()))?;
     let scope = file.package().len();
     check_members(scope, file.service.iter().map(|service| service.name()))?;
     for service in &file.service {

@@ -11,6 +11,7 @@ use super::queries::SubjectVersion;
 use super::state::Registry;
 use super::stored::{SchemaGuid, StoredSchema};
 use super::subject::Subject;
+use crate::limits::MAX_CHECK_STEPS;
 use crate::{ParsedSchema, framing};
 
 /// The demands of a topic on its keys, or on its values.
@@ -49,6 +50,8 @@ pub struct SchemaCheck<'a> {
     topic: &'a str,
     rule: &'a SubjectRule,
     seen: BTreeMap<SchemaTag, SeenSchema>,
+    /// The steps that are left for all further payloads.
+    pub(super) steps: usize,
 }
 
 /// The way in which a record names its schema.
@@ -68,7 +71,7 @@ struct SeenSchema {
 
 impl<'a> SchemaCheck<'a> {
     pub fn new(registry: &'a Registry, topic: &'a str, rule: &'a SubjectRule) -> Self {
-        SchemaCheck { registry, topic, rule, seen: BTreeMap::new() }
+        SchemaCheck { registry, topic, rule, seen: BTreeMap::new(), steps: MAX_CHECK_STEPS }
     }
 
     /// Checks a key or a value. `header` is the record's header with the guid, if it has one.
@@ -85,7 +88,7 @@ impl<'a> SchemaCheck<'a> {
         let (tag, rest) = named.ok_or_else(|| {
             malformed(&"it names no schema; write it with a serializer of the schema registry")
         })?;
-        let SchemaCheck { registry, topic, rule, seen } = self;
+        let SchemaCheck { registry, topic, rule, seen, steps } = self;
         let seen = match seen.entry(tag) {
             Entry::Occupied(seen) => seen.into_mut(),
             Entry::Vacant(place) => place.insert(SeenSchema::find(registry, rule, tag)?),
@@ -111,7 +114,8 @@ impl<'a> SchemaCheck<'a> {
             seen.admitted.insert(path.clone());
         }
         let Some(parsed) = seen.parsed.as_ref().filter(|_| rule.decodes) else { return Ok(()) };
-        let decoded = parsed.validate(&path, if header.is_some() { bytes } else { rest });
+        let decoded =
+            parsed.validate_within(&path, if header.is_some() { bytes } else { rest }, steps);
         decoded.map_err(|error| malformed(&format_args!("it does not fit {tag}: {error}")))
     }
 }

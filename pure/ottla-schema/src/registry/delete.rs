@@ -119,8 +119,11 @@ impl Registry {
     fn erase(&self, records: &mut Vec<RegistryRecord>, versions: &[SubjectVersion]) {
         let Some(SubjectVersion { subject, .. }) = versions.first() else { return };
         let highest = self.contexts.get(subject.context()).map_or(0, |ids| ids.highest);
+        // Another registry writes no such record when it deletes the highest id.
+        let is_unrecorded = self.uses(subject.context(), highest).next().is_none()
+            && self.retired_ids.get(subject.context()) != Some(&highest);
         // After compaction, only this record would show that the highest id was given.
-        if versions.iter().any(|version| version.id == highest) {
+        if is_unrecorded || versions.iter().any(|version| version.id == highest) {
             let mut highest_ids = self.retired_ids.clone();
             highest_ids.retain(|context, id| {
                 self.contexts.get(context).is_none_or(|ids| ids.highest <= *id)

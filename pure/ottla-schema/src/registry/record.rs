@@ -152,6 +152,12 @@ impl<'a> SchemaJson<'a> {
     }
 }
 
+/// All that counts of a version whose other fields cannot be read.
+#[derive(Deserialize)]
+pub(super) struct IdJson {
+    pub(super) id: i32,
+}
+
 /// The value of every record about a whole subject: its name, and one of the other fields.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct SubjectJson<'a> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use super::record::{EntryKey, HighestIdsJson, RegistryRecord, SchemaJson, SubjectJson};
+use super::record::{EntryKey, HighestIdsJson, IdJson, RegistryRecord, SchemaJson, SubjectJson};
 use super::settings::{RegistryMode, SubjectSettings};
 use super::stored::{SchemaGuid, StoredSchema};
 use super::subject::{DEFAULT_CONTEXT, Subject};
@@ -117,7 +117,13 @@ impl Registry {
         let of_subject = || serde_json::from_slice::<SubjectJson<'_>>(value).map_err(invalid);
         match entry {
             EntryKey::Schema(subject, version) => {
-                let read = serde_json::from_slice(value).map_err(invalid)?;
+                let read = serde_json::from_slice(value).map_err(|error| {
+                    // Its writer has given the id, and records may carry it.
+                    if let Ok(IdJson { id }) = serde_json::from_slice(value) {
+                        self.note_id(subject.context(), id);
+                    }
+                    invalid(error)
+                })?;
                 self.put_version((subject, version), read)?;
             }
             EntryKey::Settings(subject) => {
@@ -151,8 +157,7 @@ impl Registry {
             EntryKey::HighestIds => {
                 let read: HighestIdsJson = serde_json::from_slice(value).map_err(invalid)?;
                 for (context, id) in &read.highest_ids {
-                    let ids = self.contexts.entry(context.clone()).or_default();
-                    ids.highest = ids.highest.max(*id);
+                    self.note_id(context, *id);
                 }
                 self.retired_ids = read.highest_ids;
             }
@@ -184,8 +189,7 @@ impl Registry {
             }
         }
         self.remove_version(&key);
-        let ids = self.contexts.entry(key.0.context().to_owned()).or_default();
-        ids.highest = ids.highest.max(id);
+        let ids = self.note_id(key.0.context(), id);
         ids.uses.insert((id, key.clone()));
         ids.by_guid.insert((schema.guid, id));
         for reference in &schema.references {
@@ -195,6 +199,12 @@ impl Registry {
         let entry = VersionEntry { id, is_deleted, schema };
         self.subjects.entry(key.0).or_default().insert(key.1, entry);
         Ok(())
+    }
+
+    fn note_id(&mut self, context: &str, id: i32) -> &mut ContextIds {
+        let ids = self.contexts.entry(context.to_owned()).or_default();
+        ids.highest = ids.highest.max(id);
+        ids
     }
 
     fn remove_version(&mut self, key: &VersionKey) {

@@ -17,7 +17,7 @@ pub(super) const DEFAULT_CONTEXT: &str = ".";
 impl Subject {
     /// Reads a name as clients write it. `:.context` and `:.:name` are other spellings of `:.context:` and `name`.
     pub fn new(text: &str) -> Subject {
-        match text.strip_prefix(":.") {
+        match text.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
             None => Subject(text.into()),
             Some(rest) => {
                 let (context, name) = rest.split_once(':').unwrap_or((rest, ""));
@@ -80,6 +80,8 @@ impl Subject {
         } else if matches!(self.name(), "*" | "__GLOBAL" | "__EMPTY")
             || self.0.starts_with(":*:")
             || self.name().starts_with(":.")
+            // Its records would be replayed as those of another subject.
+            || Subject::new(&self.0) != *self
         {
             "this name is reserved".to_owned()
         } else {

@@ -350,3 +350,55 @@ fn topics_admit_only_schemas_of_their_subject() {
     let guid = site.registry.with_id(1, &Subject::default()).next().unwrap().schema.guid;
     assert_eq!(admit(TopicName, true, Some(&[&[1], &guid.0[..]].concat()), &[2]), Ok(()));
 }
+
+/// Goal: no spelling of a name writes the records of another subject.
+#[test]
+fn a_subject_is_replayed_under_the_name_that_it_was_checked_with() {
+    for name in [":...:a", ":..:a", ":.::.:a", ":...x:a", ":..x:a"] {
+        let mut site = Site::new();
+        site.add("a", &record(1)).unwrap();
+        site.add(":.x:a", &record(1)).unwrap();
+        let before = site.contents();
+        let added = site.add(name, &primitive("int"));
+        let after = site.restarted().contents();
+        assert!(before.iter().all(|one| after.contains(one)), "{name}");
+        assert_eq!(after.len(), before.len() + usize::from(added.is_ok()), "{name}");
+    }
+}
+
+#[test]
+fn ids_of_another_registry_stay_used() {
+    let key = br#"{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}"#;
+    let mut site = Site::new();
+    let unreadable = br#"{"id":7,"schema":"{}","metadata":{"properties":{"a":null}}}"#;
+    assert!(site.registry.replay(key, Some(unreadable)).is_err());
+    assert_eq!(site.add("a", &record(1)), Ok((8, 1)));
+    // The other registry gives a higher id, and deletes it for good.
+    let values = [Some(br#"{"id":9,"schema":"{}"}"#.to_vec()), None];
+    site.append(values.map(|value| RegistryRecord { key: key.to_vec(), value }).to_vec());
+    site.delete("a", false).unwrap();
+    site.delete("a", true).unwrap();
+    assert_eq!(site.restarted().add("c", &record(2)), Ok((10, 1)));
+}
+
+#[test]
+fn the_payloads_of_a_batch_share_their_steps() {
+    for (kind, schema, payload) in [
+        ("AVRO", r#"{"type":"array","items":"null"}"#, &[12, 0][..]),
+        ("JSON", r#"{"items":{"anyOf":[{"minimum":0}]}}"#, b"[1,1,1]"),
+    ] {
+        let mut site = Site::new();
+        site.add("t-value", &draft(json!({"schema": schema, "schemaType": kind}))).unwrap();
+        let strategy = SubjectStrategy::TopicName;
+        let rule = SubjectRule { is_key: false, strategy, context: String::new(), decodes: true };
+        let mut check = SchemaCheck::new(&site.registry, "t", &rule);
+        check.steps = 10;
+        let framed = frame(1, crate::SchemaFormat::Avro, &[], payload);
+        assert_eq!(check.admit(None, &framed), Ok(()), "{kind}");
+        let second = check.admit(None, &framed);
+        assert!(
+            matches!(&second, Err(Unfit::Malformed(text)) if text.contains("smaller batches")),
+            "{kind}: {second:?}"
+        );
+    }
+}

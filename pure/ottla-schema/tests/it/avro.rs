@@ -71,6 +71,14 @@ fn invalid_schemas_are_refused_with_the_reason() {
         (r#"{"type":"fixed","name":"F","size":-1}"#.to_owned(), "size"),
         ("[".repeat(100_000), "127 levels"),
         (" ".repeat(5 << 20), "the limit is"),
+        (
+            format!(
+                r#"{{"type":"fixed","size":1,"name":"{}.a","aliases":[{}"b"]}}"#,
+                "-".repeat(1000),
+                r#""b","#.repeat(14_000)
+            ),
+            "the names take over",
+        ),
     ] {
         let error = ParsedSchema::parse(SchemaFormat::Avro, &text, &[]).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");

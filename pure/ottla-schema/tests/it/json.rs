@@ -104,6 +104,8 @@ fn invalid_schemas_are_refused_with_the_reason() {
         (json!({"allOf": [{"$ref": "#"}]}), "form a loop"),
         (chain(2000, |next| next), "deeper than 40"),
         (chain(18, |next| json!({"anyOf": [next, next]})), "expand to more than"),
+        (json!({"properties": {"a".repeat(100_000): {"allOf": vec![true; 700]}}}), "the paths"),
+        (json!({"$id": "a".repeat(100_000), "allOf": vec![json!({"$id": "b"}); 700]}), "the paths"),
     ] {
         let error = ParsedSchema::parse(SchemaFormat::Json, &document.to_string(), &[])
             .unwrap_err()
@@ -143,6 +145,27 @@ fn a_recursive_schema_gives_a_payload_no_hold_on_time_or_stack() {
         (any.cannot_read(&any), text.cannot_read(&any)[0].rule()),
         (Vec::new(), "TOO_COMPLEX")
     );
+}
+
+#[test]
+fn a_wide_schema_or_payload_has_no_hold_on_time_or_memory() {
+    let refusal = |document: Value, payload: String| {
+        schema(&document).validate(&[], payload.as_bytes()).unwrap_err().to_string()
+    };
+    let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
+    let tree = (0..3).fold(json!({"minimum": 0}), |inner, _| json!({"allOf": vec![inner; 8]}));
+    assert!(refusal(json!({"items": tree}), list("1", 100)).contains("too many steps"));
+    let rows = json!({"allOf": vec![json!({"items": {"items": {"minimum": 0}}}); 1500]});
+    assert!(refusal(rows, list(&list("1", 1000), 1)).contains("too many steps"));
+    for payload in [list("{}", 250_001), list("1", 2_000_001)] {
+        assert!(refusal(json!({}), payload).contains("the JSON has over"));
+    }
+    let text = format!("\"{}\"", "{".repeat(250_001));
+    assert_eq!(schema(&json!({})).validate(&[], text.as_bytes()), Ok(()));
+    // As deep as JSON may be, with a meter on each level.
+    let deep =
+        (0..25).fold(json!({}), |inner, _| json!({"items": {"allOf": [{"anyOf": [inner]}]}}));
+    assert_eq!(schema(&deep).validate(&[], b"[[1]]"), Ok(()));
 }
 
 #[test]

@@ -129,6 +129,7 @@ fn invalid_schemas_are_refused_with_the_reason() {
             "deeper than 32",
         ),
         (format!("message M {{ {fields} }}"), "over 10000 members"),
+        (format!("package a{};", ".a".repeat(1000)), "longer than 1024 bytes"),
         ("abcd".to_owned(), "neither .proto text nor"),
         (String::new(), "empty"),
     ] {
