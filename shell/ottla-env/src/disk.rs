@@ -174,6 +174,14 @@ pub trait Disk: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Whether a file has a hard link besides this name.
+    ///
+    /// # Errors
+    /// Those of stat(2).
+    fn has_other_names(&self, _path: &Path) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
     /// uses a simulated disk.
     fn is_shared(&self) -> bool {

@@ -130,6 +130,7 @@ fn remove_kafkas_files<D: Disk>(
         }
         let folder = root.join(&name);
         folder.remove(LEADER_EPOCH_CHECKPOINT)?;
+        folder.remove(crate::aside::NOTE)?;
         folder.remove_where(|file| {
             file.kind == SegmentFileKind::Snapshot && !file.is_in(&record.segments)
         })?;

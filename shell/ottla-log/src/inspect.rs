@@ -32,7 +32,7 @@ use crate::segment::{HeaderWalk, scan};
 /// The content of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inventory {
-    /// False for a new directory, and for one that is Apache Kafka's. The other fields are empty then, except `aside`.
+    /// False for a new directory, and for one that is Apache Kafka's. Only `aside` and earlier `losses` are known then.
     pub has_checkpoint: bool,
     /// The node stopped in order, so the write-ahead log has no records of its own.
     pub is_clean: bool,
@@ -66,7 +66,10 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         RecoveryPlan::Refuse { why, .. } => {
             return Err(OpenError::Corrupt { path: root.to_path_buf(), what: why });
         }
-        RecoveryPlan::Go { case: RecoveryCase::New, .. } => return Ok(inventory),
+        // An export keeps the list of losses, and the next adoption goes on with it.
+        RecoveryPlan::Go { case: RecoveryCase::New, .. } => {
+            return Ok(Inventory { losses: recorded, ..inventory });
+        }
         RecoveryPlan::Go { case, .. } => {
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
         }
@@ -270,13 +273,16 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         .into_iter()
         .find(is_namesake)
         .is_some_and(|one| one.id.topic_id != log.topic_id || one.bytes > 0);
+    let files = log_files(disk, &folder)?;
+    let is_taken_for_kafka = found.checkpoint.is_none() && is_outrun(disk, root, &files, log)?;
     if is_taken
+        || is_taken_for_kafka
         || log.topic_id.is_zero()
-        || log_files(disk, &folder)?.iter().any(|(_, size)| *size > 0)
+        || files.iter().any(|(_, size)| *size > 0)
     {
         return refuse(
-            "its partition has another topic id or other records here, so it cannot keep its offsets. Copy its records \
-             instead: `ottla storage aside read NAME | ottla produce TOPIC --input jsonl --keep-timestamp`",
+            "its partition has another topic id, other records or later offsets here, so it cannot keep its offsets. Copy \
+             its records instead: `ottla storage aside read NAME | ottla produce TOPIC --input jsonl --keep-timestamp`",
         );
     }
     // The folder has no records.
@@ -284,6 +290,24 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     FolderOwner { topic_id: log.topic_id, log: None }.write(disk, &log.path)?;
     disk.rename(&log.path, &folder).map_err(DiskError::at("rename", &log.path))?;
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
+}
+
+/// Whether an exported log with these `files` has another topic id, or has deleted all offsets of `log`. An adoption would
+/// then drop the restored records.
+fn is_outrun<D: Disk>(
+    disk: &D,
+    root: &Path,
+    files: &[(i64, u64)],
+    log: &AsideLog,
+) -> Result<bool, OpenError> {
+    let owner = FolderOwner::read(disk, &root.join(dir_name::current(&log.topic, log.partition)))?;
+    let losses = loss::read(disk, root)?;
+    let is_own =
+        |loss: &&Loss| (loss.id.topic_id, loss.id.partition) == (log.topic_id, log.partition);
+    let gaps = losses.iter().filter(is_own).filter(|loss| loss.stage != LossStage::Fetching);
+    let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
+    let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
+    Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start >= log.offsets.end.max(1))
 }
 
 /// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit

@@ -14,6 +14,6 @@ mod survey;
 
 pub(crate) use apply::{SessionStart, apply};
 pub(crate) use compare::compare;
-pub(crate) use mend::FolderReaders;
+pub(crate) use mend::{FolderReaders, keep_start};
 pub(crate) use plan::{RecoveryCase, RecoveryPlan, plan};
 pub(crate) use survey::{Survey, survey};

@@ -158,7 +158,8 @@ fn free_step<D: Disk>(disk: &D, folder: &Path) -> io::Result<bool> {
     for entry in entries.iter().filter(|entry| entry.kind == FileKind::File) {
         let path = folder.join(&entry.name);
         let length = disk.metadata(&path)?.len;
-        if length > STEP_BYTES {
+        // A cut would also shorten the file under its other names, as in a backup by `cp -l`.
+        if length > STEP_BYTES && !disk.has_other_names(&path)? {
             disk.open(&path, &OpenOptions::read_write())?.set_len(length - STEP_BYTES)?;
             return Ok(true);
         }
@@ -173,28 +174,4 @@ fn free_step<D: Disk>(disk: &D, folder: &Path) -> io::Result<bool> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use ottla_env::sim::SimDisk;
-    use ottla_env::{Disk, File, OpenOptions};
-
-    use super::{STEP_BYTES, free_some, leftovers};
-
-    #[test]
-    fn a_large_folder_is_removed_in_steps() {
-        let disk = SimDisk::new(1);
-        let folder = Path::new("/data/t-0.0123456789abcdef0123456789abcdef-delete");
-        disk.create_dir_all(folder).unwrap();
-        disk.create_dir_all(Path::new("/data/t-0")).unwrap();
-        for (name, bytes) in [("a.log", 2 * STEP_BYTES + 5), ("b.log", 10), ("c.log", 10)] {
-            let file = disk.open(&folder.join(name), &OpenOptions::read_write_create()).unwrap();
-            file.set_len(bytes).unwrap();
-        }
-        assert_eq!(leftovers(&disk, Path::new("/data")).unwrap(), [folder]);
-        let steps = (0..9).position(|_| !free_some(&disk, folder).unwrap());
-        assert_eq!(steps, Some(2), "two steps leave so little that the third removes the folder");
-        assert_eq!(leftovers(&disk, Path::new("/data")).unwrap(), [""; 0].map(Path::new));
-        assert!(!free_some(&disk, folder).unwrap());
-    }
-}
+mod tests;

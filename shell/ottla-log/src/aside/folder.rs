@@ -105,6 +105,13 @@ pub(crate) fn read_note<D: Disk>(disk: &D, folder: &Path) -> Result<Option<Aside
     Ok(AsideNote::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()), folder))
 }
 
+/// Removes the note of a restored folder that a checkpoint lists. If a person marked the folder as stray later, the old
+/// note would let it expire. The caller syncs the folder.
+pub(crate) fn forget_note<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
+    let path = folder.join(NOTE);
+    if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))
+}
+
 impl AsideNote {
     /// Describes a folder by its files alone.
     pub(crate) fn of_folder<D: Disk>(

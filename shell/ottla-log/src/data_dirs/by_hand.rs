@@ -49,6 +49,10 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                         from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
                     }
                 }
+                // The replica has begun empty in another directory than the one that has its records.
+                None if had.log_end == 0 && !old.has_losses() => {
+                    from.delete_partition(id.topic_id, id.partition, RemovalReason::Empty).map(drop)
+                }
                 None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
             };
             if let Err(error) = outcome {

@@ -20,6 +20,7 @@ use crate::kafka_dir::{
     partition_metadata,
 };
 use crate::options::{DataDirOptions, TopicIdPartition};
+use crate::recovery::keep_start;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
 /// Kafka makes this folder if tiered storage is on.
@@ -51,7 +52,8 @@ pub(crate) fn adopt<D: Disk>(
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
-        } else if let Some(record) = partition(&root, name, &parsed, &offsets)? {
+        } else if let Some(mut record) = partition(&root, name, &parsed, &offsets)? {
+            keep_start(disk, root.join(name).path(), &mut record)?;
             disown(&root.join(name), record.id.topic_id)?;
             logs += 1;
             builder.push(&PartitionRecord { number: used + logs, ..record });

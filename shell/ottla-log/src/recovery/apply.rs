@@ -100,6 +100,7 @@ pub(crate) fn apply<E: Env>(
     }
     // Until the checkpoint has these logs, their folders must look unknown to the next start.
     for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
+        crate::aside::forget_note(disk, &log.folder())?;
         log.owner().write(disk, &log.folder())?;
     }
     losses.map_or(Ok(()), |losses| crate::loss::write(disk, root, &losses))?;

@@ -178,13 +178,7 @@ impl<E: Env> Mending<'_, E> {
             Err(error @ OpenError::Disk { .. }) => return Err(error),
             Ok(None) | Err(_) => return Ok(false),
         };
-        // A log that was set aside knows its start.
-        if let Some(note) =
-            read_note(disk, &folder)?.filter(|note| note.log.offsets.start < record.log_end)
-        {
-            record.log_start = record.log_start.max(note.log.offsets.start);
-            record.high_watermark = record.log_start;
-        }
+        keep_start(disk, &folder, &mut record)?;
         let found = record.log_start..record.log_end;
         let mut gaps = match missing_segments(disk, &folder, &record) {
             // Readers report the damage.
@@ -226,6 +220,19 @@ impl<E: Env> Mending<'_, E> {
         (record.replicated, record.copying) = (log.is_replicated(), log.copying());
         true
     }
+}
+
+/// Gives the log of a restored folder the start that it had when it was set aside.
+pub(crate) fn keep_start<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    record: &mut PartitionRecord,
+) -> Result<(), DiskError> {
+    let start = read_note(disk, folder)?.map(|note| note.log.offsets.start);
+    if let Some(start) = start.filter(|start| (record.log_start..record.log_end).contains(start)) {
+        (record.log_start, record.high_watermark) = (start, record.high_watermark.max(start));
+    }
+    Ok(())
 }
 
 /// The offsets between the segments of a folder that none of them has. Compaction leaves such holes too, so a folder with

@@ -147,3 +147,70 @@ fn a_file_that_is_back_revives_no_deleted_record() {
     let node = Node::start(&disk);
     assert_eq!((numbers(&node.log()), node.lost()), ((5..12).collect(), vec![]));
 }
+
+/// A stopped node whose only log, with the records 4 to 11, is set aside.
+fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
+    let node = Node::filled();
+    node.log().delete_records_before(4).unwrap();
+    node.dirs.main().set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+    let aside = node.dirs.aside().remove(0);
+    (node.stop(Stop::InOrder), aside)
+}
+
+fn export(disk: &SimDisk) {
+    crate::handover::export(disk, options()).unwrap();
+}
+
+#[test]
+fn a_restored_log_replaces_an_empty_one_in_another_directory() {
+    let (disk, aside) = with_log_aside();
+    let node = Node::start(&disk);
+    node.dirs.iter().nth(1).unwrap().create_partition(&id("t", 1, 0), config()).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    inspect::restore_aside(&disk, &aside).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.dirs.aside()), ((4..12).collect(), vec![]));
+    assert!(!node.disk.try_exists(Path::new("/a/t-0/ottla.aside")).unwrap());
+}
+
+#[test]
+fn a_restore_after_an_export_replaces_no_log_that_has_gone_further() {
+    for (topic_id, end) in [(1, 15), (2, 0)] {
+        let (disk, aside) = with_log_aside();
+        let node = Node::start(&disk);
+        let log = node.dirs.main().create_partition(&id("t", topic_id, 0), config()).unwrap();
+        log.follow(1);
+        log.restart_following(1, end).unwrap();
+        let disk = node.stop(Stop::InOrder);
+        export(&disk);
+        assert!(inspect::restore_aside(&disk, &aside).is_err(), "{end}");
+        assert_eq!(numbers_aside(&disk, &aside).last(), Some(&11));
+    }
+}
+
+#[test]
+fn an_export_keeps_losses_in_view() {
+    let (disk, root) = (with_gap(), Path::new("/a"));
+    export(&disk);
+    assert_eq!(inspect::accept(&disk, root, Some("other")).unwrap(), []);
+    let losses = inspect::check(&disk, root).unwrap().losses;
+    assert_eq!(losses.iter().map(|loss| loss.offsets.clone()).next(), Some(3..6));
+    assert_eq!(inspect::accept(&disk, root, None).unwrap(), losses);
+    assert_eq!(inspect::check(&disk, root).unwrap().losses, []);
+}
+
+#[test]
+fn a_restore_after_an_export_revives_no_deleted_record() {
+    let (disk, aside) = with_log_aside();
+    export(&disk);
+    inspect::restore_aside(&disk, &aside).unwrap();
+    // An adoption needs a metadata log in the first directory.
+    disk.create_dir_all(Path::new("/a/__cluster_metadata-0")).unwrap();
+    disk.replace_file(Path::new("/a/__cluster_metadata-0/00000000000000000000.log"), b"").unwrap();
+    let adopting = options().into_iter().map(|one| DataDirOptions { expects_kafka: true, ..one });
+    let sim = Sim::new(1);
+    let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), adopting.collect(), false).unwrap();
+    let node = Node { sim, disk, dirs };
+    assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
+    assert!(!node.disk.try_exists(Path::new("/a/t-0/ottla.aside")).unwrap());
+}
