@@ -34,8 +34,10 @@ const POLL_MAX: Duration = Duration::from_millis(500);
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
+type TailSender = watch::Sender<Arc<TopicTail>>;
+
 pub(crate) struct TopicTails {
-    tails: Mutex<BTreeMap<(Uuid, EventFormat), watch::Sender<Arc<TopicTail>>>>,
+    tails: Mutex<BTreeMap<(Uuid, EventFormat), TailSender>>,
     pub(super) own_readers: Semaphore,
 }
 
