@@ -10,6 +10,7 @@ use crate::keys;
 use crate::list;
 use crate::providers::needs_lookup;
 use crate::resolve::{self, Overrides};
+use crate::review;
 use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
 use crate::value;
 
@@ -277,6 +278,9 @@ pub fn check_broker(
     let mut settings = settings.clone();
     settings.retain(|name, text| !needs_lookup(name, text));
     for (name, text) in changed {
+        if let Some(fault) = review::name_in_secret(name, text) {
+            return Err(AlterRefusal::InvalidRequest(fault));
+        }
         if needs_lookup(name, text) && text.len() <= VALUE_BYTES_MAX {
             continue;
         }

@@ -90,6 +90,11 @@ impl Layers {
         provided
     }
 
+    /// Whether the value is free text from a config provider.
+    pub fn is_concealed(&self, key: &str, value: &str) -> bool {
+        self.provided(key, value).is_some_and(|provided| !provided.is_public(key))
+    }
+
     /// A value of a key that is no password, as it may be printed or described. Free text from a config provider appears
     /// as its placeholder.
     pub fn shown(&self, key: &str, value: &str) -> String {

@@ -11,6 +11,16 @@ pub(crate) struct Placeholder<'a> {
     pub(crate) key: &'a str,
 }
 
+impl Placeholder<'_> {
+    /// Whether the text is rather part of a generated password: nobody names a provider with such signs. A text that
+    /// hides the start of another placeholder never is.
+    pub(crate) fn is_accidental(&self) -> bool {
+        let is_usual = |c: char| c.is_alphanumeric() || c.is_whitespace() || "_.-{".contains(c);
+        !self.provider.chars().all(is_usual)
+            && [self.provider, self.path, self.key].iter().all(|part| !part.contains("${"))
+    }
+}
+
 pub(crate) fn placeholders(text: &str) -> impl Iterator<Item = Placeholder<'_>> {
     braced(text).filter_map(|(place, inner)| {
         let (provider, rest) = inner.split_once(':')?;
@@ -23,6 +33,11 @@ pub(crate) fn placeholders(text: &str) -> impl Iterator<Item = Placeholder<'_>> 
 pub fn has_placeholder(text: &str) -> bool {
     placeholders(text).next().is_some()
 }
+
+/// The advice for a secret with `${NAME}`.
+pub(crate) const BARE_NAME: &str = "nothing replaces ${NAME} in this secret; write ${env:NAME} and set config.providers=env \
+    and config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider. A password that really \
+    has these characters must come from such a variable too";
 
 /// Whether the text has `${NAME}`, as a shell or a template leaves it when it does not replace it.
 pub(crate) fn has_bare_name(text: &str) -> bool {

@@ -6,7 +6,7 @@ mod dynamic;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub use dynamic::{LookedUp, look_up_dynamic, needs_lookup};
+pub use dynamic::{LookedUp, NO_USERS, look_up_dynamic, needs_lookup};
 
 use crate::concealed::ProvidedValue;
 pub use crate::concealed::ProvidedValues;
@@ -16,7 +16,7 @@ pub use crate::outside::Outside;
 use crate::parse::properties;
 use crate::parse::text::{Unmarked, decode};
 pub use crate::placeholder::has_placeholder;
-use crate::placeholder::{Placeholder, has_bare_name, placeholders};
+use crate::placeholder::{BARE_NAME, Placeholder, has_bare_name, placeholders};
 use crate::setting::Setting;
 use crate::{keys, list};
 
@@ -111,10 +111,7 @@ impl<'a> Providers<'a> {
     /// A placeholder has no value. The message has no value, and of a secret only the placeholders of its providers.
     pub fn resolve(&mut self, text: &str, is_secret: bool) -> Result<String, String> {
         if is_secret && has_bare_name(text) {
-            return Err(format!(
-                "nothing replaces ${{NAME}} in this secret; write ${{env:NAME}} and set {PROVIDERS}=env and \
-                 {PROVIDERS}.env.class={PACKAGE}{ENV}"
-            ));
+            return Err(BARE_NAME.to_owned());
         }
         let (mut resolved, mut from) = (String::new(), 0);
         for placeholder in placeholders(text) {
@@ -123,8 +120,14 @@ impl<'a> Providers<'a> {
             if !list::elements(self.declared.get(PROVIDERS).map_or("", |names| names))
                 .contains(provider)
             {
+                if placeholder.is_accidental() {
+                    continue;
+                }
                 let shown = if is_secret { "a placeholder ${…:…}" } else { shown };
-                return Err(format!("{shown} names a provider that is not in {PROVIDERS}"));
+                return Err(format!(
+                    "{shown} names a provider that is not in {PROVIDERS}; add it, or let a provider return a value that \
+                     really has these characters"
+                ));
             }
             let value =
                 self.value(&placeholder).map_err(|why| format!("cannot resolve {shown}: {why}"))?;

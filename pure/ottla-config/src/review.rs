@@ -2,7 +2,7 @@
 
 use crate::definition::{KeyDef, KeyEffect};
 use crate::layers::Layers;
-use crate::placeholder::has_bare_name;
+use crate::placeholder::{BARE_NAME, has_bare_name};
 use crate::setting::Setting;
 use crate::{keys, list};
 
@@ -76,6 +76,12 @@ pub fn missing_guard(key: &str, value: &str) -> Option<String> {
     let is_built_in = value.starts_with("org.apache.kafka.common.security.");
     let is_usual = value.is_empty() || def.is_some_and(|def| def.default == Some(value));
     (!is_built_in && !is_usual).then(|| format!("{key} has no effect in Ottla: {instead}"))
+}
+
+/// The fault of a secret with `${NAME}`.
+pub fn name_in_secret(key: &str, value: &str) -> Option<String> {
+    keys::find_broker(key).filter(|def| def.sensitive() && def.effect == KeyEffect::InEffect)?;
+    has_bare_name(value).then(|| format!("{key}: {BARE_NAME}"))
 }
 
 /// Warnings about the options of a JVM that guard something.

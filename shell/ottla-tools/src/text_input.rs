@@ -67,7 +67,12 @@ impl TextInput {
             _ if searched + self.raw.len() > LINE_BYTES_MAX && !self.raw.contains(&b'\n') => {
                 return Err(too_long());
             }
-            _ => self.text.append(&mut self.raw),
+            _ => {
+                let no_memory =
+                    |_| format!("there is no memory for a line of {} MiB", searched >> 20);
+                self.text.try_reserve(self.raw.len()).map_err(no_memory)?;
+                self.text.append(&mut self.raw);
+            }
         }
         if ended && !self.text.is_empty() {
             self.text.push(b'\n');

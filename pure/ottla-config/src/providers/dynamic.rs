@@ -5,7 +5,7 @@ use crate::concealed::ProvidedValue;
 use crate::definition::KeyEffect;
 use crate::layers::Layers;
 use crate::outside::Outside;
-use crate::placeholder::{has_bare_name, has_placeholder};
+use crate::placeholder::has_placeholder;
 use crate::resolve::Overrides;
 use crate::{keys, list, value};
 
@@ -16,14 +16,20 @@ pub struct LookedUp {
     pub layers: Layers,
     pub broker: Overrides,
     pub default: Overrides,
-    /// Each key that has no valid value here, with the reason. Such a key has the value that the layers had.
+    /// Each key that has no valid value here, with the reason. Such a key has the value that the layers had, or
+    /// [`NO_USERS`].
     pub faults: Vec<(String, String)>,
 }
 
-/// Whether [`look_up_dynamic`] changes or rejects this value of a broker key.
+/// Stands for dynamic users of PLAIN that never had a value on this node. Otherwise the users of the start would count
+/// again, with the passwords that the dynamic setting has revoked.
+pub const NO_USERS: &str = "PlainLoginModule required unresolved=true;";
+
+/// Whether [`look_up_dynamic`] changes or rejects this value of a broker key. A stored password with `${NAME}` stays as
+/// it is: only earlier releases accepted one, and it has worked since.
 pub fn needs_lookup(key: &str, text: &str) -> bool {
     let def = keys::find_broker(key).filter(|def| def.effect == KeyEffect::InEffect);
-    def.is_some_and(|def| has_placeholder(text) || def.sensitive() && has_bare_name(text))
+    def.is_some() && has_placeholder(text)
 }
 
 /// Resolves the dynamic settings of this broker and those of all brokers. It may read files.
@@ -45,8 +51,11 @@ pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Over
                     Some(value)
                 }
                 Err(fault) => {
-                    faults.push((key.clone(), format!("{key}: {fault}")));
-                    before.get(&key).cloned()
+                    let nobody = key.ends_with(".plain.sasl.jaas.config").then_some(NO_USERS);
+                    let value = before.get(&key).map(String::as_str).or(nobody);
+                    let effect = if value == Some(NO_USERS) { LOCKED } else { "" };
+                    faults.push((key.clone(), format!("{key}: {fault}{effect}")));
+                    value.map(str::to_owned)
                 }
             };
             settings.extend(value.map(|value| (key, value)));
@@ -54,6 +63,8 @@ pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Over
     }
     LookedUp { layers: layers.clone().with_provided(provided), broker, default, faults }
 }
+
+const LOCKED: &str = "; with this setting nobody can log in by PLAIN on that listener";
 
 fn valid_value(
     providers: Option<&mut Providers<'_>>,

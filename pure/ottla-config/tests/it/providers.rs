@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_config::alter::check_broker;
 use ottla_config::explain::explain;
-use ottla_config::providers::{Outside, Providers, java_property, look_up_dynamic};
+use ottla_config::providers::{NO_USERS, Outside, Providers, java_property, look_up_dynamic};
 use ottla_config::resolve::{Overrides, broker_key, broker_keys};
 use ottla_config::{BrokerConfig, Layers, Setting, remarks, without_url_secrets};
 
@@ -59,6 +59,7 @@ fn placeholders_get_their_values() {
         ("", "${file:/safe/file:ann}", "canary"),
         ("", "a=\"${dir:/safe:word}\"", "a=\"canary\""),
         ("", "pa${ss", "pa${ss"),
+        ("", "k${7#:q}z${env:SEVEN}", "k${7#:q}z7"),
         ("config.providers.env.param.allowlist.pattern=WORD", "${env:WORD}", "canary"),
         ("config.providers.file.param.allowed.paths=/a, /safe", "${file:/safe/file:ann}", "canary"),
         ("config.providers.file.param.allowed.paths=", "${file:/safe/file:ann}", "canary"),
@@ -80,6 +81,8 @@ fn a_placeholder_without_a_value_is_an_error() {
         ("", "${file:ann}", "write ${file:PATH:KEY}"),
         ("", "${dir:/safe:../safer/file}", "name of a file in the directory"),
         ("", "${canary:canary}", "not in config.providers"),
+        ("", "${a\" b=\"${env:WORD}", "not in config.providers"),
+        ("", "${ env:WORD}", "not in config.providers"),
         ("", "${canary}", "nothing replaces ${NAME}"),
         ("", "${classless:a}", "set config.providers.classless.class"),
         ("", "${own:a}", "cannot load the Java class com.example.Vault"),
@@ -189,4 +192,20 @@ fn the_last_java_property_counts() {
     let found =
         ["a", "ab", "c", "d"].map(|name| java_property("-Da=1 -Dab=x=y\n-Da=2 -Dc -Xd=1", name));
     assert_eq!(found, [Some("2"), Some("x=y"), Some(""), None]);
+}
+
+#[test]
+fn the_users_of_the_start_never_replace_dynamic_ones() {
+    const KEY: &str = "listener.name.a.plain.sasl.jaas.config";
+    let users =
+        |word: &str| pairs(&format!("{KEY}=a.PlainLoginModule required user_a=\"{word}\";"));
+    let at_start = |stored| look_up_dynamic(&node("").unwrap(), stored, BTreeMap::new()).broker;
+    // Earlier releases have stored these.
+    for word in ["x${y}z", "k${7#:q}z"] {
+        assert_eq!(at_start(users(word)), users(word));
+    }
+    assert_eq!(at_start(users("${env:NONE}"))[KEY], NO_USERS);
+    let new = users("${WORD}");
+    let refusal = check_broker(&BrokerConfig::defaults(), false, &new, &new).unwrap_err();
+    assert!(refusal.message().contains("nothing replaces ${NAME}"), "{refusal:?}");
 }

@@ -2,7 +2,7 @@
 //! AlterConfigs or IncrementalAlterConfigs: the controller cannot open this broker's files. The other resources of the
 //! request go on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -113,17 +113,19 @@ impl SettingsTrial {
             return Err(fault);
         }
         // Errors repeat all values but passwords, and the client must not learn the contents of this node's files.
-        let is_password = |key: &String| keys::find_broker(key).is_some_and(|def| def.sensitive());
-        self.check(env, keyring, config, [found.broker, found.default]).map_err(|fault| match self
-            .provided
-            .iter()
-            .all(is_password)
-        {
-            true => fault,
-            false => format!(
-                "this broker cannot use {} with the values that the config providers return",
-                self.provided.join(", ")
-            ),
+        // An error may also be about a value that an earlier request has stored.
+        let all = found.broker.iter().chain(&found.default);
+        let stored = all.filter(|(key, value)| found.layers.is_concealed(key, value));
+        let concealed = stored.map(|(key, _)| key).chain(&self.provided);
+        let concealed = BTreeSet::from_iter(concealed.filter(|key| !is_password(key)).cloned());
+        self.check(env, keyring, config, [found.broker, found.default]).map_err(|fault| {
+            if concealed.is_empty() {
+                return fault;
+            }
+            format!(
+                "this broker cannot use the change; the reason is hidden, because config providers return the values of {}",
+                Vec::from_iter(concealed).join(", ")
+            )
         })
     }
 
@@ -135,9 +137,11 @@ impl SettingsTrial {
         [own, all]: [Overrides; 2],
     ) -> Result<(), String> {
         let settings = if self.of_all { &all } else { &own };
+        // A password from a provider may have any characters.
         let changed = self
             .changed
             .iter()
+            .filter(|name| !(is_password(name) && self.provided.contains(name)))
             .filter_map(|name| Some((name.clone(), settings.get(name)?.clone())));
         alter::check_broker(config, self.of_all, &changed.collect(), settings)
             .map_err(|refusal| refusal.message().to_owned())?;
@@ -152,6 +156,10 @@ impl SettingsTrial {
         };
         keyring.try_settings(env, &next.layers, affects)
     }
+}
+
+fn is_password(name: &str) -> bool {
+    keys::find_broker(name).is_some_and(|key| key.sensitive())
 }
 
 fn is_of_security(name: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The users of a node and their passwords. PLAIN users stand in the configuration, SCRAM users in the cluster's
 //! metadata.
 
+use ottla_config::providers::NO_USERS;
 use ottla_config::{BrokerConfig, ConfigError, NodeListener};
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
@@ -41,6 +42,7 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), Vec<ConfigError>> {
     let has_plain = |listener: &&NodeListener| {
         listener.protocol.has_login()
             && config.sasl_mechanisms(&listener.name).iter().any(|name| name == PLAIN)
+            && config.sasl_login(&listener.name, PLAIN).is_none_or(|text| text.reveal() != NO_USERS)
     };
     let faults = config.listeners.iter().filter(has_plain).filter_map(|listener| {
         let fault = plain_users(config, &listener.name).err()?;

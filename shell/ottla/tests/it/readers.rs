@@ -162,7 +162,7 @@ fn scripts_read_their_lists() {
             "\"t\"",
         ),
         (
-            "kafka-consumer-groups.sh $S --group g --reset-offsets --dry-run --export --from-file $1 > out; cat out; ! grep -q Error out",
+            "kafka-consumer-groups.sh $S --group g --reset-offsets --dry-run --export --from-file $1",
             "offsets",
             "t,0,0",
         ),

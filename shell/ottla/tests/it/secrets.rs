@@ -84,6 +84,40 @@ fn a_node_and_its_clients_resolve_placeholders() {
 }
 
 #[test]
+fn revoked_users_stay_out_when_a_placeholder_has_lost_its_value() {
+    let start = "ANN_WORD=canary exec ottla server -d data -c <(cat node users)";
+    let session = BashSession::new(&format!("{FILES}\necho 'word=a${{b}}' > safe/file"), start);
+    let users = r#"listener.name.in.plain.sasl.jaas.config=a.PlainLoginModule required user_ann="${file:safe/file:word}";"#;
+    let alter = "ANN_WORD=canary kafka-configs.sh $S --command-config ann --entity-type brokers --entity-name 1 --alter";
+    session.check(&format!("{alter} --add-config-file <(echo '{users}')"), true, "Completed");
+    let list = "ottla topic list -b $B --command-config ann";
+    session.check(&format!("ANN_WORD='a${{b}}' {list}"), true, "");
+    session.node.signal("TERM");
+    let BashSession { node, folder } = session;
+    node.wait();
+    let copy = format!("{FILES}\nrm safe/file; cp -a {}/data .", folder.path().display());
+    let session = BashSession::new(&copy, start);
+    session.check(&format!("ANN_WORD=canary {list}"), false, "invalid credentials");
+}
+
+#[test]
+fn an_error_does_not_repeat_a_value_that_was_provided_earlier() {
+    let more =
+        "echo path=server.pem > safe/file; echo ssl.keystore.location=server.pem >> providers";
+    let start = "exec ottla server -d data -c providers -s listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0";
+    let session = BashSession::new(&format!("{FILES}\n{more}"), start);
+    let alter = "kafka-configs.sh $S --entity-type brokers --entity-name 1 --alter --add-config listener.name.ssl.ssl";
+    let line = "cp server.pem canary; echo path=canary > safe/file";
+    session.check(
+        &format!("{line}; {alter}'.keystore.location=${{file:safe/file:path}}'"),
+        true,
+        "",
+    );
+    let printed = session.check(&format!("rm canary; {alter}.protocol=TLSv1.3"), false, "hidden");
+    assert!(!printed.contains("canary"), "{printed}");
+}
+
+#[test]
 fn java_properties_fill_login_files() {
     let files = r#"echo 'KafkaServer { a.PlainLoginModule required user_ann="${word}${/}${{x}}"; };
         KafkaClient { a.PlainLoginModule required username=ann password="${own}"; };' > jaas"#;

@@ -19,9 +19,9 @@ impl<E: Env> ReplicaDriver<E> {
     pub(crate) async fn apply_broker_config(&self, image: &MetadataImage) {
         let own = (**image.configs.broker(self.node.node_id)).clone();
         let all = (**image.configs.all_brokers()).clone();
-        for warning in
-            own.iter().chain(&all).filter_map(|(key, text)| review::missing_guard(key, text))
-        {
+        for warning in own.iter().chain(&all).filter_map(|(key, text)| {
+            review::missing_guard(key, text).or_else(|| review::name_in_secret(key, text))
+        }) {
             tracing::warn!("the dynamic setting {warning}");
         }
         let mut config = BrokerConfig::clone(&self.config.get());

@@ -103,7 +103,9 @@ fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
         }
         _ => {
             let mut lines: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for (group, partition, offset) in csv::parse(text, &files::text(text)?)? {
+            // A failure of this script ends with 0, and the caller would take the offsets for moved.
+            let planned = files::text(text).and_then(|content| csv::parse(text, &content));
+            for (group, partition, offset) in planned.or_else(|error| usage(error.to_string()))? {
                 lines.entry(group).or_default().push((partition, OffsetGoal::Offset(offset)));
             }
             return Ok(ResetGoal::File(lines));
