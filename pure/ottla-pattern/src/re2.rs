@@ -4,8 +4,8 @@ use regex::{Regex, RegexBuilder};
 
 use crate::syntax::{self, Dialect};
 
-/// Memory limit of one compiled expression.
-const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// Memory limit of one compiled expression. The largest repetition of RE2 must fit with a class of Unicode.
+const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// An expression in the dialect of RE2/J. It must match a whole name.
 #[derive(Debug, Clone)]

@@ -65,3 +65,10 @@ fn a_separator_splits_any_bytes() {
     assert_eq!(split(r"\Q|\E", b"a||\xff|b"), [b"a", b"\xff", b"b"]);
     assert_eq!(split(r"(?<!\\),", br"a\,b,c"), [&br"a\,b"[..], b"c"]);
 }
+
+#[test]
+fn the_largest_repetition_of_a_wide_class_fits() {
+    for pattern in [r"\S{1,1000}", ".{1,1000}", "[^-]{1,1000}"] {
+        assert!(NamePattern::compile(pattern).unwrap().matches("orders"), "{pattern}");
+    }
+}
