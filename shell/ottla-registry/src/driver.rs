@@ -7,8 +7,9 @@ use ottla_client::{Client, Error};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::{Str, Uuid};
 use ottla_schema::registry::{Registry, RegistryCode, RegistryError};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+use crate::aside::{WorkTurns, aside};
 use crate::options::RegistryOptions;
 use crate::topic::{SchemaTopic, TopicByClient};
 
@@ -37,6 +38,10 @@ pub struct SchemaRegistry {
     writer: tokio::sync::Mutex<()>,
     /// Whether the last look found a registry of another maker.
     has_seen_others: AtomicBool,
+    /// For questions and changes, which may parse and compare schemas.
+    questions: WorkTurns,
+    /// For the checks of payloads.
+    pub(crate) checks: WorkTurns,
 }
 
 /// The machine, and the part of the topic that it has replayed.
@@ -62,6 +67,8 @@ impl SchemaRegistry {
             rounds: AtomicU64::new(0),
             writer: tokio::sync::Mutex::new(()),
             has_seen_others: AtomicBool::new(false),
+            questions: WorkTurns::default(),
+            checks: WorkTurns::default(),
         }
     }
 
@@ -84,7 +91,7 @@ impl SchemaRegistry {
         question: impl Fn(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         let caught_up = self.catch_up().await;
-        match self.peek(question) {
+        match self.questions.run(|| self.peek(question)).ok_or_else(busy)? {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(error)) => Err(caught_up.err().unwrap_or(error)),
             None => Err(caught_up.err().unwrap_or_else(|| unavailable(&Error::Closed))),
@@ -111,7 +118,12 @@ impl SchemaRegistry {
 
     /// Asks the state as it is. `None` before it is loaded.
     pub(crate) fn peek<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<T> {
-        self.replayed.read().as_ref().map(|replayed| question(&replayed.registry))
+        self.state().as_ref().map(|replayed| question(&replayed.registry))
+    }
+
+    /// Readers wait behind a replay, and that may wait for a long check.
+    fn state(&self) -> RwLockReadGuard<'_, Option<Replayed>> {
+        self.replayed.try_read().unwrap_or_else(|| aside(|| self.replayed.read()))
     }
 
     /// Whether the state is too old to be used without [`Self::refresh`].
@@ -133,6 +145,10 @@ impl SchemaRegistry {
         self.topic.sleep(RETRY_PAUSE).await;
         Ok(())
     }
+}
+
+fn busy() -> RegistryError {
+    RegistryCode::Store.because("The schema registry is too busy with other requests. Try again.")
 }
 
 fn unavailable(error: &Error) -> RegistryError {

@@ -7,6 +7,8 @@
 
 mod options;
 
+mod aside;
+
 mod fence;
 
 mod topic;

@@ -21,7 +21,7 @@ pub enum BatchVerdict {
     Accepted,
     /// The registry's state is old. Call [`SchemaRegistry::refresh`], and check again.
     NeedsRefresh,
-    /// The registry is not loaded, or lacks a schema. Call [`SchemaRegistry::catch_up`], and check again.
+    /// The registry is not loaded, lacks a schema, or is too busy. Call [`SchemaRegistry::catch_up`], and check again.
     NeedsCatchUp,
     /// The index of each bad record, with the reason.
     Refused(Vec<(i32, String)>),
@@ -32,7 +32,7 @@ pub enum BatchVerdict {
 const FAULTS_MAX: usize = 100;
 
 impl SchemaRegistry {
-    /// Checks one batch without waiting. `is_refreshed` and `is_caught_up` say which calls were made since the batch
+    /// Checks one batch without a request. `is_refreshed` and `is_caught_up` say which calls were made since the batch
     /// arrived.
     pub fn check_batch(
         &self,
@@ -43,7 +43,10 @@ impl SchemaRegistry {
         if !is_refreshed && !is_caught_up && self.is_due() {
             return BatchVerdict::NeedsRefresh;
         }
-        let checked = self.peek(|registry| check(registry, topic, validation, batch, is_caught_up));
+        let checking =
+            || self.peek(|registry| check(registry, topic, validation, batch, is_caught_up));
+        let parses = validation.rules.iter().any(SubjectRule::parses);
+        let checked = if parses { self.checks.run(checking).flatten() } else { checking() };
         checked.unwrap_or(Ok(BatchVerdict::NeedsCatchUp)).unwrap_or_else(BatchVerdict::Unreadable)
     }
 }

@@ -130,8 +130,7 @@ impl SeenSchema {
             SchemaTag::Guid(guid) => registry.with_guid(guid).next(),
         };
         let found = found.ok_or_else(|| Unfit::Unregistered(format!("{tag} is not registered")))?;
-        let is_needed = rule.decodes || rule.strategy != SubjectStrategy::TopicName;
-        let parsed = is_needed.then(|| registry.parsed(&found)).transpose();
+        let parsed = rule.parses().then(|| registry.parsed(&found)).transpose();
         Ok(SeenSchema {
             parsed: parsed.map_err(|error| Unfit::Unregistered(error.message))?,
             admitted: BTreeSet::new(),
@@ -158,6 +157,11 @@ impl SeenSchema {
 }
 
 impl SubjectRule {
+    /// Whether the rule looks behind the id, at the schema.
+    pub fn parses(&self) -> bool {
+        self.decodes || self.strategy != SubjectStrategy::TopicName
+    }
+
     fn scope(&self) -> Subject {
         Subject::in_context(&self.context, "")
     }

@@ -8,8 +8,10 @@ use ottla_client::Error;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, Record, batches, records, verify_crc};
 use ottla_schema::registry::{Registry, RegistryError};
+use parking_lot::RwLockWriteGuard;
 
 use super::{Replayed, SchemaRegistry};
+use crate::aside::aside;
 
 /// The state between two rounds.
 #[derive(Default)]
@@ -37,6 +39,8 @@ const TRUSTED_FOR: Duration = Duration::from_secs(1);
 const TRUSTED_AFTER_FAILURE: Duration = Duration::from_secs(15);
 /// Time limit for a look that the answer can do without.
 const REFRESH_MAX: Duration = Duration::from_secs(1);
+/// Time limit for one wait until nobody reads the state.
+const STATE_PATIENCE: Duration = Duration::from_millis(500);
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// Most skipped records of one fetch that are logged.
 const WARNINGS_MAX: usize = 5;
@@ -65,7 +69,7 @@ impl SchemaRegistry {
 
     /// Catches up if that is quick. Nothing is loaded by it.
     pub async fn refresh(&self) {
-        if self.replayed.read().is_none() {
+        if self.state().is_none() {
             return;
         }
         tokio::select! {
@@ -73,6 +77,15 @@ impl SchemaRegistry {
             _logged = self.catch_up() => {}
             () = self.topic.sleep(REFRESH_MAX) => self.trust_for(TRUSTED_AFTER_FAILURE),
         }
+    }
+
+    /// Fails with a retriable error while a long check holds the state, so that other readers get their turn.
+    fn state_to_change(&self) -> Result<RwLockWriteGuard<'_, Option<Replayed>>, Error> {
+        let waiting = || aside(|| self.replayed.try_write_for(STATE_PATIENCE));
+        self.replayed.try_write().or_else(waiting).ok_or_else(|| Error::Timeout {
+            doing: "the wait for a long check of a schema or a record".to_owned(),
+            after: STATE_PATIENCE,
+        })
     }
 
     fn trust_for(&self, time: Duration) {
@@ -90,7 +103,7 @@ impl SchemaRegistry {
     async fn read_to_end(&self, reader: &mut SchemaReader) -> Result<(), Error> {
         let Some((id, end)) = self.topic.end().await? else {
             reader.loading = None;
-            *self.replayed.write() = Some(self.empty(None, 0));
+            *self.state_to_change()? = Some(self.empty(None, 0));
             return Ok(());
         };
         // The topic may have been created anew, or have lost records in an unclean election.
@@ -98,8 +111,7 @@ impl SchemaRegistry {
         reader.loading.take_if(|loading| !continues(loading));
         if reader.loading.is_none() {
             let known = self
-                .replayed
-                .read()
+                .state()
                 .as_ref()
                 .filter(|known| continues(known))
                 .map(|known| known.next_offset);
@@ -119,7 +131,7 @@ impl SchemaRegistry {
                 None => return Err(self.behind()),
             }
         }
-        let _old = std::mem::replace(&mut *self.replayed.write(), reader.loading.take());
+        let _old = std::mem::replace(&mut *self.state_to_change()?, reader.loading.take());
         Ok(())
     }
 
@@ -136,7 +148,7 @@ impl SchemaRegistry {
             let Some(fetched) = fetched.filter(|one| one.present == one.next_offset - from) else {
                 return Ok(false);
             };
-            self.replayed.write().iter_mut().for_each(|replayed| replayed.replay(&fetched));
+            self.state_to_change()?.iter_mut().for_each(|replayed| replayed.replay(&fetched));
             from = fetched.next_offset;
         }
         Ok(true)

@@ -39,10 +39,12 @@ impl SchemaRegistry {
         let (mut turn, mut is_checked) = (None, false);
         loop {
             self.catch_up().await?;
-            let decided =
-                self.replayed.read().as_ref().map(|known| {
+            let deciding = || {
+                self.state().as_ref().map(|known| {
                     (decide(&known.registry), known.topic_id.map(|_| known.next_offset))
-                });
+                })
+            };
+            let decided = self.questions.run(deciding).ok_or_else(super::busy)?;
             let (change, end) = decided.ok_or_else(|| super::unavailable(&Error::Closed))?;
             let RegistryChange { records, reply } = change?;
             if records.is_empty() {
