@@ -38,8 +38,7 @@ fn check(
 fn a_coordinate_may_have_more_or_fewer_zeros() {
     let claims = json!({"sub": "ann", "iat": 0, "exp": 9});
     type Written = fn(&[u8]) -> Vec<u8>;
-    let forms: [Written; 3] =
-        [|x| x.to_vec(), |x| x[1..].to_vec(), |x| [&[0], x].concat()];
+    let forms: [Written; 3] = [|x| x.to_vec(), |x| x[1..].to_vec(), |x| [&[0], x].concat()];
     for written in forms {
         assert_eq!(check(1, written, &claims), Ok("ann".into()));
         assert_eq!(check(2, written, &claims), Err(LoginRefusal::Token("has a wrong signature")));
