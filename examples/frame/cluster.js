@@ -37,7 +37,6 @@ export async function startCluster(dir, count, security) {
       'controller.quorum.voters': voters,
       'ottla.http.listen': `127.0.0.1:${health}` + (security ? `,https://127.0.0.1:${https}` : ''),
       'group.initial.rebalance.delay.ms': 0,
-      'group.min.session.timeout.ms': 1000,
       'offsets.topic.num.partitions': 3,
       'offsets.topic.replication.factor': Math.min(3, count),
       'transaction.state.log.num.partitions': 3,

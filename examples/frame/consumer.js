@@ -1,7 +1,7 @@
 // Consumers that outlive the loss of a broker. They read committed records only.
 import { randomUUID } from 'node:crypto'
 import { AssignerProtocol } from './client.js'
-import { log, persist, rootCause, stop } from './lifetime.js'
+import { log, permanent, persist, rootCause, stop } from './lifetime.js'
 import { settings } from './settings.js'
 
 /** @typedef {import('kafkajs').Consumer} Consumer */
@@ -30,8 +30,8 @@ export function consume({ kafka, topics, partition, lingerMs = 100, groupId, aut
       // kafkajs cannot read without a group. A group that commits nothing vanishes with its member.
       groupId: groupId ?? `reader-${randomUUID()}`,
       partitionAssigners: [byPartitionNumber(partition)],
-      sessionTimeout: sessionMs,
-      heartbeatInterval: Math.min(1000, sessionMs / 3),
+      sessionTimeout: groupId ? sessionMs : 30_000,
+      heartbeatInterval: 1000,
       ...(lingerMs > 0 ? { minBytes: 64 << 10, maxWaitTimeInMs: lingerMs } : { minBytes: 1, maxWaitTimeInMs: 250 }),
       allowAutoTopicCreation: false,
       retry: { retries: 2, restartOnFailure: async () => false },
@@ -87,7 +87,11 @@ export function follow(reading, handle) {
         // kafkajs gives offsets as strings, and "10" < "9".
         if (Number(message.offset) < positions[topic][partition]) continue
         positions[topic][partition] = Number(message.offset) + 1
-        await handle(topic, message, partition)
+        try {
+          await handle(topic, message, partition)
+        } catch (error) {
+          throw permanent(error)
+        }
       }
     },
   })

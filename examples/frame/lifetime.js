@@ -35,10 +35,14 @@ process.on('disconnect', () => stop())
 /** The innermost cause: kafkajs wraps errors several times. @param {any} error @returns {any} */
 export const rootCause = error => (error?.cause ? rootCause(error.cause) : error)
 
+/** Marks an error that no retry will mend. @param {unknown} error */
+export const permanent = error => Object.assign(rootCause(error), { permanent: true })
+
 /** Whether a retry is useless: a bug, a missing right, or a record that the broker refuses. @param {unknown} error */
 export function isPermanent(error) {
   const cause = rootCause(error)
-  if (cause instanceof TypeError || cause instanceof RangeError || cause instanceof ReferenceError) return true
+  // The class of an error tells nothing: kafkajs throws a TypeError at times when its metadata is stale.
+  if (cause.permanent) return true
   if (cause.name === 'KafkaJSSASLAuthenticationError' || [401, 403, 405, 409, 422].includes(cause.status)) return true
   return /AUTHORIZATION_FAILED|TOO_LARGE|INVALID_RECORD|INVALID_CONFIG/.test(cause.type ?? '')
 }

@@ -2,6 +2,7 @@
 import { shareWork } from './claim.js'
 import { client, withAdmin } from './client.js'
 import { BadRecord } from './formats.js'
+import { permanent } from './lifetime.js'
 import { openMetrics } from './metrics.js'
 import { createTopics, deadLetterTopic, loadSchemas, stateTopic } from './topics.js'
 
@@ -13,6 +14,9 @@ import { createTopics, deadLetterTopic, loadSchemas, stateTopic } from './topics
  * @property {<T>(topic: Topic<T>, value: NoInfer<T>) => void} emit Adds a record to the transaction.
  */
 /** @template V @typedef {{ topic: Topic<any>, handle: (value: any, context: Context<V>) => void }} Input */
+
+/** A compressed record may be far larger than its topic's limit. */
+const DEAD_LETTER_BYTES = 1 << 20
 
 /**
  * Pairs a topic with its handler. The handler may throw BadRecord, but only before it changes or emits anything.
@@ -60,12 +64,16 @@ export async function runService({ name, inputs, outputs, beforeCommit, lingerMs
         if (String(message.key) !== topic.key(value)) throw new BadRecord('the key does not match the value')
         handle(value, context)
       } catch (error) {
-        if (!(error instanceof BadRecord)) throw error
+        if (!(error instanceof BadRecord)) throw permanent(error)
         records.push(deadLetter(name, batch, message, error))
         bad++
       }
     }
-    beforeCommit?.(context)
+    try {
+      beforeCommit?.(context)
+    } catch (error) {
+      throw permanent(error)
+    }
 
     const offset = Number(batch.lastOffset()) + 1
     const partitions = [{ partition: batch.partition, offset: String(offset) }]
@@ -84,14 +92,14 @@ async function committedOffsets(kafka, groupId, topics, partition) {
 }
 
 /**
- * Keeps the record's bytes, so that a person can mend it and send it again.
+ * Keeps the record's bytes, up to a limit, so that a person can mend it and send it again.
  * @param {string} service @param {import('kafkajs').Batch} batch @param {import('kafkajs').KafkaMessage} message @param {Error} error
  */
 function deadLetter(service, { topic, partition }, { key, value, offset, headers }, error) {
   return {
     topic: deadLetterTopic(service.split('.')[0]).name,
-    key,
-    value,
+    key: key?.subarray(0, DEAD_LETTER_BYTES),
+    value: value && value.subarray(0, DEAD_LETTER_BYTES),
     headers: { ...headers, service, source: `${topic}/${partition}@${offset}`, error: error.message.slice(0, 500) },
   }
 }

@@ -10,7 +10,7 @@ export function settings() {
     tls: env.KAFKA_CA_FILE ? { ca: readFileSync(env.KAFKA_CA_FILE) } : undefined,
     login: env.KAFKA_USERNAME ? { username: env.KAFKA_USERNAME, password: env.KAFKA_PASSWORD ?? '' } : undefined,
     partitions: whole('PARTITIONS', 3, 1),
-    sessionMs: whole('SESSION_MS', 10_000, 1000),
+    sessionMs: whole('SESSION_MS', 10_000, 6000),
     port: whole('PORT', 3000),
     metricsPort: whole('METRICS_PORT', 0),
     rate: whole('RATE', 500),

@@ -7,6 +7,8 @@ import { settings } from './settings.js'
 /** @typedef {import('kafkajs').Message & { topic: string }} Outgoing */
 /** @typedef {{ name: string, config: Record<string, string> }} TopicSettings */
 
+/** The results of a larger record might not fit into their topics, and that would stop its partition. */
+const VALUE_BYTES = 448 << 10
 const KEPT_A_DAY = { 'retention.ms': String(24 * 3600_000) }
 const COMPACTED = { 'cleanup.policy': 'compact', 'segment.bytes': String(16 << 20) }
 
@@ -33,6 +35,7 @@ export class Topic {
   /** @param {import('kafkajs').KafkaMessage} message */
   read({ value }) {
     if (!value) throw new BadRecord('the record has no value')
+    if (value.length > VALUE_BYTES) throw new BadRecord(`the value has more than ${VALUE_BYTES} bytes`)
     return this.format.decode(value)
   }
 }

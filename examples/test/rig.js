@@ -28,7 +28,7 @@ export const lastBy = (items, keyOf, valueOf = item => item) => new Map(items.ma
 
 /** The one test of a file. The process ends with it, and that ends the nodes and services. */
 export function appTest(app, goal, body) {
-  test(`${app}: ${goal}`, { timeout: 2 * PATIENCE_MS }, async t => {
+  test(`${app}: ${goal}`, { timeout: 4 * PATIENCE_MS }, async t => {
     t.after(() => void setTimeout(() => process.exit(), 200))
     process.exitCode = 1
     await body(await Rig.start(app), t)
@@ -46,8 +46,8 @@ class Rig {
   static async start(app) {
     const { env } = process
     Object.assign(env, { PORT: await freePort(), SYSLOG_PORT: await freePort() })
-    // Only the nodes that we start allow a session this short. A session that ends by mistake does no harm.
-    if (!env.KAFKA_BROKERS) env.SESSION_MS = 4000
+    // The shortest session that Kafka allows by default. A session that ends by mistake does no harm.
+    env.SESSION_MS = 6000
     const rig = Object.assign(new Rig(), { app }, await prepare(app, { nodes: 3 }))
     rig.kafka = client()
     for (const name of SERVICES[app]) rig.run(name)
@@ -114,13 +114,14 @@ class Rig {
   /** Waits until each service has processed all of its inputs, and we have read all results. */
   async settle(inputs) {
     const idle = async admin => {
-      const ends = () =>
-        Promise.all(
-          this.names.map(name =>
-            admin.fetchTopicOffsets(name).then(all => all.toSorted((a, b) => a.partition - b.partition)),
-          ),
-        )
-      const before = await ends()
+      async function ends(names) {
+        const all = []
+        // One admin client of kafkajs mixes up its metadata if these calls overlap.
+        for (const name of names)
+          all.push((await admin.fetchTopicOffsets(name)).toSorted((a, b) => a.partition - b.partition))
+        return all
+      }
+      const before = await ends(this.names)
       const read = before.every((all, i) =>
         all.every(({ partition, high }) => (this.reader.positions[this.names[i]][partition] ?? 0) >= Number(high)),
       )
@@ -134,7 +135,7 @@ class Rig {
           partitions.some(({ partition, offset }) => Number(offset) <= this.last.get(`${topic}/${partition}`))
         if (committed.some(behind)) return false
       }
-      return isDeepStrictEqual(before, await ends())
+      return isDeepStrictEqual(before, await ends(this.names))
     }
     await until(
       'all services are idle',

@@ -28,6 +28,7 @@ appTest(
       { topic: orders.name, key: 'mug', value: 'not Avro' },
       { topic: orders.name, key: 'mug', value: Buffer.of(0, 0, 0, 9, 9, 1) },
       orders.record({ id: 'bad', kind: 'placed', sku: 'mug', quantity: -1, card: 'x', at: 1 }),
+      orders.record({ id: 'x'.repeat(1_000_000), kind: 'placed', sku: 'mug', quantity: 1, card: 'x', at: 1 }),
     ])
     await visit(3000)
     await rig.underFaults(['payment', 'stock'], () => visit(60))
@@ -61,7 +62,12 @@ appTest(
     )
     assert.deepEqual(
       rig.deadLetters.map(({ error }) => error),
-      ['the value names no schema', 'the registry has no schema 2313', 'the quantity is -1'],
+      [
+        'the value names no schema',
+        'the registry has no schema 2313',
+        'the quantity is -1',
+        'the value has more than 458752 bytes',
+      ],
     )
     assert.equal(rig.of(activity).find(({ session }) => session === 'old app').channel, 'web')
 
