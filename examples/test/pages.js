@@ -76,7 +76,8 @@ describe('pages', { concurrency: env.SCREENSHOTS ? 1 : 2 }, () => {
     await until('an order is in stock', async () => {
       await press(page, 'Place order')
       await shows(order, /Card charged €49.90|Sold out/)
-      return order.getByText('Card charged').isVisible()
+      if (await order.getByText('Card charged').isVisible()) return true
+      await page.reload()
     })
     await shows(order, 'Delivered')
   })

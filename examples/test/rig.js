@@ -106,9 +106,11 @@ class Rig {
     const sending = load()
     if (this.nodes.length > 0) await endProcess(this.nodes[0], 'SIGKILL')
     await sending
-    const second = this.run(victims[0])
-    await loadUntil('a second instance works', () => second.commits > 0)
-    assert.doesNotMatch(second.log.match(/works on partitions .*/g).at(-1), /\[\]/)
+    const [first, second] = [this.processes.get(victims[0]), this.run(victims[0])]
+    await loadUntil('a second instance has partitions', () => /works on partitions \[\d/.test(second.log))
+    // With few keys, one of the two may have only empty partitions.
+    first.commits = second.commits = 0
+    await loadUntil('the two instances work', () => first.commits + second.commits >= 3)
   }
 
   /** Waits until each service has processed all of its inputs, and we have read all results. */

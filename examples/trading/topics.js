@@ -2,7 +2,7 @@
 import { protobuf } from '../frame/formats.js'
 import { Topic } from '../frame/topics.js'
 
-export const SYMBOLS = ['FERN', 'KELP', 'MOSS', 'OPAL', 'REED', 'TIDE']
+export const SYMBOLS = ['FERN', 'KELP', 'MOSS', 'OPAL', 'PINE', 'WAVE']
 /** No account may be long or short more shares of a symbol. */
 export const POSITION_LIMIT = 1000
 export const MAX_PRICE_CENTS = 1_000_000
