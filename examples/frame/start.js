@@ -33,9 +33,11 @@ async function main() {
   for (const name of /** @type {const} */ (['rate', 'seed', 'port'])) {
     if (values[name]) process.env[name.toUpperCase()] = values[name]
   }
-  const { port, rate } = settings()
+  const { port, rate, syslogPort } = settings()
   if (!(await isFree(port)))
     throw new Error(`Port ${port} is in use. Choose another: npm start ${app} -- --port ${port + 1}`)
+  // The generator would write to the program that has the port.
+  if (app === 'logs' && !(await isFree(syslogPort))) throw new Error(`Port ${syslogPort} is in use. Set SYSLOG_PORT.`)
 
   await prepare(app, { nodes: Number(values.nodes ?? 1), secure })
   /** @type {Map<string, import('node:child_process').ChildProcess>} */
