@@ -179,7 +179,7 @@ def changed_stores(node: Node) -> None:
     keystore, truststore = (f"listener.name.mutual.ssl.{kind}store.location" for kind in ("key", "trust"))
     for what, key, path, fault in [
         ("a missing file", keystore, f"{folder}/missing", "No such file"),
-        ("a reference to a file", keystore, f"${{file:{node.config}:ssl.keystore.location}}", "No such file"),
+        ("a reference to a file", keystore, f"${{file:{node.config}:ssl.keystore.location}}", "not in config.providers"),
         ("no store", keystore, node.config, "not PEM, PKCS12 or JKS"),
         ("no key", keystore, node.ca_file, "no private key"),
         ("another key", keystore, Identity(node.second_ca.key, leaf.chain).save(folder / "mixed.pem"), "no certificate belongs"),
