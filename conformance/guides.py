@@ -19,7 +19,7 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
-from harness import Node, free_addresses  # noqa: E402
+from harness import Node, free_addresses
 
 PAGES = ["first-application", "groups", "transactions", "retention", "acknowledgements", "upgrades"]
 BLOCK = re.compile(r"^```(\w+) ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
