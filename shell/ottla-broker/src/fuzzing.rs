@@ -29,7 +29,7 @@ const BUDGET: usize = 1 << 20;
 ///
 /// # Panics
 /// If the buffer has no space for a read.
-pub fn connection(bytes: &[u8], step: usize, is_stranger: bool) -> usize {
+pub fn connection(bytes: &[u8], step: usize, is_anonymous: bool) -> usize {
     let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut context = RequestContext {
         version: 0,
@@ -43,7 +43,7 @@ pub fn connection(bytes: &[u8], step: usize, is_stranger: bool) -> usize {
         principal: Principal::anonymous(),
     };
     let mut intake = Intake::new(Arc::new(BufferPool::default()), Budget::new(BUDGET));
-    intake.is_stranger = is_stranger;
+    intake.is_anonymous = is_anonymous;
     let mut rest = bytes;
     let mut complete = 0;
     while !rest.is_empty() {
