@@ -2,6 +2,7 @@
 
 import contextlib
 import ipaddress
+import os
 import socket
 import ssl
 import subprocess
@@ -177,9 +178,11 @@ def changed_stores(node: Node) -> None:
     folder, leaf = node.folder, issue(node.second_ca)
     own = x509.load_pem_x509_certificate((folder / "server.pem").read_bytes()).subject.rfc4514_string()
     keystore, truststore = (f"listener.name.mutual.ssl.{kind}store.location" for kind in ("key", "trust"))
+    os.mkfifo(folder / "pipe")
     for what, key, path, fault in [
         ("a missing file", keystore, f"{folder}/missing", "No such file"),
         ("a reference to a file", keystore, f"${{file:{node.config}:ssl.keystore.location}}", "not in config.providers"),
+        ("a pipe", keystore, f"{folder}/pipe", "no regular file"),
         ("no store", keystore, node.config, "not PEM, PKCS12 or JKS"),
         ("no key", keystore, node.ca_file, "no private key"),
         ("another key", keystore, Identity(node.second_ca.key, leaf.chain).save(folder / "mixed.pem"), "no certificate belongs"),
@@ -192,5 +195,7 @@ def changed_stores(node: Node) -> None:
             answer = admin.alter((4, "1", {key: path}), (2, "absent", {"retention.ms": "1"}), is_incremental=is_incremental)
             found.append((answer["1"][0], fault in answer["1"][1] or answer, answer["absent"][0]))
         report.equal(f"AlterConfigs rejects a store: {what}", found, [(42, True, 3)] * 2)
+    both = admin.alter((4, "1", {keystore: f"{folder}/missing"}), (4, "", {"compression.type": "${env:ABSENT}"}))
+    report.equal("AlterConfigs tries the settings of one broker and of all", [both[name][0] for name in ("1", "")], [42, 42])
     report.equal("AlterConfigs opens no file without the right", eve.alter((4, "1", {keystore: f"{folder}/missing"}))["1"][0], 31)
     report.equal("AlterConfigs accepts a good store", admin.alter((4, "1", {keystore: f"{folder}/server.pem"})), {"1": (0, "")})

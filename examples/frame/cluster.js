@@ -11,6 +11,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 const OTTLA = process.env.OTTLA ?? 'ottla'
 const READY_WITHIN_MS = 120_000
+/** Ports that were handed out. Their nodes may not listen yet. */
+const given = new Set()
 
 /** @param {string} dir @param {number} count @param {Security} [security] */
 export async function startCluster(dir, count, security) {
@@ -91,7 +93,11 @@ async function startNode(config, logFile, healthPort) {
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA|SCHEMA_REGISTRY_)/.test(name)),
   )
-  const node = spawn(OTTLA, ['server', '--config', config], { env, stdio: ['ignore', output, output], detached: true })
+  const node = spawn(OTTLA, ['server', '--config', config, `--with-parent=${process.pid}`], {
+    env,
+    stdio: ['ignore', output, output],
+    detached: true,
+  })
   await once(node, 'spawn').catch(error => {
     throw new Error(`cannot run "${OTTLA}" (${error.code}). Install Ottla, or set OTTLA to its path.`)
   })
@@ -110,6 +116,8 @@ async function startNode(config, logFile, healthPort) {
 /** A port below those that the system gives to outgoing connections, so that it stays free. @returns {Promise<number>} */
 export async function freePort() {
   const port = randomInt(10_000, 32_000)
+  if (given.has(port)) return freePort()
+  given.add(port)
   return (await isFree(port)) ? port : freePort()
 }
 

@@ -9,6 +9,8 @@ import { application, incidents, security, system } from './topics.js'
 /** A search covers at least this many of the latest entries. */
 const SEARCHED = 20_000
 const SHOWN = 16
+/** Entries arrive partition by partition, so the newest are picked from this many. */
+const SORTED = 1000
 const MESSAGE_CHARS = 1000
 
 const totals = { application: 0, system: 0, security: 0, errors: 0, incidents: 0 }
@@ -34,14 +36,14 @@ function view(query) {
   const words = (query.get('search') ?? '').toLowerCase().split(' ').filter(Boolean)
   const stream = query.get('stream') ?? 'all'
   const lines = []
-  for (let i = tail.length - 1; i >= 0 && lines.length < SHOWN; i--) {
+  for (let i = tail.length - 1; i >= 0 && lines.length < SORTED; i--) {
     const entry = tail[i]
     if ((stream === 'all' || stream === entry.stream) && words.every(word => entry.searched.includes(word)))
       lines.push(entry)
   }
   return {
     totals,
-    lines: lines.sort((a, b) => b.at - a.at),
+    lines: lines.sort((a, b) => b.at - a.at).slice(0, SHOWN),
     rates: errors.columns(['errors', 'failed logins']),
     incidents: found.toSorted((a, b) => b.at - a.at),
     syslogPort,

@@ -105,6 +105,7 @@ class Rig {
 
     const sending = load()
     if (this.nodes.length > 0) await endProcess(this.nodes[0], 'SIGKILL')
+    else console.log('SKIPPED the kill of a broker: KAFKA_BROKERS is set')
     await sending
     const [first, second] = [this.processes.get(victims[0]), this.run(victims[0])]
     await loadUntil('a second instance has partitions', () => /works on partitions \[\d/.test(second.log))

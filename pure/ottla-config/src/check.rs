@@ -92,7 +92,7 @@ impl Check {
             Check::ThrottledReplicas => {
                 "[partitionId]:[brokerId],[partitionId]:[brokerId],...".into()
             }
-            Check::ListenAddress => "[host:port, off]".into(),
+            Check::ListenAddress => "off, or [https://]host:port with commas between".into(),
             Check::AutoOffsetReset => "[latest, earliest, by_duration:PnDTnHnMn.nS]".into(),
         }
     }

@@ -139,10 +139,7 @@ impl fmt::Display for Explanation {
         writeln!(f)?;
         writeln!(f, "  value        {}", or_null(self.value.as_deref()))?;
         writeln!(f, "  source       {}", self.source)?;
-        let wins = |first: &Setting| {
-            self.source.starts_with("set dynamically")
-                || self.source == format!("{} ({})", first.origin, first.key)
-        };
+        let wins = |first: &Setting| self.source == format!("{} ({})", first.origin, first.key);
         for Setting { key, value, origin } in
             self.settings.iter().skip(usize::from(self.settings.first().is_some_and(wins)))
         {

@@ -10,7 +10,7 @@ use ottla_config::{Advertised, BrokerConfig};
 
 use crate::error::{HttpError, HttpResult};
 
-/// Nobody can register a name with one of these ends.
+/// Host names with these endings are local: public DNS does not give them to another site.
 const LOCAL_ENDS: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
 
 pub(crate) struct SiteRules {

@@ -32,10 +32,10 @@ pub(crate) struct WorkTurns {
 struct WorkTurn<'a>(&'a WorkTurns);
 
 impl WorkTurns {
-    /// `None` if no turn came in time.
+    /// `None` if no turn came in time, or if `work` panicked. `work` must only read.
     pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let most = workers().unwrap_or(0).max(TURNS_MIN);
-        aside(|| self.take(most).map(|_turn| work()))
+        aside(|| self.take(most).and_then(|_turn| ottla_env::contained(work).ok()))
     }
 
     fn take(&self, most: usize) -> Option<WorkTurn<'_>> {

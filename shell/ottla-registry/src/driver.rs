@@ -110,7 +110,7 @@ impl SchemaRegistry {
         if self.is_due() {
             Box::pin(self.refresh()).await;
         }
-        if let Some(Ok(answer)) = self.peek(&question) {
+        if let Ok(Some(Ok(answer))) = ottla_env::contained(|| self.peek(&question)) {
             return Ok(answer);
         }
         Box::pin(self.read(question)).await

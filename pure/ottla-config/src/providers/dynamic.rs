@@ -26,7 +26,7 @@ pub struct LookedUp {
 pub const NO_USERS: &str = "PlainLoginModule required unresolved=true;";
 
 /// Whether [`look_up_dynamic`] changes or rejects this value of a broker key. A stored password with `${NAME}` stays as
-/// it is: only earlier releases accepted one, and it has worked since.
+/// it is, so that its users can still log in.
 pub fn needs_lookup(key: &str, text: &str) -> bool {
     let def = keys::find_broker(key).filter(|def| def.effect == KeyEffect::InEffect);
     def.is_some() && has_placeholder(text)

@@ -90,13 +90,14 @@ impl<'a> JsonInclusion<'a> {
     }
 
     fn matches(&mut self, pattern: &'a str, name: &str) -> bool {
-        self.spend(if self.patterns.contains_key(pattern) { 1 } else { 500 })
-            && (self
-                .patterns
-                .entry(pattern)
-                .or_insert_with(|| RegexBuilder::new(pattern).size_limit(1 << 20).build().ok()))
-            .as_ref()
-            .is_some_and(|regex| regex.is_match(name))
+        if !self.spend(if self.patterns.contains_key(pattern) { 1 } else { 500 }) {
+            return false;
+        }
+        let compile = || RegexBuilder::new(pattern).size_limit(1 << 20).build().ok();
+        let known = self.patterns.entry(pattern).or_insert_with(compile);
+        let matched = known.as_ref().map(|regex| regex.is_match(name));
+        // A pattern with look-around cannot be judged, so the comparison is too complex.
+        matched.unwrap_or_else(|| self.spend(crate::limits::MAX_COMPARISON_STEPS))
     }
 
     fn forbids(&self, ours: &[usize]) -> bool {

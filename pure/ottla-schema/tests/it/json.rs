@@ -278,3 +278,13 @@ fn a_compatible_reader_accepts_every_value_of_the_writer() {
     }
     assert!(compatible > 300, "{compatible}");
 }
+
+#[test]
+fn a_pattern_with_look_ahead_is_not_taken_for_one_that_does_not_match() {
+    let writer =
+        schema(&json!({"properties": {"a": {"type": "string"}}, "additionalProperties": false}));
+    let reader = schema(&json!({"patternProperties": {"^(?!x)": {"type": "integer"}}}));
+    assert!(reader.validate(&[], br#"{"a":"s"}"#).is_err());
+    assert_eq!(reader.cannot_read(&writer)[0].rule(), "TOO_COMPLEX");
+    assert!(reader.cannot_read(&reader).is_empty());
+}

@@ -3,6 +3,7 @@
 //! request go on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use ottla_config::providers::{look_up_dynamic, needs_lookup};
 use ottla_config::resolve::Overrides;
 use ottla_config::secured::listener_prefix;
 use ottla_config::{BrokerConfig, Scope, keys};
-use ottla_env::Env;
+use ottla_env::{Disk, Env, FileKind};
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::acl::{AclResourceType, CLUSTER_NAME};
@@ -42,16 +43,26 @@ pub(super) async fn serve<
 ) -> Result<ControllerAnswer, RequestError> {
     let version = context.version;
     let mut others: R = body::read(body.clone(), version)?;
-    let own = others.take_broker(node.identity.node_id);
-    let Some(fault) = fault(node, context, &own).await else { return forward(body).await };
-    let refusal = Refusal { code: ErrorCode::InvalidRequest, message: Some(fault.into()) };
+    let mut refused = Vec::new();
+    for of_all in [false, true] {
+        let mut rest = others.clone();
+        let own = rest.take_broker(node.identity.node_id, of_all);
+        if let Some(fault) = fault(node, context, &own).await {
+            let refusal = Refusal { code: ErrorCode::InvalidRequest, message: Some(fault.into()) };
+            refused.push(own.refused(&refusal, version));
+            others = rest;
+        }
+    }
+    if refused.is_empty() {
+        return forward(body).await;
+    }
     let answer = forward(encode_to_bytes(&others, version)?).await?;
     let mut decoder = Decoder::new(answer.response.chunks.concat().into());
     let mut response =
         ResponseHeader::decode(&mut decoder, R::KEY.response_header_version(version))
             .and_then(|_| R::Response::decode(&mut decoder, version))
             .map_err(RequestError::Malformed)?;
-    R::join(&mut response, own.refused(&refusal, version));
+    refused.into_iter().for_each(|more| R::join(&mut response, more));
     Ok(ControllerAnswer { response: answer::encode(R::KEY, context, &response)?, ..answer })
 }
 
@@ -137,6 +148,14 @@ impl SettingsTrial {
         [own, all]: [Overrides; 2],
     ) -> Result<(), String> {
         let settings = if self.of_all { &all } else { &own };
+        // A pipe could block its reader for ever, and the next start would not find its bytes.
+        let is_pipe = |path: &String| {
+            env.disk().metadata(Path::new(path)).is_ok_and(|found| found.kind == FileKind::Other)
+        };
+        let mut stores = self.changed.iter().filter(|name| name.ends_with("store.location"));
+        if let Some(name) = stores.find(|name| settings.get(*name).is_some_and(is_pipe)) {
+            return Err(format!("{name} is no regular file; save the store in one"));
+        }
         // A password from a provider may have any characters.
         let changed = self
             .changed
@@ -168,9 +187,10 @@ fn is_of_security(name: &str) -> bool {
 }
 
 /// The parts that the two requests have in common.
-pub(super) trait SettingsRequest: ControllerRequest {
-    /// Moves the resources that name this broker, or all brokers and have placeholders, into a request of their own.
-    fn take_broker(&mut self, node_id: i32) -> Self;
+pub(super) trait SettingsRequest: ControllerRequest + Clone {
+    /// Moves the resources that name this broker into a request of their own. With `of_all`, moves those that name all
+    /// brokers and have placeholders.
+    fn take_broker(&mut self, node_id: i32, of_all: bool) -> Self;
 
     /// The changes of the only resource, and whether they are for all brokers.
     fn alterations(&self) -> Option<(Vec<Alteration<'_>>, bool)>;
@@ -181,14 +201,17 @@ pub(super) trait SettingsRequest: ControllerRequest {
 macro_rules! settings_request {
     ($request:ident, |$config:ident| $op:expr) => {
         impl SettingsRequest for $request {
-            fn take_broker(&mut self, node_id: i32) -> Self {
+            fn take_broker(&mut self, node_id: i32, of_all: bool) -> Self {
                 let own = self.resources.extract_if(.., |one| {
                     let mut values =
                         one.configs.iter().filter_map(|set| Some((&set.name, set.value.as_ref()?)));
                     ResourceType::from_code(one.resource_type) == Some(ResourceType::Broker)
-                        && (one.resource_name.parse() == Ok(node_id)
-                            || one.resource_name.is_empty()
-                                && values.any(|(name, text)| needs_lookup(name, text)))
+                        && if of_all {
+                            one.resource_name.is_empty()
+                                && values.any(|(name, text)| needs_lookup(name, text))
+                        } else {
+                            one.resource_name.parse() == Ok(node_id)
+                        }
                 });
                 Self { resources: own.collect(), ..Default::default() }
             }

@@ -25,7 +25,10 @@ pub fn open_input(path: &Path) -> io::Result<impl Read + Send + use<>> {
 /// # Errors
 /// Those of open(2) and read(2), `OutOfMemory`, and `InvalidData` if there is more than `limit`.
 pub fn read_input(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-    let mut file = open(path)?;
+    read_all(open(path)?, path, limit)
+}
+
+fn read_all(mut file: File, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let found = file.metadata()?;
     if found.is_file() && found.len() > limit {
         return Err(too_long(path, limit));
@@ -62,10 +65,12 @@ pub(super) fn read_once(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
             "this process has read {PIPES_MAX} pipes; use a file"
         )));
     }
-    let outcome = read.entry(path.to_owned()).or_insert_with(|| {
-        read_input(path, limit).map_err(|error| (error.kind(), error.to_string()))
-    });
-    match outcome {
+    if !read.contains_key(path) {
+        // A failed open has taken no byte, so the next call may try again.
+        let bytes = read_all(open(path)?, path, limit);
+        read.insert(path.to_owned(), bytes.map_err(|error| (error.kind(), error.to_string())));
+    }
+    match &read[path] {
         Ok(bytes) if bytes.len() as u64 > limit => Err(too_long(path, limit)),
         Ok(bytes) => Ok(bytes.clone()),
         Err((kind, text)) => Err(io::Error::new(*kind, text.clone())),

@@ -1,5 +1,5 @@
 //! The portable way: stand-ins for the calls that only Linux has. macOS always takes it. Linux takes it if
-//! `OTTLA_PORTABLE` is set, so that tests can run it (ADR 40).
+//! `OTTLA_PORTABLE` is 1, so that tests can run it (ADR 40).
 
 #![allow(unsafe_code, clippy::disallowed_types)]
 

@@ -69,6 +69,7 @@ pub(super) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
         below!(GET "/consumer-groups/{group}/consumers", Group(Describe), "The members of a group", groups::consumers),
         below!(GET "/consumer-groups/{group}/consumers/{consumer}", Group(Describe), "A member", groups::consumer),
         below!(GET "/consumer-groups/{group}/lags", Group(Describe), "The lag in each partition", groups::lags),
+        below!(GET "/consumer-groups/{group}/lags/{topic}/partitions/{partition}", Group(Describe), "The lag in one partition", groups::lag),
         below!(GET "/consumer-groups/{group}/lag-summary", Group(Describe), "The largest and the total lag", groups::lag_summary),
         HttpRoute { takes_stream: true, ..produce.takes(&[JSON], produce::schema) },
     ];

@@ -84,8 +84,9 @@ pub(crate) fn to_bytes(
         PayloadFormat::Schema(format) => {
             let schema = schema.ok_or("it needs a schema")?;
             let path: &[i32] = if format == SchemaFormat::Protobuf { &[0] } else { &[] };
-            let payload =
-                schema.parsed.from_json(path, json.get()).map_err(|error| error.to_string())?;
+            let payload = ottla_env::contained(|| schema.parsed.from_json(path, json.get()))
+                .map_err(|panicked| panicked.to_string())?
+                .map_err(|error| error.to_string())?;
             Ok(framing::frame(schema.id, format, path, &payload).into())
         }
     }
@@ -164,8 +165,10 @@ pub(crate) async fn decode(
     })?;
     let wrong = |error: ottla_schema::PayloadError| DecodeFault::Payload(error.to_string());
     let (path, payload) = framing::message_path(schema.format(), rest).map_err(wrong)?;
-    let json =
-        schema.to_json(&path, if in_header.is_some() { bytes } else { payload }).map_err(wrong)?;
+    let payload = if in_header.is_some() { bytes } else { payload };
+    let json = ottla_env::contained(|| schema.to_json(&path, payload))
+        .map_err(|panicked| DecodeFault::Payload(panicked.to_string()))?
+        .map_err(wrong)?;
     Ok((schema.format(), json))
 }
 

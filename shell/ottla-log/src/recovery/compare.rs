@@ -219,7 +219,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         let (segment, end) = (&record.segments[at], end_of(record, at));
         let (cut, is_last) =
             (self.changes.cut_from.unwrap_or(i64::MAX), at + 1 == record.segments.len());
-        if segment.size == 0 || end <= self.changes.start || cut <= segment.base_offset {
+        if segment.size == 0 || cut <= segment.base_offset {
             return Ok(true);
         }
         let Some(path) = self.path_of(segment) else { return Ok(false) };

@@ -65,7 +65,7 @@ pub(crate) struct SegmentChanges {
     removed_from: Option<i64>,
     /// Segments with records at or after this offset may be shorter or missing.
     pub(super) cut_from: Option<i64>,
-    /// Segments with only records below this offset may be missing.
+    /// Records below this offset are deleted, so their absence is no loss.
     pub(super) start: i64,
 }
 

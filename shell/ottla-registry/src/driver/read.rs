@@ -20,7 +20,6 @@ pub(super) struct SchemaReader {
     loading: Option<Replayed>,
     /// The number of the last round that has ended, and its failure.
     last_round: (u64, Option<RegistryError>),
-    is_failing: bool,
 }
 
 /// The records of one fetch.
@@ -57,11 +56,10 @@ impl SchemaRegistry {
             let round = self.rounds.fetch_add(1, Ordering::SeqCst) + 1;
             let failure = self.round(&mut reader).await.err();
             match &failure {
-                Some(error) if !reader.is_failing => tracing::warn!("{error}"),
+                Some(error) if reader.last_round.1.is_none() => tracing::warn!("{error}"),
                 _ => {}
             }
-            reader.is_failing = failure.is_some();
-            self.trust_for(if reader.is_failing { TRUSTED_AFTER_FAILURE } else { TRUSTED_FOR });
+            self.trust_for(if failure.is_some() { TRUSTED_AFTER_FAILURE } else { TRUSTED_FOR });
             reader.last_round = (round, failure);
         }
         reader.last_round.1.clone().map_or(Ok(()), Err)

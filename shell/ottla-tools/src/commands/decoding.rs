@@ -99,7 +99,9 @@ impl RecordDecoder {
             .rfind(|(key, _)| &**key == header)
             .and_then(|(_, value)| framing::header_guid(value.as_ref()?));
         let (mark, rest) = match (header, framing::schema_id(bytes)) {
-            (Some((guid, rest)), _) => (SchemaMark::Guid(guid_text(guid)), rest),
+            (Some((guid, rest)), _) => {
+                (SchemaMark::Guid(ottla_schema::registry::SchemaGuid(guid).to_string()), rest)
+            }
             (None, Some((id @ 1.., rest))) => (SchemaMark::Id(id), rest),
             _ => return Ok(None),
         };
@@ -162,9 +164,4 @@ impl RecordDecoder {
             output::complain(&format!("warning: {}{last}", output::shown(text)));
         }
     }
-}
-
-fn guid_text(guid: [u8; 16]) -> String {
-    let hex = format!("{:032x}", u128::from_be_bytes(guid));
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }

@@ -146,6 +146,12 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult 
         let code = ErrorCode::GroupIdNotFound;
         return Err(ottla_client::Error::Answer { code, doing, message: None }.into());
     }
+    let unknown = rows.iter().filter(|row| row.end.is_none()).count();
+    if unknown > 0 {
+        output::complain(&format!(
+            "warning: the lag leaves out {unknown} partitions whose end is unknown"
+        ));
+    }
     match flags.output {
         Format::Text => output::print(&described_text(kind, &described, &rows)),
         Format::Json => output::print(&format!("{:#}\n", described_json(kind, &described, &rows))),

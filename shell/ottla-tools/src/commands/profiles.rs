@@ -1,12 +1,12 @@
 //! The file with the user's named connections. It holds no secrets: a profile only names the file with its login.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use ottla_config::parse::text::{Unmarked, decode};
 use ottla_env::Disk as _;
-use ottla_env::os::{OsDisk, open_input};
+use ottla_env::os::{OsDisk, read_input};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandResult, Failure};
@@ -47,27 +47,26 @@ impl ProfileFile {
     /// Reads the file. A missing one has no profiles.
     pub(super) fn read() -> CommandResult<ProfileFile> {
         let Some(path) = path() else { return Ok(ProfileFile::default()) };
-        let (name, mut bytes) = (path.display().to_string(), Vec::new());
+        let name = path.display().to_string();
         let bad =
             |fault: String| Failure::Input(format!("cannot read the profiles in {name}: {fault}"));
-        match open_input(&path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        {
-            Ok(count) if count as u64 > FILE_BYTES_MAX => {
-                return Err(bad(format!("the file is larger than {} MiB", FILE_BYTES_MAX >> 20)));
-            }
-            Ok(_) => {}
+        let bytes = match read_input(&path, FILE_BYTES_MAX) {
+            Ok(bytes) => bytes,
             // Services have homes such as /dev/null.
             Err(error)
-                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                Vec::new()
+            }
             // After `su`, HOME may still be that of another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied && is_shut_out(&path) => {
                 output::complain(&format!(
                     "warning: no profile is used, because {name} is out of reach"
                 ));
+                Vec::new()
             }
             Err(error) => return Err(bad(error.to_string())),
-        }
+        };
         let text =
             decode(&name, &bytes, Unmarked::Latin1).map_err(|error| bad(error.to_string()))?;
         toml::from_str(&text).map_err(|error| bad(error.to_string().trim_end().to_owned()))

@@ -17,7 +17,7 @@ mod exchange;
 
 pub(super) use access::{RegistryClient, checked_url};
 
-/// Where the schema registry is.
+/// The address of the schema registry.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct RegistryFlags {
     /// URL of the schema registry; several are separated by commas. By default OTTLA_REGISTRY, that of the profile,

@@ -283,4 +283,16 @@ fn tls_and_the_login_come_from_the_clients_file() {
         desk.folder.file("client.properties", &settings);
         desk.expect("schema add s first.avsc --command-config client.properties", code, text);
     }
+    // Another URL than that of the profile in use gets its login only on request.
+    let login = format!("{trust}basic.auth.user.info=ann:secret");
+    desk.folder.file("client.properties", &login);
+    let profiles = desk.out("profile list");
+    let url = profiles.split_whitespace().find(|word| word.starts_with("https://")).unwrap();
+    desk.out(&format!(
+        "profile set other -b localhost:1 --registry {url} --command-config client.properties"
+    ));
+    desk.out("profile use other");
+    desk.out(&format!("schema list --registry {url}"));
+    desk.expect(&format!("schema list --registry {url}/"), 3, "certificate");
+    desk.out(&format!("schema list --profile other --registry {url}/"));
 }

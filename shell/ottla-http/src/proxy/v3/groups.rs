@@ -50,6 +50,12 @@ pub(super) async fn consumer(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     cluster.pick(members(&cluster).await?, "consumer_id", "consumer")
 }
 
+pub(super) async fn lag(cluster: ClusterCall) -> HttpResult<HttpResponse> {
+    let mut lags = all_lags(&cluster).await?;
+    lags.retain(|one| one["topic_name"] == cluster.call.parameter("topic"));
+    cluster.pick(lags, "partition_id", "partition")
+}
+
 pub(super) async fn lags(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     cluster.list("KafkaConsumerLag", all_lags(&cluster).await?)
 }

@@ -214,3 +214,20 @@ fn a_restore_after_an_export_revives_no_deleted_record() {
     assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
     assert!(!node.disk.try_exists(Path::new("/a/t-0/ottla.aside")).unwrap());
 }
+
+/// The checkpoint's last segment has only deleted records, but the replay would append to its file.
+#[test]
+fn a_segment_with_only_deleted_records_may_be_missing_after_a_crash() {
+    for removed in [&[9][..], &[6, 9], &[0, 3, 6, 9]] {
+        let node = Node::filled();
+        node.log().delete_records_before(12).unwrap();
+        node.write(12..14);
+        let disk = node.stop(Stop::Killed);
+        removed.iter().for_each(|base_offset| disk.remove_file(&segment(*base_offset)).unwrap());
+        let kept = vec![12, 13];
+        let node = Node::start(&disk);
+        assert_eq!((numbers(&node.log()), node.lost()), (kept.clone(), vec![]), "{removed:?}");
+        let node = Node::start(&node.stop(Stop::InOrder));
+        assert_eq!((numbers(&node.log()), node.lost()), (kept, vec![]), "{removed:?}");
+    }
+}

@@ -54,12 +54,22 @@ impl RegistryClient {
         flags: &RegistryFlags,
         cluster: &ClusterFlags,
     ) -> CommandResult<Self> {
-        let profile = cluster.chosen()?;
-        let settings =
-            profile.command_config.as_deref().map(login::settings).transpose()?.unwrap_or_default();
+        let mut profile = cluster.chosen()?;
         let variable = std::env::var("OTTLA_REGISTRY")
             .ok()
             .filter(|url| !url.is_empty() && cluster.profile.is_none());
+        // The login of a profile must not go to another registry by accident (ADR 34).
+        let named = flags.registry.as_ref().or(variable.as_ref());
+        if cluster.profile.is_none()
+            && named.is_some_and(|url| Some(url) != profile.registry.as_ref())
+        {
+            let of_variable =
+                || std::env::var_os("OTTLA_COMMAND_CONFIG").filter(|path| !path.is_empty());
+            profile.command_config =
+                cluster.command_config.clone().or_else(|| of_variable().map(Into::into));
+        }
+        let settings =
+            profile.command_config.as_deref().map(login::settings).transpose()?.unwrap_or_default();
         let urls = flags
             .registry
             .clone()

@@ -259,7 +259,10 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
         );
     }
     // The group has no member, and this user may not see its topic.
-    let expected = if pattern.ends_with("{consumer}") || pattern.ends_with("lag-summary") {
+    let expected = if pattern.ends_with("{consumer}")
+        || pattern.ends_with("lag-summary")
+        || pattern.contains("/lags/")
+    {
         404..405
     } else {
         200..205
