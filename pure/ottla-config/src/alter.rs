@@ -11,6 +11,7 @@ use crate::list;
 use crate::providers::needs_lookup;
 use crate::resolve::{self, Overrides};
 use crate::review;
+use crate::share_settings;
 use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
 use crate::value;
 
@@ -169,6 +170,7 @@ pub fn check_group(config: &BrokerConfig, settings: &Overrides) -> Result<(), Al
     for (name, text) in settings {
         let number = text.trim().parse::<i64>().ok();
         let outside = number.and_then(|number| group_limits::outside(&config.group, name, number));
+        let outside = outside.or_else(|| share_settings::fault(&config.share, name, text));
         if let Some(message) = outside {
             return Err(AlterRefusal::InvalidConfig(message));
         }

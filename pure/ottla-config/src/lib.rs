@@ -49,6 +49,7 @@ pub mod providers;
 pub mod review;
 
 mod group_limits;
+mod share_settings;
 mod snapshot;
 
 pub mod alter;
@@ -75,12 +76,14 @@ pub use keys::quota::QuotaConfig;
 pub use keys::replication::ReplicationConfig;
 pub use keys::sasl::SaslConfig;
 pub use keys::security::SecurityConfig;
+pub use keys::share::ShareConfig;
 pub use keys::topic::TopicDefaults;
 pub use keys::topic_level::TopicConfig;
 pub use layers::Layers;
 pub use listener::{Advertised, NodeListener, SecurityProtocol};
 pub use replication::{ReplicaSelector, ThrottledReplicas};
 pub use setting::{Setting, SettingOrigin};
+pub use share_settings::ShareOffsetReset;
 pub use snapshot::{BrokerConfig, ConfigError, Remark, data_dir, metadata_dir_choices, remarks};
 pub use value::{
     ClassName, CleanupPolicy, CompressionType, ConfigValue, FlushMode, Password, TimestampType,

@@ -24,6 +24,7 @@ use crate::keys::quota::QuotaConfig;
 use crate::keys::replication::ReplicationConfig;
 use crate::keys::sasl::SaslConfig;
 use crate::keys::security::SecurityConfig;
+use crate::keys::share::ShareConfig;
 use crate::keys::topic::TopicDefaults;
 use crate::keys::topic_level::TopicConfig;
 use crate::keys::transaction::TransactionConfig;
@@ -54,6 +55,7 @@ pub struct BrokerConfig {
     pub log: LogConfig,
     pub topic: TopicDefaults,
     pub group: GroupCoordinatorConfig,
+    pub share: ShareConfig,
     pub transaction: TransactionConfig,
     pub quorum: QuorumConfig,
     pub replication: ReplicationConfig,
@@ -161,6 +163,7 @@ impl BrokerConfig {
         };
         let read = GroupConfig::read(&mut KeyReader::with_defaults(&text, &default));
         read.map_or_else(|| self.group_defaults.clone(), |own| own.within(&self.group))
+            .within_share_limits(&self.share)
     }
 
     /// Delay of the first rebalance of an empty group. With a single broker there is no delay, unless the user sets
@@ -345,6 +348,7 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
                 log,
                 topic: TopicDefaults::read(&mut reader)?,
                 group: GroupCoordinatorConfig::read(&mut reader)?,
+                share: ShareConfig::read(&mut reader)?,
                 transaction: TransactionConfig::read(&mut reader)?,
                 quorum: QuorumConfig::read(&mut reader)?,
                 replication: ReplicationConfig::read(&mut reader)?,

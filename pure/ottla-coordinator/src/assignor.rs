@@ -10,6 +10,7 @@ use ottla_protocol::{Str, Uuid};
 mod balanced;
 mod equal;
 mod range;
+pub mod shared;
 
 /// Partitions by topic id. No topic has an empty set.
 pub type TopicPartitions = BTreeMap<Uuid, BTreeSet<i32>>;

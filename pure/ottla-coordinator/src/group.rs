@@ -19,6 +19,8 @@ pub mod classic;
 
 pub mod consumer;
 
+pub mod share;
+
 pub mod soft;
 
 pub(crate) mod offsets;

@@ -1,5 +1,5 @@
-//! Coordinators as replicated machines: groups in `__consumer_offsets`, transactions in `__transaction_state`. One shard
-//! is one partition.
+//! Coordinators as replicated machines: groups in `__consumer_offsets`, transactions in `__transaction_state`, and the
+//! progress of share groups in `__share_group_state`. One shard is one partition.
 //!
 //! ```text
 //!   request ──► handle(&self, &mut Soft, now, Command) ──► Decision { records, completions }
@@ -31,6 +31,8 @@ pub mod group;
 
 pub mod txn;
 
+pub mod share_state;
+
 pub use group::command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 pub use group::shard::GroupShard;
 pub use group::soft::GroupSoftState;
@@ -41,7 +43,11 @@ pub use machine::{
 pub use now::Now;
 pub use ottla_pattern::NamePattern;
 pub use record::{CoordinatorRecord, GroupRecordError};
-pub use settings::{ConsumerGroupTimes, GroupSettings, TransactionSettings};
+pub use settings::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings, TransactionSettings};
+pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
+pub use share_state::progress::{STATE_RANGES_MAX, ShareProgress, StateRange};
+pub use share_state::records::ShareStateKey;
+pub use share_state::shard::{ShareStateCommand, ShareStateSettings, ShareStateShard};
 pub use txn::command::{DueMarkers, TransactionCommand, TransactionReply};
 pub use txn::list::TransactionSelection;
 pub use txn::shard::TransactionShard;

@@ -31,7 +31,7 @@ impl fmt::Display for GroupRecordError {
             GroupRecordError::UnknownType(kind) => write!(
                 f,
                 "record type {kind} is not supported: a newer version wrote the partition, or it \
-                 holds share or streams groups"
+                 holds streams groups"
             ),
             GroupRecordError::UnknownVersion { kind, version } => {
                 write!(f, "{kind} has version {version}; upgrade this node to read it")

@@ -40,9 +40,35 @@ pub struct GroupSettings {
     /// `consumer.session.timeout.ms` of the groups that have settings of their own, for the sessions that begin when the
     /// shard is loaded. Heartbeats bring the current value.
     pub own_session_timeouts_ms: BTreeMap<Str, i32>,
+    pub share: ShareGroupSettings,
 }
 
-/// Intervals and timeouts of one consumer group of KIP-848.
+/// Kafka's `group.share.*` settings that a shard uses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroupSettings {
+    /// `group.share.max.size`
+    pub max_size: usize,
+    /// `group.share.initialize.retry.interval.ms`: a job that lasts longer is repeated.
+    pub job_limit_ms: i32,
+    /// `group.share.session.timeout.ms`, for the sessions that begin when the shard is loaded.
+    pub session_timeout_ms: i32,
+    /// The same for groups that have settings of their own.
+    pub own_session_timeouts_ms: BTreeMap<Str, i32>,
+}
+
+impl Default for ShareGroupSettings {
+    fn default() -> Self {
+        let own_session_timeouts_ms = BTreeMap::new();
+        Self {
+            max_size: 200,
+            job_limit_ms: 30_000,
+            session_timeout_ms: 45_000,
+            own_session_timeouts_ms,
+        }
+    }
+}
+
+/// Intervals and timeouts of one consumer group of KIP-848. A share group has the same under `share.*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerGroupTimes {
     /// `consumer.session.timeout.ms`
@@ -81,6 +107,7 @@ impl Default for GroupSettings {
             may_downgrade: true,
             consumer_times: ConsumerGroupTimes::default(),
             own_session_timeouts_ms: BTreeMap::new(),
+            share: ShareGroupSettings::default(),
         }
     }
 }

@@ -19,6 +19,8 @@ pub enum Timer {
     StaticIds { group: Str },
     /// A member of a consumer group of KIP-848 must have done something.
     Member { group: Str, member: Str, wait: MemberWait },
+    /// The session of a member of a share group ends.
+    ShareSession { group: Str, member: Str },
     /// Next check for expired offsets.
     ExpireOffsets,
 }

@@ -28,7 +28,8 @@ pub use brokers::{BrokerRegistration, Brokers, ListenerEndpoint, SupportedRange}
 pub use configs::{ConfigResource, Configs, Overrides, ResourceType};
 pub use controllers::{ControllerRegistration, Controllers};
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS, Features, KRAFT_VERSION, METADATA_VERSION, SUPPORTED, Supported,
+    ELIGIBLE_LEADER_REPLICAS, Features, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SUPPORTED,
+    Supported,
 };
 pub use ids::BrokerIds;
 pub use index::PartitionId;

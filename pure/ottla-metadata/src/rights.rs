@@ -39,9 +39,16 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
             row![each(AlterConfigs, Topic), each(AlterConfigs, Group), each(AlterConfigs, Cluster)]
         }
 
-        K::FindCoordinator => row![each(Describe, Group).only(NotTransactional), each(Describe, TransactionalId).only(Transactional)],
+        K::FindCoordinator => row![each(Describe, Group).only(NotTransactional), each(Describe, TransactionalId).only(Transactional),
+            each(ClusterAction, Cluster).only(ShareState)],
         K::JoinGroup | K::SyncGroup | K::Heartbeat | K::LeaveGroup => row![whole(Read, Group)],
         K::ConsumerGroupHeartbeat => row![whole(Read, Group), whole(Describe, Topic)],
+        K::ShareGroupHeartbeat => row![whole(Read, Group), whole(Describe, Topic)],
+        K::ShareGroupDescribe | K::DescribeShareGroupOffsets => row![each(Describe, Group), each(Describe, Topic)],
+        K::AlterShareGroupOffsets => row![whole(Read, Group), each(Read, Topic)],
+        K::DeleteShareGroupOffsets => row![whole(Delete, Group), each(Read, Topic)],
+        K::InitializeShareGroupState | K::ReadShareGroupState | K::WriteShareGroupState | K::DeleteShareGroupState
+        | K::ReadShareGroupStateSummary => row![whole(ClusterAction, Cluster)],
         K::OffsetCommit => row![whole(Read, Group), each(Read, Topic)],
         K::OffsetFetch | K::ConsumerGroupDescribe => row![each(Describe, Group), each(Describe, Topic)],
         K::OffsetDelete => row![whole(Delete, Group), each(Read, Topic)],
@@ -111,6 +118,7 @@ pub enum Denial {
 pub enum RightCase {
     Transactional,
     NotTransactional,
+    ShareState,
     Idempotent,
     FromClient,
     FromBroker,

@@ -230,6 +230,7 @@ impl<E: Env> Broker<E> {
         self.phase.send_replace(NodePhase::Draining);
         self.node.coordinators.groups.stop().await;
         self.node.coordinators.transactions.stop().await;
+        self.node.coordinators.shares.stop().await;
         if env.timeout(drain_max, self.listening.gate.empty()).await.is_err() {
             self.phase.send_replace(NodePhase::Closing);
             let closed = env.timeout(CLOSE_MAX, self.listening.gate.empty()).await;

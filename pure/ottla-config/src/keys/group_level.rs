@@ -2,7 +2,7 @@
 
 use crate::check::{Check, at_least};
 use crate::definition::Synonym;
-use crate::keys::reason::{INLINE, NO_SHARE, NO_STREAMS};
+use crate::keys::reason::{INLINE, NO_STREAMS};
 
 keys! {
     /// Settings of one group.
@@ -20,6 +20,45 @@ keys! {
         consumer_session_timeout_ms: i32 = "45000", at_least(1), "consumer.session.timeout.ms",
             ClusterWide, Medium,
             from &[Synonym { name: "group.consumer.session.timeout.ms", factor: 1 }];
+        /// Whether a dead-letter record contains the original record.
+        dead_letter_copy_record: bool = "false", Check::Any,
+            "errors.deadletterqueue.copy.record.enable", ClusterWide, Medium;
+        /// Topic for records that a share group has given up.
+        dead_letter_topic: String = "", Check::Any,
+            "errors.deadletterqueue.topic.name", ClusterWide, Medium;
+        /// Shortest time between an assignment and the one that follows when a member has left.
+        share_assignment_interval_ms: i32 = "1000", at_least(0),
+            "share.assignment.interval.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.assignment.interval.ms", factor: 1 }];
+        /// Offset at which a share group starts.
+        share_auto_offset_reset: String = "latest", Check::AutoOffsetReset,
+            "share.auto.offset.reset", ClusterWide, Medium;
+        /// How often a record is delivered before it is given up.
+        share_delivery_count_limit: i32 = "5", at_least(2),
+            "share.delivery.count.limit", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.delivery.count.limit", factor: 1 }];
+        /// Heartbeat interval of members.
+        share_heartbeat_interval_ms: i32 = "5000", at_least(1),
+            "share.heartbeat.interval.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.heartbeat.interval.ms", factor: 1 }];
+        /// Whether a share group sees records of open transactions.
+        share_isolation_level: String = "read_uncommitted", Check::OneOf(&["read_committed", "read_uncommitted"]),
+            "share.isolation.level", ClusterWide, Medium;
+        /// Most records in flight for one partition.
+        share_partition_max_record_locks: i32 = "2000", at_least(100),
+            "share.partition.max.record.locks", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.partition.max.record.locks", factor: 1 }];
+        /// How long a delivered record is locked for its consumer.
+        share_record_lock_duration_ms: i32 = "30000", at_least(1000),
+            "share.record.lock.duration.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.record.lock.duration.ms", factor: 1 }];
+        /// Whether a consumer may renew its lock.
+        share_renew_acknowledge_enable: bool = "true", Check::Any,
+            "share.renew.acknowledge.enable", ClusterWide, Medium;
+        /// Session timeout of members.
+        share_session_timeout_ms: i32 = "45000", at_least(1),
+            "share.session.timeout.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.share.session.timeout.ms", factor: 1 }];
     }
     shared {
     }
@@ -28,43 +67,10 @@ keys! {
         Boolean "consumer.assignor.offload.enable" = "true", Check::Any,
             ClusterWide, Medium internal,
             from &[Synonym { name: "group.consumer.assignor.offload.enable", factor: 1 }] => INLINE;
-        /// Whether a dead-letter record contains the original record.
-        Boolean "errors.deadletterqueue.copy.record.enable" = "false", Check::Any,
-            ClusterWide, Medium => NO_SHARE;
-        /// Topic for records that a share group has given up.
-        String "errors.deadletterqueue.topic.name" = "", Check::Any,
-            ClusterWide, Medium => NO_SHARE;
-        /// Shortest time between two assignments.
-        Int "share.assignment.interval.ms" = "1000", at_least(0), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.assignment.interval.ms", factor: 1 }] => NO_SHARE;
         /// Whether assignments are computed on another thread.
         Boolean "share.assignor.offload.enable" = "true", Check::Any,
             ClusterWide, Medium internal,
-            from &[Synonym { name: "group.share.assignor.offload.enable", factor: 1 }] => NO_SHARE;
-        /// Offset at which a share group starts.
-        String "share.auto.offset.reset" = "latest", Check::AutoOffsetReset,
-            ClusterWide, Medium => NO_SHARE;
-        /// How often a record is delivered before it is given up.
-        Int "share.delivery.count.limit" = "5", at_least(2), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.delivery.count.limit", factor: 1 }] => NO_SHARE;
-        /// Heartbeat interval of members.
-        Int "share.heartbeat.interval.ms" = "5000", at_least(1), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.heartbeat.interval.ms", factor: 1 }] => NO_SHARE;
-        /// Whether a share group sees records of open transactions.
-        String "share.isolation.level" = "read_uncommitted",
-            Check::OneOf(&["read_committed", "read_uncommitted"]), ClusterWide, Medium => NO_SHARE;
-        /// Most records in flight for one partition.
-        Int "share.partition.max.record.locks" = "2000", at_least(100), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.partition.max.record.locks", factor: 1 }] => NO_SHARE;
-        /// How long a delivered record is locked for its consumer.
-        Int "share.record.lock.duration.ms" = "30000", at_least(1000), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.record.lock.duration.ms", factor: 1 }] => NO_SHARE;
-        /// Whether a consumer may renew its lock.
-        Boolean "share.renew.acknowledge.enable" = "true", Check::Any,
-            ClusterWide, Medium => NO_SHARE;
-        /// Session timeout of members.
-        Int "share.session.timeout.ms" = "45000", at_least(1), ClusterWide, Medium,
-            from &[Synonym { name: "group.share.session.timeout.ms", factor: 1 }] => NO_SHARE;
+            from &[Synonym { name: "group.share.assignor.offload.enable", factor: 1 }] => INLINE;
         /// Lag at which a task counts as caught up.
         Long "streams.acceptable.recovery.lag" = "10000", at_least(0),
             ClusterWide, Medium internal,

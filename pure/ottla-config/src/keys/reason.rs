@@ -17,7 +17,6 @@ pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_SECURITY: &str =
     "this version does not support Kerberos and OAuth client assertions";
 pub(crate) const NO_SCOPES: &str = "rights come from ACLs, not from scopes";
-pub(crate) const NO_SHARE: &str = "this version does not support share groups";
 pub(crate) const NO_STREAMS: &str = "this version does not support streams groups";
 pub(crate) const NO_TIERS: &str = "this version does not support tiered storage";
 pub(crate) const NO_TWO_PHASE_COMMIT: &str =
@@ -26,6 +25,7 @@ pub(crate) const DIR_FAILURE: &str =
     "the node reports a failed directory until the controller knows about it";
 pub(crate) const ON_DEMAND: &str = "a node requests a token when a new connection needs one";
 pub(crate) const ON_NEW_TOPICS: &str = "expressions are matched again when topics change";
+pub(crate) const ONE_ASSIGNOR: &str = "share groups always use the assignor simple";
 pub(crate) const ONE_MOVER: &str = "one task moves replicas between directories";
 pub(crate) const OPERATING_SYSTEM: &str = "Ottla leaves this to the operating system";
 pub(crate) const OWN_BUFFERS: &str = "compaction chooses the size of its buffers";

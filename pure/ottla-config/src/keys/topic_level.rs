@@ -2,7 +2,7 @@
 
 use crate::check::{Check, at_least, between};
 use crate::definition::Synonym;
-use crate::keys::reason::{NO_SHARE, NO_TIERS};
+use crate::keys::reason::NO_TIERS;
 use crate::replication::ThrottledReplicas;
 use crate::value::{CleanupPolicy, CompressionType, TimestampType};
 
@@ -141,13 +141,13 @@ keys! {
         /// The context of the schema registry in which validation looks for subjects and ids.
         schema_context: String = "default", Check::Any, "confluent.schema.validation.context.name",
             ClusterWide, Medium internal;
+        /// Whether share groups may use this topic for records that they have given up.
+        takes_dead_letters: bool = "false", Check::Any,
+            "errors.deadletterqueue.group.enable", ClusterWide, Medium;
     }
     shared {
     }
     accepted {
-        /// Whether share groups may use this topic for records that they have given up.
-        Boolean "errors.deadletterqueue.group.enable" = "false", Check::Any,
-            ClusterWide, Medium => NO_SHARE;
         /// Size of a partition's local log once its segments are in remote storage.
         Long "local.retention.bytes" = "-2", at_least(-2), ClusterWide, Medium,
             from &[Synonym { name: "log.local.retention.bytes", factor: 1 }] => NO_TIERS;

@@ -13,6 +13,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{Str, Uuid};
 
+use crate::group::share::command::{ShareGroupCommand, ShareGroupReply};
 pub use crate::machine::RequestToken as GroupToken;
 use crate::machine::TransactionalProducer;
 use crate::settings::ConsumerGroupTimes;
@@ -77,6 +78,12 @@ pub enum ShardCommand {
         image: Arc<MetadataImage>,
         groups: Vec<Str>,
     },
+    Share {
+        token: GroupToken,
+        image: Arc<MetadataImage>,
+        group: Str,
+        command: ShareGroupCommand,
+    },
     /// The topics are resolved: each has its name and, if known, its id.
     OffsetCommit {
         token: GroupToken,
@@ -136,6 +143,7 @@ impl ShardCommand {
             | ShardCommand::SyncGroup { image, .. }
             | ShardCommand::LeaveGroup { image, .. }
             | ShardCommand::ConsumerGroupHeartbeat { image, .. }
+            | ShardCommand::Share { image, .. }
             | ShardCommand::Timeout { image }
             | ShardCommand::ConsumerGroupDescribe { image, .. } => Some(image),
             _ => None,
@@ -152,6 +160,7 @@ pub enum GroupReply {
     LeaveGroup(LeaveGroupResponse),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerGroupDescribe(Vec<consumer_group_describe_response::DescribedGroup>),
+    Share(ShareGroupReply),
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(offset_fetch_response::OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),

@@ -10,6 +10,7 @@ use crate::group::consumer::GroupDraft;
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::offsets;
 use crate::group::records;
+use crate::group::share;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
@@ -51,6 +52,7 @@ fn delete_one(
 ) -> Result<(), ErrorCode> {
     match hard.groups().get(group_id) {
         Some(StoredGroup::Classic(_)) | None => delete_classic(groups, hard, step, group_id),
+        Some(StoredGroup::Share(_)) => share::delete(groups, hard, step, group_id),
         Some(StoredGroup::Consumer(group)) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),
         Some(StoredGroup::Consumer(group)) => {
             offsets::delete::delete_all(hard, step, group_id);

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_plant::{Plant, planted};
-use ottla_protocol::Str;
 use ottla_protocol::messages::OffsetCommitValue;
+use ottla_protocol::{Str, Uuid};
 
 use crate::group::committed::{CommittedOffset, ShardOffsets};
 use crate::group::consumer::{ConsumerGroup, ConsumerRecord};
 use crate::group::metadata::GroupMetadata;
 use crate::group::records::{self, GroupRecord};
+use crate::group::share::ShareGroup;
+use crate::group::share::group::ShareChange;
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 /// Producer id of records outside transactions.
@@ -23,6 +25,8 @@ pub enum StoredGroup {
     Classic(GroupMetadata),
     /// The coordinator computes the assignment (KIP-848).
     Consumer(Arc<ConsumerGroup>),
+    /// Members share partitions, and have no offsets (KIP-932).
+    Share(Arc<ShareGroup>),
 }
 
 impl StoredGroup {
@@ -30,6 +34,7 @@ impl StoredGroup {
         match self {
             Self::Classic(group) => group.members.len(),
             Self::Consumer(group) => group.member_count(),
+            Self::Share(group) => group.members.len(),
         }
     }
 
@@ -64,6 +69,21 @@ impl Hard {
         self.groups.get(id)?.as_consumer()
     }
 
+    /// The group with this id, if it is a share group.
+    pub fn share_group(&self, id: &str) -> Option<&Arc<ShareGroup>> {
+        if let StoredGroup::Share(group) = self.groups.get(id)? { Some(group) } else { None }
+    }
+
+    /// The topics for which share groups have state, with their names.
+    pub fn share_topics(&self) -> impl Iterator<Item = (Str, Uuid)> {
+        let topics = self
+            .groups
+            .keys()
+            .filter_map(|id| self.share_group(id))
+            .flat_map(|group| &group.topics.names);
+        topics.map(|(id, name)| (name.clone(), *id))
+    }
+
     pub fn offsets(&self) -> &ShardOffsets {
         &self.offsets
     }
@@ -85,6 +105,7 @@ impl Hard {
                 }
             }
             GroupRecord::Consumer { group, record } => self.replay_consumer(&group, record),
+            GroupRecord::Share { group, change } => self.replay_share(&group, change),
             GroupRecord::Offset { group, topic, partition, value: None } => {
                 self.offsets.remove(&group, &topic, partition);
             }
@@ -123,6 +144,21 @@ impl Hard {
                 }
             }
             ConsumerRecord::Outdated => {}
+        }
+    }
+
+    fn replay_share(&mut self, group: &Str, change: ShareChange) {
+        match (self.groups.get_mut(group), change) {
+            (Some(StoredGroup::Share(_)), ShareChange::Epoch(None)) => {
+                drop(self.groups.remove(group))
+            }
+            (Some(StoredGroup::Share(known)), change) => Arc::make_mut(known).apply(change),
+            (_, change) if change.is_removal() => {}
+            (_, change) => {
+                let mut new = ShareGroup::default();
+                new.apply(change);
+                self.groups.insert(group.detach(), StoredGroup::Share(Arc::new(new)));
+            }
         }
     }
 

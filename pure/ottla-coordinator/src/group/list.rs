@@ -10,6 +10,7 @@ use crate::group::soft::LiveGroups;
 /// Types of groups.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+const SHARE: &str = "share";
 
 pub(crate) fn list(
     groups: &LiveGroups,
@@ -28,6 +29,7 @@ pub(crate) fn list(
             (id, state.name(), known.protocol_type.clone().unwrap_or_default(), CLASSIC)
         }
         StoredGroup::Consumer(known) => (id, known.state().name(), Str::from(CONSUMER), CONSUMER),
+        StoredGroup::Share(known) => (id, known.state_name(), Str::from(SHARE), SHARE),
     });
     let live = groups.live.iter().map(|(id, group)| {
         (id, group.state().name(), group.protocol_type.clone().unwrap_or_default(), CLASSIC)

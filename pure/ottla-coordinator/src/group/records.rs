@@ -14,6 +14,8 @@ use ottla_protocol::{Decoder, Encoder, Message, RawTaggedField, Str};
 use crate::group::committed::CommittedOffset;
 use crate::group::consumer::{ConsumerRecord, records as consumer};
 use crate::group::metadata::{GroupMetadata, StoredMember};
+use crate::group::share::group::ShareChange;
+use crate::group::share::records as share;
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -33,6 +35,7 @@ pub enum GroupRecord {
     Offset { group: Str, topic: Str, partition: i32, value: Option<OffsetCommitValue> },
     Group { group: Str, value: Option<GroupMetadata> },
     Consumer { group: Str, record: ConsumerRecord },
+    Share { group: Str, change: ShareChange },
 }
 
 /// Fails for a record of an unknown type or version. The caller must not skip it.
@@ -56,6 +59,10 @@ pub fn decode(record: &CoordinatorRecord) -> Result<GroupRecord, GroupRecordErro
                 None => None,
             };
             Ok(GroupRecord::Group { group: key.group, value })
+        }
+        _ if share::has_type(kind) => {
+            let (group, change) = share::decode(kind, &mut key, record.value.as_ref())?;
+            Ok(GroupRecord::Share { group, change })
         }
         other => match consumer::decode(other, &mut key, record.value.as_ref())? {
             Some((group, record)) => Ok(GroupRecord::Consumer { group, record }),
@@ -142,7 +149,7 @@ fn offset_key(group: &Str, topic: &Str, partition: i32) -> Bytes {
     encode(OFFSET_COMMIT, &key, 0)
 }
 
-pub(super) fn encode<M: Message>(prefix: i16, message: &M, version: i16) -> Bytes {
+pub(crate) fn encode<M: Message>(prefix: i16, message: &M, version: i16) -> Bytes {
     let mut encoder = Encoder::new();
     encoder.put_i16(prefix);
     message.encode(&mut encoder, version).expect(
@@ -151,7 +158,7 @@ pub(super) fn encode<M: Message>(prefix: i16, message: &M, version: i16) -> Byte
     encoder.into_bytes()
 }
 
-pub(super) fn decode_value<M: Message>(
+pub(crate) fn decode_value<M: Message>(
     kind: &'static str,
     bytes: &Bytes,
 ) -> Result<M, GroupRecordError> {
@@ -163,7 +170,7 @@ pub(super) fn decode_value<M: Message>(
     decode_body(kind, &mut decoder, version)
 }
 
-pub(super) fn decode_body<M: Message>(
+pub(crate) fn decode_body<M: Message>(
     kind: &'static str,
     decoder: &mut Decoder,
     version: i16,

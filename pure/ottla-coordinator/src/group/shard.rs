@@ -25,7 +25,7 @@ use crate::group::offsets;
 use crate::group::soft::{GroupSoftState, LiveGroups};
 use crate::group::step::GroupStep;
 use crate::group::undo::{GroupDecision, GroupUndo, Sequel};
-use crate::group::{delete, describe, list};
+use crate::group::{delete, describe, list, share};
 use crate::machine::CoordinatorMachine;
 use crate::now::Now;
 use crate::record::{CoordinatorRecord, GroupRecordError};
@@ -73,6 +73,7 @@ impl GroupShard {
                     StoredGroup::Consumer(known) => {
                         consumer::heartbeat::expect_all(step, id, known)
                     }
+                    StoredGroup::Share(known) => share::expect_all(step, id, known),
                 }
             }
             groups.expiry_checked = now;
@@ -95,6 +96,7 @@ impl GroupShard {
             &mut GroupStep { now, settings: &self.settings, timers, decision: &mut decision },
         );
         decision.undo.groups = std::mem::take(&mut groups.saved);
+        decision.undo.share_jobs = std::mem::take(&mut groups.share_jobs.saved);
         match decision.records.is_empty() {
             true => timers.keep_changes(),
             false => decision.undo.timers = timers.take_changes(),
@@ -134,6 +136,10 @@ impl GroupShard {
                 let found = consumer::describe::describe(&self.hard, &self.settings, &image, &ids);
                 step.complete(token, GroupReply::ConsumerGroupDescribe(found));
             }
+            ShardCommand::Share { token, group, command, .. } => {
+                let reply = share::carry_out(groups, &self.hard, step, (token, &group), command);
+                step.complete(token, GroupReply::Share(reply));
+            }
             ShardCommand::OffsetCommit { token, version, request } => {
                 let asked = (token, version);
                 offsets::commit::commit(groups, &self.hard, step, asked, &request);
@@ -167,6 +173,7 @@ impl GroupShard {
             }
             ShardCommand::TopicsDeleted { topics } => {
                 offsets::delete::topics_deleted(&self.hard, step, &topics);
+                share::topics_deleted(groups, &self.hard, step, &topics);
             }
             ShardCommand::Timeout { .. } => self.timeout(groups, step),
             ShardCommand::Unload => Self::unload(groups, step),
@@ -281,6 +288,9 @@ impl GroupShard {
                 let member = (&id, &member);
                 return consumer::leave::timeout(groups, &self.hard, step, member, wait);
             }
+            Timer::ShareSession { group, member } => {
+                return share::timeout(groups, &self.hard, step, &group, &member);
+            }
             Timer::Join { group: id } => {
                 groups.save(&id);
                 with_group(groups, &id, |group| group.join_timeout(step));
@@ -373,6 +383,7 @@ impl CoordinatorMachine for GroupShard {
         error: ErrorCode,
     ) -> GroupDecision {
         soft.groups.restore(undo.groups);
+        soft.groups.share_jobs.restore(undo.share_jobs);
         soft.timers.restore(undo.timers);
         self.step(soft, now, |groups, step| match undo.sequel {
             None => {}

@@ -8,6 +8,7 @@ use ottla_protocol::Str;
 
 use crate::group::classic::ClassicGroup;
 use crate::group::hard::Hard;
+use crate::group::share::ShareJobs;
 use crate::now::Now;
 use crate::timers::GroupTimers;
 
@@ -49,6 +50,7 @@ pub(crate) struct LiveGroups {
     pub(crate) expiry_checked: Now,
     /// Last check of the topics of each consumer group of KIP-848.
     checks: BTreeMap<Str, TopicCheck>,
+    pub(crate) share_jobs: ShareJobs,
     /// The entries of `live` and `checks` before the current command.
     pub(crate) saved: SavedGroups,
 }

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use ottla_protocol::Str;
 
 use crate::group::command::{GroupReply, GroupToken, MemberHeartbeat};
+use crate::group::share::SavedJobs;
 use crate::group::soft::SavedGroups;
 use crate::machine::Decision;
 use crate::timers::{Timer, TimerChanges};
@@ -17,6 +18,7 @@ pub type GroupDecision = Decision<GroupReply, Infallible, GroupUndo>;
 #[derive(Debug, Default)]
 pub struct GroupUndo {
     pub(crate) groups: SavedGroups,
+    pub(crate) share_jobs: SavedJobs,
     pub(crate) timers: TimerChanges,
     pub(crate) sequel: Option<Sequel>,
 }

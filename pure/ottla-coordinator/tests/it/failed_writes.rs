@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use ottla_coordinator::group::classic::GroupState;
+use ottla_coordinator::group::share::command::ShareGroupCommand;
 use ottla_coordinator::timers::{MemberWait, Timer};
 use ottla_coordinator::{
     CoordinatorMachine, GroupReply, GroupShard, GroupSoftState, Now, ShardCommand,
@@ -68,6 +69,12 @@ pub(crate) fn check(shard: &GroupShard, before: &GroupSoftState, now: Now, comma
 /// The session that a request extends even if it fails.
 fn session_of(command: &ShardCommand) -> Option<Timer> {
     let (group, member) = match command {
+        ShardCommand::Share { group, command: ShareGroupCommand::Heartbeat(beat), .. } => {
+            return Some(Timer::ShareSession {
+                group: group.clone(),
+                member: beat.request.member_id.clone(),
+            });
+        }
         ShardCommand::ConsumerGroupHeartbeat { beat, .. } => {
             (&beat.request.group_id, &beat.request.member_id)
         }

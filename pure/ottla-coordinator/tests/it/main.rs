@@ -19,6 +19,8 @@ mod random;
 mod rebuilds;
 mod records;
 mod schedules;
+mod share_groups;
+mod share_state;
 mod statics;
 mod syncs;
 mod transaction_schedules;

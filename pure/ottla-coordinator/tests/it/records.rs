@@ -147,7 +147,7 @@ fn unknown_and_truncated_records_are_errors() {
         decode(&CoordinatorRecord { key: hex(key), value: value.map(hex) })
     };
     assert_eq!(read("", None), Err(GroupRecordError::NoKey));
-    assert_eq!(read("000b 0002 6731", None), Err(GroupRecordError::UnknownType(11)));
+    assert_eq!(read("0063 0002 6731", None), Err(GroupRecordError::UnknownType(99)));
     let future = read("0002 0002 6731", Some("0005"));
     assert!(
         matches!(future, Err(GroupRecordError::UnknownVersion { version: 5, .. })),

@@ -47,8 +47,7 @@ fn own_levels(soft: &ControllerSoftState) -> Vec<FeatureLevelRecord> {
     let version = own.map_or(0, |own| asked.unwrap_or(own.initial).clamp(own.min, own.max));
     let initial = |feature: &Supported| match feature.name {
         METADATA_VERSION => version,
-        _ if version < feature.since => 0,
-        _ => feature.initial,
+        _ => feature.initial_at(version),
     };
     let levels = SUPPORTED.iter().map(|feature| (feature.name, initial(feature)));
     let levels = levels.filter(|(_, level)| *level > 0);

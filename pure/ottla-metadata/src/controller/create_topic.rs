@@ -108,7 +108,7 @@ fn validate_configs(
         let message = format!("Null value not supported for topic configs: {names}");
         return Err(Refusal::invalid_config(message));
     }
-    internal_topics::compact_by_default(&topic.name, &mut overrides);
+    internal_topics::keep_state_by_default(&topic.name, &mut overrides);
     let overrides = config_changes::stored(&ConfigResource::topic(&topic.name), overrides);
     config_changes::validate_topic(soft, &overrides)?;
     internal_topics::check_cleanup(&topic.name, &Overrides::new(), &overrides)?;

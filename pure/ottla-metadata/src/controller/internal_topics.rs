@@ -13,6 +13,10 @@ use crate::topic_name;
 const REPLICAS_EXPECTED_MAX: usize = 3;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
+/// The share coordinator removes its old records itself. Retention would take state that is in use, and compaction the
+/// updates that follow a snapshot.
+const SHARE_STATE_CLEANUP: [(&str, &str); 3] =
+    [(CLEANUP_POLICY, "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct NewInternalTopic {
@@ -132,8 +136,7 @@ pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
 /// A topic is in use while a coordinator can run on it. One that has lost all replicas can be deleted, so that the
 /// coordinators start anew.
 pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
-    let is_off =
-        topic.name == topic_name::SHARE_GROUP_STATE && image.features.level("share.version") < 1;
+    let is_off = topic.name == topic_name::SHARE_GROUP_STATE && !image.features.has_share_groups();
     if !topic.is_internal()
         || is_off
         || topic.partitions.values().all(|partition| partition.leader < 0)
@@ -149,9 +152,14 @@ pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Resul
 }
 
 /// Gives a new internal topic its cleanup policy. The broker's default would delete its records.
-pub(super) fn compact_by_default(name: &str, overrides: &mut Overrides) {
+pub(super) fn keep_state_by_default(name: &str, overrides: &mut Overrides) {
     if topic_name::has_compacted_state(name) && !overrides.contains_key(CLEANUP_POLICY) {
         overrides.insert(CLEANUP_POLICY.to_owned(), COMPACT.to_owned());
+    }
+    if name == topic_name::SHARE_GROUP_STATE {
+        for (key, value) in SHARE_STATE_CLEANUP {
+            overrides.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        }
     }
 }
 
@@ -162,6 +170,9 @@ pub(super) fn check_cleanup(
     current: &Overrides,
     next: &Overrides,
 ) -> Result<(), Refusal> {
+    if name == topic_name::SHARE_GROUP_STATE {
+        return check_share_state_cleanup(current, next);
+    }
     let policy = next.get(CLEANUP_POLICY);
     let is_safe = policy.is_some_and(|policy| policy.split(',').all(|word| word.trim() == COMPACT));
     if !topic_name::has_compacted_state(name) || is_safe || policy == current.get(CLEANUP_POLICY) {
@@ -176,5 +187,18 @@ pub(super) fn check_cleanup(
         "The internal topic {name} needs cleanup.policy=compact: retention would delete offsets and \
          transactions that are in use. To keep less, lower offsets.retention.minutes or \
          transactional.id.expiration.ms."
+    )))
+}
+
+fn check_share_state_cleanup(current: &Overrides, next: &Overrides) -> Result<(), Refusal> {
+    let is_harmful = |(key, safe): &(&str, &str)| {
+        next.get(*key).is_none_or(|value| value.trim() != *safe)
+            && next.get(*key) != current.get(*key)
+    };
+    let Some((key, safe)) = SHARE_STATE_CLEANUP.into_iter().find(is_harmful) else { return Ok(()) };
+    Err(Refusal::invalid_config(format!(
+        "The internal topic {} needs {key}={safe}: share groups would lose their state. The share \
+         coordinator removes old records itself.",
+        topic_name::SHARE_GROUP_STATE
     )))
 }

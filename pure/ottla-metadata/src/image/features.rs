@@ -11,6 +11,10 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Feature that records replicas which may lead although they left the ISR (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
+/// Feature of share groups (KIP-932). Level 2 adds dead-letter topics (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+/// Lowest `metadata.version` at which a new cluster gets dead-letter topics: 4.4-IV0.
+const DEAD_LETTERS_SINCE: i16 = 31;
 
 /// A feature and its levels that this node supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,13 +28,25 @@ pub struct Supported {
     pub since: i16,
 }
 
+impl Supported {
+    /// Level in a new cluster that has this `metadata.version`.
+    pub fn initial_at(&self, metadata_version: i16) -> i16 {
+        match self.name {
+            _ if metadata_version < self.since => 0,
+            SHARE_VERSION if metadata_version < DEAD_LETTERS_SINCE => 1,
+            _ => self.initial,
+        }
+    }
+}
+
 /// All features that this node supports. `metadata.version` is first, as in Kafka's bootstrap records.
-/// Features whose APIs are missing (share and streams groups) are not listed, because clients
+/// Features whose APIs are missing (streams groups) are not listed, because clients
 /// would use them.
-pub const SUPPORTED: [Supported; 5] = [
+pub const SUPPORTED: [Supported; 6] = [
     Supported { name: METADATA_VERSION, min: 7, max: 33, initial: 33, since: 7 },
     Supported { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1, initial: 1, since: 26 },
     Supported { name: "group.version", min: 0, max: 1, initial: 1, since: 22 },
+    Supported { name: SHARE_VERSION, min: 0, max: 2, initial: 2, since: 28 },
     Supported { name: "transaction.version", min: 0, max: 2, initial: 2, since: 24 },
     Supported { name: KRAFT_VERSION, min: 0, max: 1, initial: 0, since: 21 },
 ];
@@ -99,6 +115,16 @@ impl Features {
     /// Since 4.3-IV0: log directories can be closed to new replicas (KIP-1066).
     pub fn has_cordoned_directories(&self) -> bool {
         self.metadata_version() >= 30
+    }
+
+    /// Share groups (KIP-932).
+    pub fn has_share_groups(&self) -> bool {
+        self.level(SHARE_VERSION) >= 1
+    }
+
+    /// Dead-letter topics of share groups (KIP-1191).
+    pub fn has_dead_letters(&self) -> bool {
+        self.level(SHARE_VERSION) >= 2
     }
 
     pub(super) fn apply(&mut self, record: &FeatureLevelRecord) {

@@ -36,6 +36,7 @@ fn cells(right: &Right) -> String {
         None => "always",
         Some(RightCase::Transactional) => "to transactions",
         Some(RightCase::NotTransactional) => "to groups",
+        Some(RightCase::ShareState) => "to share coordinators",
         Some(RightCase::Idempotent) => "without a transactional id; any one topic is enough",
         Some(RightCase::FromClient) => "to the request of a client",
         Some(RightCase::FromBroker) => "to the request of a broker",

@@ -17,6 +17,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod partitions;
+mod share_groups;
 mod telemetry;
 mod topics;
 mod transactions;

@@ -10,6 +10,8 @@ mod operations;
 mod view;
 mod named_topic;
 mod repeats;
+
+mod share_groups;
 mod audited;
 mod access;
 mod mutations;

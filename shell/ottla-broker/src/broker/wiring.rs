@@ -123,6 +123,9 @@ pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
     let mut tasks = node.coordinators.groups.start();
     tasks.push(node.coordinators.groups.follow_deletions());
     tasks.extend(node.coordinators.transactions.start());
+    tasks.extend(node.coordinators.shares.start());
+    tasks.push(node.coordinators.shares.follow_deletions());
+    tasks.extend(node.coordinators.share_pruner.start());
     tasks
 }
 

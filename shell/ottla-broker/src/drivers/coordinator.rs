@@ -13,17 +13,17 @@ use ottla_env::{Env, Task};
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::records::Compression;
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Request, Str};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
-use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
 use crate::drivers::warning_pause::WarningPause;
+use crate::drivers::{NodeHandles, together};
 use crate::identity::ConfigCell;
-use crate::log::{DataDirs, TransactionRule};
+use crate::log::{DataDirs, LogConfig, TransactionRule};
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 mod batch;
@@ -46,10 +46,13 @@ mod shards;
 
 mod leadership;
 
+mod deletions;
+
 mod elsewhere;
 
 mod locate;
 
+pub(crate) use hash::partition_of;
 pub(crate) use live_shard::{CommittedEffect, LiveShard};
 pub(crate) use marker::{TransactionEnd, marker_error};
 
@@ -93,10 +96,17 @@ pub(crate) trait CoordinatedTopic: Send + Sync + Sized + 'static {
         key: &Str,
     ) -> impl Future<Output = Option<i16>> + Send;
 
-    /// Called before a loaded shard serves its first request.
-    fn loaded<E: Env>(
+    /// The settings that the topic needs, if its present ones let the log drop records that are in use.
+    fn safe_settings(log: &LogConfig) -> Option<&'static str> {
+        log.cleanup_policy.delete.then_some("cleanup.policy=compact")
+    }
+
+    /// Removes a shard's state of deleted topics. Called before the shard serves its first request, and by
+    /// [`CoordinatorDriver::follow_deletions`]. `earlier` is the image of the last call.
+    fn forget_deleted<E: Env>(
         _driver: &CoordinatorDriver<E, Self>,
         _live: &Arc<LiveShard<E, Self::Machine>>,
+        _earlier: &MetadataImage,
     ) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -171,6 +181,26 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         let shards =
             self.env.spawn_lasting("coordinator shards", leadership::follow(Arc::clone(self)));
         vec![timers, shards]
+    }
+
+    /// Starts to remove the state of deleted topics.
+    pub(crate) fn follow_deletions(self: &Arc<Self>) -> Task {
+        self.env.spawn_lasting("coordinator topics", deletions::follow(Arc::clone(self)))
+    }
+
+    /// Whether all other live brokers serve the API of `R`. An older release of Ottla cannot be told by its registration:
+    /// it claims the features that a cluster of Kafka had on.
+    pub(crate) async fn all_serve<R: Request>(&self, own_id: i32) -> bool {
+        let image = self.metadata.image();
+        let others: Vec<i32> =
+            image.live_brokers().map(|broker| broker.id).filter(|id| *id != own_id).collect();
+        let serves = |id| async move {
+            self.peers
+                .connection(id, 0)
+                .await
+                .is_some_and(|connection| connection.version_of::<R>().is_ok())
+        };
+        together::all(others.into_iter().map(serves)).await.into_iter().all(|serves| serves)
     }
 
     /// Answers all delayed requests with an error and rejects new ones.
@@ -284,7 +314,11 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 
-    async fn shard_of(self: &Arc<Self>, key: &str) -> Result<Arc<LiveShardOf<E, K>>, ErrorCode> {
+    /// The shard of `key`, once it is loaded.
+    pub(crate) async fn shard_of(
+        self: &Arc<Self>,
+        key: &str,
+    ) -> Result<Arc<LiveShardOf<E, K>>, ErrorCode> {
         self.shard_at(self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?).await
     }
 

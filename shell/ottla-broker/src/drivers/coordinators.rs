@@ -9,6 +9,10 @@ use super::channel::ControllerChannel;
 use super::groups::GroupCoordinator;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
+use super::share_groups::ShareGroupDriver;
+use super::share_state::ShareCoordinator;
+use super::share_state::link::ShareStateLink;
+use super::share_state::prune::ShareStatePruner;
 use super::transactions::TransactionCoordinator;
 use super::transactions::markers::MarkerDriver;
 use super::transactions::membership::TransactionMembership;
@@ -22,6 +26,12 @@ pub(crate) struct Coordinators<E: Env> {
     pub(crate) markers: Arc<MarkerDriver<E>>,
     /// Knows the partitions of open transactions.
     pub(crate) membership: TransactionMembership<E>,
+    pub(crate) shares: Arc<ShareCoordinator<E>>,
+    pub(crate) share_pruner: ShareStatePruner<E>,
+    /// Reaches the share coordinators of all nodes.
+    pub(crate) share_state: Arc<ShareStateLink<E>>,
+    /// Takes the commands for share groups.
+    pub(crate) share_groups: Arc<ShareGroupDriver<E>>,
 }
 
 impl<E: Env> Coordinators<E> {
@@ -59,6 +69,25 @@ impl<E: Env> Coordinators<E> {
             peers(),
             ended,
         );
-        Coordinators { groups, transactions, markers, membership }
+        let (shares, prunes) = ShareCoordinator::new(
+            handles,
+            Arc::clone(registry),
+            Arc::clone(metadata),
+            Arc::clone(channel),
+            peers(),
+        );
+        let share_pruner = ShareStatePruner::new(Arc::clone(&shares), prunes);
+        let share_state = ShareStateLink::new(identity.node_id, Arc::clone(&shares), peers());
+        let share_groups = ShareGroupDriver::new(Arc::clone(&groups), Arc::clone(&share_state));
+        Coordinators {
+            groups,
+            transactions,
+            markers,
+            membership,
+            shares,
+            share_pruner,
+            share_state,
+            share_groups,
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_client::Connection;
 use ottla_config::BrokerConfig;
 use ottla_coordinator::{GroupSettings, GroupShard};
-use ottla_env::{Env, Task};
+use ottla_env::Env;
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
@@ -66,15 +66,11 @@ impl CoordinatedTopic for Groups {
         response.groups.first().map(|group| group.error_code)
     }
 
-    async fn loaded<E: Env>(driver: &GroupCoordinator<E>, live: &Arc<LiveShard<E, GroupShard>>) {
-        deleted_topics::forget_deleted(driver, live, &driver.metadata.image()).await;
-    }
-}
-
-impl<E: Env> GroupCoordinator<E> {
-    /// Starts to remove the offsets of deleted topics.
-    pub(crate) fn follow_deletions(self: &Arc<Self>) -> Task {
-        let following = deleted_topics::follow_deletions(Arc::clone(self));
-        self.env.spawn_lasting("group topics", following)
+    async fn forget_deleted<E: Env>(
+        driver: &GroupCoordinator<E>,
+        live: &Arc<LiveShard<E, GroupShard>>,
+        earlier: &MetadataImage,
+    ) {
+        deleted_topics::forget_deleted(driver, live, earlier).await;
     }
 }

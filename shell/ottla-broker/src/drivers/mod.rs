@@ -51,6 +51,10 @@ pub(crate) mod groups;
 
 pub(crate) mod transactions;
 
+pub(crate) mod share_state;
+
+pub(crate) mod share_groups;
+
 pub(crate) mod coordinators;
 
 pub(crate) mod audit;

@@ -43,6 +43,7 @@ mod roles;
 
 mod secured;
 
+mod share_groups;
 mod stopping;
 
 mod storm;

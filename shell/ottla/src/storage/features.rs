@@ -9,7 +9,7 @@ use ottla_protocol::messages::FeatureLevelRecord;
 use ottla_tools::output;
 
 /// Features of Kafka that stay off, because Ottla lacks their APIs.
-const ABSENT: [&str; 2] = ["share.version", "streams.version"];
+const ABSENT: [&str; 1] = ["streams.version"];
 
 /// The name and level of the `metadata.version` of a release such as `3.9`, `3.9.1` or `3.9-IV0`.
 pub(super) fn release(asked: &str) -> Result<(&'static str, i16), String> {
@@ -42,7 +42,7 @@ pub(super) fn records(
     // The quorum stores its level itself.
     let stored = SUPPORTED.iter().filter(|feature| feature.name != KRAFT_VERSION);
     let records = stored.filter_map(|feature| {
-        let default = if metadata_version < feature.since { 0 } else { feature.initial };
+        let default = feature.initial_at(metadata_version);
         let feature_level = levels.get(feature.name).copied().unwrap_or(default);
         let record =
             FeatureLevelRecord { name: feature.name.into(), feature_level, ..Default::default() };

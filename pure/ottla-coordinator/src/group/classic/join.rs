@@ -107,6 +107,9 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
     }
     let is_new_group = match hard.groups().get(&request.group_id) {
         Some(StoredGroup::Classic(_)) => false,
+        Some(StoredGroup::Share(_)) => {
+            return join.fail(step, &Str::default(), ErrorCode::InconsistentGroupProtocol);
+        }
         Some(StoredGroup::Consumer(_)) | None => !groups.live.contains_key(&request.group_id),
     };
     let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();

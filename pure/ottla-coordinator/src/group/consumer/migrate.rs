@@ -37,6 +37,10 @@ pub(super) fn open(
             return Ok(GroupDraft::new(id.clone(), Arc::clone(group)));
         }
         Some((_, StoredGroup::Classic(metadata))) => Some(metadata),
+        Some((_, StoredGroup::Share(_))) => {
+            let message = format!("Group {group_id} is not a consumer group.");
+            return refuse(ErrorCode::GroupIdNotFound, message);
+        }
         None => None,
     };
     let new = GroupDraft::new(group_id.detach(), Arc::default());

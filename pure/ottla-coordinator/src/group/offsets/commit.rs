@@ -52,7 +52,7 @@ pub(crate) fn commit_in_transaction(
         || !request.member_id.is_empty()
         || request.group_instance_id.is_some();
     let valid = match validate(groups, hard, step, i16::MAX, request) {
-        _ if !names_member => Ok(()),
+        _ if !names_member && hard.share_group(&request.group_id).is_none() => Ok(()),
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
         // Older producers do not know these errors, and would end for good.
         Err(ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound)
@@ -111,6 +111,7 @@ fn validate(
 ) -> Result<(), ErrorCode> {
     match hard.groups().get(&request.group_id) {
         Some(StoredGroup::Consumer(group)) => return group.check_commit(version, request),
+        Some(StoredGroup::Share(_)) => return Err(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => {}
     }
     let generation = request.generation_id_or_member_epoch;

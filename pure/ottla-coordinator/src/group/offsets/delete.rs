@@ -26,6 +26,7 @@ pub(crate) fn delete(
         Some(StoredGroup::Consumer(group)) => {
             return delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request);
         }
+        Some(StoredGroup::Share(_)) => return failed(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => {}
     }
     let Some(group) = groups.get_or_load(hard, &request.group_id) else {

@@ -34,6 +34,8 @@ pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep)
                     step.append(records::group_tombstone(id));
                 }
             }
+            // A share group has no offsets here, and never expires.
+            StoredGroup::Share(_) => {}
             StoredGroup::Consumer(group) => {
                 if expire_consumer_group((id, group), hard, step) && group.is_empty() {
                     GroupDraft::delete(groups, step, id, group);

@@ -29,6 +29,7 @@ pub(crate) fn fetch(
     let group = &request.group_id;
     let checked = match hard.groups().get(group) {
         Some(StoredGroup::Consumer(known)) => known.check_fetch(request),
+        Some(StoredGroup::Share(_)) => Err(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => Ok(()),
     };
     if let Err(error) = checked {

@@ -77,6 +77,24 @@ fn an_internal_topic_is_deleted_only_if_no_partition_has_a_leader() {
 }
 
 #[test]
+fn the_state_of_share_groups_is_kept_from_retention_and_compaction() {
+    let (mut world, name) = (World::of(1), "__share_group_state");
+    world.topic(name, 2);
+    let harmful = [
+        (POLICY, Some("compact")),
+        ("retention.ms", Some("1000")),
+        ("retention.ms", None),
+        ("retention.bytes", Some("1")),
+    ];
+    for (key, value) in harmful {
+        assert_eq!(alter(&mut world, name, key, value), ErrorCode::InvalidConfig.code(), "{key}");
+    }
+    assert_eq!(alter(&mut world, name, "max.message.bytes", Some("2000000")), 0);
+    assert_eq!(world.image().configs.topic(name)["retention.ms"], "-1");
+    assert_eq!(delete(&mut world, name), ErrorCode::InvalidTopicException.code());
+}
+
+#[test]
 fn an_internal_topic_stays_compacted() {
     let invalid = ErrorCode::InvalidConfig.code();
     let mut world = World::of(1);

@@ -25,6 +25,7 @@ fn a_cluster_begins_with_kafkas_bootstrap_transaction() {
             "FeatureLevelRecord",
             "FeatureLevelRecord",
             "FeatureLevelRecord",
+            "FeatureLevelRecord",
             "ConfigRecord",
             "EndTransactionRecord"
         ]
@@ -33,6 +34,7 @@ fn a_cluster_begins_with_kafkas_bootstrap_transaction() {
     assert_eq!(world.image().features.level("eligible.leader.replicas.version"), 1);
     assert_eq!(world.image().configs.all_brokers()["min.insync.replicas"], "1");
     assert_eq!(world.image().features.level("group.version"), 1);
+    assert_eq!(world.image().features.level("share.version"), 2);
     assert_eq!(world.image().features.level("transaction.version"), 2);
     // A second bootstrap writes nothing.
     let length = world.log.len();

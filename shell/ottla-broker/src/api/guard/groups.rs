@@ -20,8 +20,12 @@ use crate::api::handlers::{find_coordinator, join_group};
 
 impl Guarded for FindCoordinatorRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        let is_group = self.key_type == find_coordinator::GROUP;
-        let check = |key: &Str| access.check(if is_group { Group } else { TransactionalId }, key);
+        let key_type = self.key_type;
+        let check = |key: &Str| match key_type {
+            find_coordinator::GROUP => access.check(Group, key),
+            find_coordinator::SHARE => access.check_cluster(),
+            _ => access.check(TransactionalId, key),
+        };
         if access.version < find_coordinator::BATCHED_VERSION {
             return Admitted::whole(check(&self.key), |error| FindCoordinatorResponse {
                 error_code: error.code(),

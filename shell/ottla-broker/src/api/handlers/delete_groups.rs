@@ -1,11 +1,13 @@
-//! DeleteGroups (key 42): v0-3. Deletes groups that have no members, with their committed offsets. v3 has error
-//! messages.
+//! DeleteGroups (key 42): v0-3. Deletes groups that have no members, with their committed offsets or their share
+//! state. v3 has error messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_coordinator::group::share::command::ShareGroupCommand;
 use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_env::Env;
+use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::{ErrorCode, Str};
@@ -29,6 +31,15 @@ pub(crate) async fn handle<E: Env>(
 }
 
 async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult {
+    if let Some(refusal) = delete_share_state(node, &group).await {
+        let (error_code, error_message) = (refusal.code.code(), refusal.message);
+        return DeletableGroupResult {
+            group_id: group,
+            error_code,
+            error_message,
+            ..Default::default()
+        };
+    }
     let groups = vec![group.clone()];
     let asked =
         node.coordinators.groups.ask(&group, |token| ShardCommand::DeleteGroups { token, groups });
@@ -40,4 +51,13 @@ async fn delete<E: Env>(node: &Arc<Node<E>>, group: Str) -> DeletableGroupResult
         Err(error) => error,
     };
     DeletableGroupResult { group_id: group, error_code: error.code(), ..Default::default() }
+}
+
+/// Returns the error if this is a share group whose state stays.
+async fn delete_share_state<E: Env>(node: &Node<E>, group: &Str) -> Option<Refusal> {
+    match node.coordinators.share_groups.change(group, ShareGroupCommand::DeleteOffsets(None)).await
+    {
+        Ok(answers) => answers.into_values().find_map(Result::err),
+        Err(refusal) => Some(refusal).filter(|refusal| refusal.code != ErrorCode::GroupIdNotFound),
+    }
 }

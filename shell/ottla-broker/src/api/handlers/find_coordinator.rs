@@ -1,12 +1,14 @@
-//! FindCoordinator (key 10): v0-6. Returns the broker that coordinates a group or a transactional id.
+//! FindCoordinator (key 10): v0-6. Returns the broker that coordinates a group, a transactional id or the state of a
+//! share group in one partition.
 //!
-//! - The first request creates `__consumer_offsets` or `__transaction_state`. The answer waits until the coordinator is ready, on any node, so
+//! - The first request creates the coordinator's topic. The answer waits until the coordinator is ready, on any node, so
 //!   that clients of the cluster's first group get no errors.
 //! - v4+ (KIP-699): a request can have many keys.
-//! - INVALID_REQUEST for share coordinators (v6, KIP-932), which Ottla does not have.
+//! - v6 (KIP-932): the key of a share coordinator is `group:topicId:partition`.
 
 use std::sync::Arc;
 
+use ottla_coordinator::ShareStateKey;
 use ottla_env::Env;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -20,6 +22,8 @@ use crate::node::Node;
 pub(in crate::api) const BATCHED_VERSION: i16 = 4;
 pub(in crate::api) const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+pub(in crate::api) const SHARE: i8 = 2;
+const SHARE_VERSION: i16 = 6;
 
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,
@@ -49,7 +53,12 @@ async fn find<E: Env>(
     keys: &[Str],
 ) -> Vec<Result<NodeAddress, ErrorCode>> {
     let own_id = node.identity.node_id;
-    let is_valid = |key: &&Str| key_type == GROUP || key_type == TRANSACTION && !key.is_empty();
+    let is_valid = |key: &&Str| match key_type {
+        GROUP => true,
+        TRANSACTION => !key.is_empty(),
+        SHARE => context.version >= SHARE_VERSION && ShareStateKey::parse(key).is_some(),
+        _ => false,
+    };
     let valid: Vec<Str> = keys.iter().filter(is_valid).cloned().collect();
     let leaders = match key_type {
         GROUP => node.coordinators.groups.locate(own_id, &valid).await,
@@ -58,6 +67,10 @@ async fn find<E: Env>(
             vec![Err(ErrorCode::CoordinatorNotAvailable); valid.len()]
         }
         TRANSACTION => node.coordinators.transactions.locate(own_id, &valid).await,
+        SHARE if !valid.is_empty() => match node.coordinators.shares.prepare(own_id).await {
+            Ok(()) => node.coordinators.shares.locate(own_id, &valid).await,
+            Err(refusal) => vec![Err(refusal.code); valid.len()],
+        },
         _ => Vec::new(),
     };
     let mut leaders = leaders.into_iter();
@@ -104,7 +117,7 @@ fn coordinator(key: Str, found: Result<NodeAddress, ErrorCode>) -> Coordinator {
 
 fn message(error: ErrorCode) -> &'static str {
     match error {
-        ErrorCode::InvalidRequest => "There is no coordinator of this type.",
+        ErrorCode::InvalidRequest => "There is no coordinator for this type and key.",
         _ => "The coordinator is not available.",
     }
 }

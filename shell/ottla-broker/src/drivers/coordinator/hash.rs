@@ -1,7 +1,7 @@
 //! Maps a group to a partition of the offsets topic, by the same rule as Kafka.
 
 /// Java's `String.hashCode`, without its sign, modulo the number of partitions.
-pub(super) fn partition_of(group: &str, partitions: usize) -> i32 {
+pub(crate) fn partition_of(group: &str, partitions: usize) -> i32 {
     let hash =
         group.encode_utf16().fold(0_i32, |h, unit| h.wrapping_mul(31).wrapping_add(unit.into()));
     // Kafka uses 0 for the smallest `int`, because Java cannot negate it.

@@ -151,6 +151,11 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         known.is_some_and(|known| known.leader_epoch >= *epoch)
     }
 
+    /// The partition that has the shard's records.
+    pub(crate) fn partition(&self) -> &Arc<HostedPartition<E>> {
+        &self.led.partition
+    }
+
     /// Whether enough replicas are in sync for new records.
     pub(crate) fn has_enough_in_sync(&self) -> bool {
         self.led.partition.has_enough_in_sync()

@@ -114,7 +114,11 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
     }
 
     async fn load(self: &Arc<Self>, key: PartitionKey, slot: &Arc<ShardSlot<E, K::Machine>>) {
-        let loaded = self.load_live(slot).await;
+        let loaded = loop {
+            if let Some(loaded) = self.load_live(slot).await {
+                break loaded;
+            }
+        };
         let shards = self.shards.lock();
         // The shard may have been unloaded meanwhile.
         let is_current = shards.get(&key).is_some_and(|current| Arc::ptr_eq(current, slot));
@@ -133,18 +137,21 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.timer.notify_one();
     }
 
+    /// `None` if the load must be repeated.
     async fn load_live(
         self: &Arc<Self>,
         slot: &ShardSlot<E, K::Machine>,
-    ) -> LoadedShard<E, K::Machine> {
+    ) -> Option<LoadedShard<E, K::Machine>> {
         let config = self.config.get();
         let settings = K::settings(&config, &self.metadata.image());
         let (partition, epoch) = (Arc::clone(&slot.partition), slot.epoch);
         let index = partition.index();
-        if partition.log.config().cleanup_policy.delete && self.topic_warning.is_over(&self.env) {
+        if let Some(safe) = K::safe_settings(&partition.log.config())
+            && self.topic_warning.is_over(&self.env)
+        {
             tracing::warn!(
-                "retention deletes records of {}, so {} may lose their state; set the topic's \
-                 cleanup.policy to compact",
+                "the cleanup of {} removes records that are in use, so {} may lose their state; give \
+                 the topic {safe}",
                 K::TOPIC,
                 K::SUBJECT
             );
@@ -158,7 +165,13 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
             stopped: self.stopped.subscribe(),
         };
         let is_needed = || !self.is_stopped() && led_in(&slot.partition) == Some(epoch);
-        let live = load::load(world, led, settings, is_needed).await.map_err(|error| {
+        let log_start = slot.partition.log.offsets().log_start;
+        let loaded = load::load(world, led, settings, is_needed).await;
+        if loaded.is_err() && slot.partition.log.offsets().log_start > log_start {
+            // The shard of the last epoch has pruned the log meanwhile.
+            return None;
+        }
+        let live = loaded.map_err(|error| {
             tracing::error!(
                 %error, partition = index,
                 "cannot load the {} of a partition of {}; they have no coordinator until the \
@@ -166,9 +179,11 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 K::SUBJECT, K::TOPIC
             );
             ErrorCode::CoordinatorNotAvailable
-        })?;
-        K::loaded(self, &live).await;
-        Ok(live)
+        });
+        if let Ok(live) = &live {
+            K::forget_deleted(self, live, &self.metadata.image()).await;
+        }
+        Some(live)
     }
 
     /// Unloads shards whose partition has another leader, a newer epoch or another log.

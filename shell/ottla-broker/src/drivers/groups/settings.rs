@@ -1,17 +1,20 @@
 //! Converts the broker's settings to those of the group machine.
 
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, GroupConfig};
 use ottla_coordinator::assignor::ServerAssignor;
-use ottla_coordinator::{ConsumerGroupTimes, GroupSettings};
+use ottla_coordinator::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings};
 use ottla_metadata::image::{MetadataImage, ResourceType};
 use ottla_protocol::Str;
 
 pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> GroupSettings {
     let live_brokers = image.live_brokers().count();
     let own = image.configs.iter().filter(|(of, _)| of.resource_type == ResourceType::Group);
-    let own = own.map(|(of, overrides)| {
-        (Str::copy_from(&of.name), config.group_config(overrides).consumer_session_timeout_ms)
-    });
+    let own: Vec<_> = own
+        .map(|(of, overrides)| (Str::copy_from(&of.name), config.group_config(overrides)))
+        .collect();
+    let own_ms = |pick: fn(&GroupConfig) -> i32| {
+        own.iter().map(|(id, own)| (id.clone(), pick(own))).collect()
+    };
     let group = &config.group;
     let named = group.consumer_assignors.iter().filter_map(|name| ServerAssignor::named(name));
     let policy = group.consumer_migration_policy.to_ascii_lowercase();
@@ -35,7 +38,13 @@ pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> Gr
             heartbeat_interval_ms: group.consumer_heartbeat_interval_ms,
             assignment_interval_ms: group.consumer_assignment_interval_ms,
         },
-        own_session_timeouts_ms: own.collect(),
+        own_session_timeouts_ms: own_ms(|own| own.consumer_session_timeout_ms),
+        share: ShareGroupSettings {
+            max_size: usize::try_from(config.share.max_size).unwrap_or(1),
+            job_limit_ms: config.share.initialize_retry_interval_ms,
+            session_timeout_ms: config.group_config(&Default::default()).share_session_timeout_ms,
+            own_session_timeouts_ms: own_ms(|own| own.share_session_timeout_ms),
+        },
         new_member_join_timeout_ms: defaults.new_member_join_timeout_ms,
         pending_members_max: defaults.pending_members_max,
     }

@@ -193,11 +193,9 @@ fn warn_of_features(image: &MetadataImage) {
 }
 
 /// Features that Kafka 4.2 and later turn on in every new cluster, and that Ottla lacks. The broker accepts their
-/// levels, because it could not start on Kafka's data otherwise. It does not if share groups have stored state.
+/// levels, because it could not start on Kafka's data otherwise.
 fn idle_features(image: &MetadataImage) -> impl Iterator<Item = Feature> {
-    let has_shares = image.topics.contains("__share_group_state");
-    let is_idle =
-        move |name: &str| name == "streams.version" || name == "share.version" && !has_shares;
+    let is_idle = |name: &str| name == "streams.version";
     let idle = image.features.finalized().filter(move |(name, _)| is_idle(name));
     idle.map(|(name, level)| Feature {
         name: name.clone(),

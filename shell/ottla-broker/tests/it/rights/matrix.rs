@@ -59,6 +59,12 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
         "subscribedTopicNames": ["orders"], "topicPartitions": [],
     });
     admin.ask(ApiKey::ConsumerGroupHeartbeat, 1, &join).await;
+    let join =
+        json!({"groupId": "billing-queue", "memberId": "m", "subscribedTopicNames": ["orders"]});
+    // The second heartbeat gets the partitions.
+    for _ in 0..2 {
+        admin.ask(ApiKey::ShareGroupHeartbeat, 1, &join).await;
+    }
     // The APIs for client metrics are advertised only with a subscription.
     let subscription = json!({"resources": [{
         "resourceType": 16, "resourceName": "all", "configs": [{"name": "metrics", "value": "*"}],

@@ -1,0 +1,21 @@
+//! Share groups (KIP-932): several members read the same partition, so nothing is ever revoked. A partition is assigned
+//! only when the share coordinator has its state. The changes of that state are jobs, which the driver carries out.
+
+pub mod command;
+
+pub mod group;
+
+pub mod records;
+
+mod draft;
+
+mod jobs;
+
+mod heartbeat;
+
+mod admin;
+
+pub(crate) use admin::{carry_out, delete, topics_deleted};
+pub use group::ShareGroup;
+pub(crate) use heartbeat::{expect_all, timeout};
+pub(crate) use jobs::{SavedJobs, ShareJobs};

@@ -1,0 +1,70 @@
+//! Commands for one share group, and their replies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_metadata::controller::Refusal;
+use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ottla_protocol::{Str, Uuid};
+
+use crate::assignor::TopicPartitions;
+use crate::machine::RequestToken;
+use crate::settings::ConsumerGroupTimes;
+
+/// Start offsets by topic id and partition.
+pub type StartOffsets = BTreeMap<Uuid, BTreeMap<i32, i64>>;
+
+#[derive(Debug, Clone)]
+pub enum ShareGroupCommand {
+    Heartbeat(Box<ShareBeat>),
+    Describe,
+    /// Asks for the partitions that have state.
+    Partitions,
+    /// Gives partitions of an empty group new start offsets. Creates a missing group. The partitions exist.
+    AlterOffsets(StartOffsets),
+    /// Deletes the state that an empty group has for these topics, or for all.
+    DeleteOffsets(Option<BTreeSet<Uuid>>),
+    /// Ends the job of the command with this token, if that began one.
+    Finish(RequestToken, StateJobOutcome),
+}
+
+/// A heartbeat, with everything that it needs from outside.
+#[derive(Debug, Clone)]
+pub struct ShareBeat {
+    pub client_id: Str,
+    /// In Java's format: `/127.0.0.1`.
+    pub client_host: Str,
+    pub times: ConsumerGroupTimes,
+    pub request: ShareGroupHeartbeatRequest,
+}
+
+/// The answer, and the job that the driver must carry out and finish.
+pub type ShareGroupReply = Result<(ShareGroupAnswer, Option<StateJob>), Refusal>;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ShareGroupAnswer {
+    Heartbeat(ShareGroupHeartbeatResponse),
+    Described(DescribedGroup),
+    Partitions(TopicPartitions),
+    Done,
+    /// The command needs a job, and another one is under way. It has changed nothing.
+    Busy,
+}
+
+/// Work at the share coordinators: first the deletions, then the initializations.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct StateJob {
+    pub state_epoch: i32,
+    pub delete: TopicPartitions,
+    pub initialize: StartOffsets,
+}
+
+/// The parts of a job that have succeeded. A topic succeeds with all of its partitions, or not at all.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct StateJobOutcome {
+    pub deleted: BTreeSet<Uuid>,
+    pub initialized: TopicPartitions,
+    pub is_complete: bool,
+    /// The epoch of a state that fenced the job. A deleted group of the same name has left it behind.
+    pub fenced_by: Option<i32>,
+}

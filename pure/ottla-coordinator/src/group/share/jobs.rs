@@ -1,0 +1,175 @@
+//! The changes of a group's state at the share coordinators. Each is recorded in the group before it begins and after it
+//! has ended, so a new coordinator repeats an unfinished one. A group has one job at a time: a deletion that overtook an
+//! initialization would leave an assigned partition without state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::{Str, Uuid};
+
+use super::command::{StartOffsets, StateJob, StateJobOutcome};
+use super::draft::ShareDraft;
+use crate::assignor::TopicPartitions;
+use crate::group::step::GroupStep;
+use crate::machine::RequestToken;
+use crate::now::Now;
+
+/// Pause before a heartbeat repeats a job that has failed.
+const FAILED_PAUSE_MS: i64 = 1_000;
+
+/// The jobs that are under way or have just failed, by group. They are not replicated.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ShareJobs {
+    begun: BTreeMap<Str, BegunJob>,
+    /// The entries before the current command.
+    pub(crate) saved: SavedJobs,
+}
+
+pub(crate) type SavedJobs = Vec<(Str, Option<BegunJob>)>;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BegunJob {
+    /// The command that began the job. `None` if the job has failed.
+    token: Option<RequestToken>,
+    since_ms: i64,
+    /// From then on another job may begin.
+    until_ms: i64,
+}
+
+impl ShareJobs {
+    /// The age of the job that keeps a heartbeat from beginning one.
+    pub(super) fn age_ms(&self, group: &str, now: Now) -> Option<i64> {
+        self.begun
+            .get(group)
+            .filter(|job| now.mono_ms < job.until_ms)
+            .map(|job| now.mono_ms - job.since_ms)
+    }
+
+    pub(super) fn is_running(&self, group: &str, now: Now) -> bool {
+        self.begun.get(group).is_some_and(|job| job.token.is_some() && now.mono_ms < job.until_ms)
+    }
+
+    pub(super) fn set(&mut self, group: &Str, job: Option<BegunJob>) {
+        let earlier = match job {
+            Some(job) => self.begun.insert(group.detach(), job),
+            None => self.begun.remove(group),
+        };
+        self.saved.push((group.detach(), earlier));
+    }
+
+    pub(crate) fn restore(&mut self, saved: SavedJobs) {
+        for (group, job) in saved.into_iter().rev() {
+            self.set(&group, job);
+        }
+        self.saved.clear();
+    }
+
+    /// Begins a job, unless there is nothing to do.
+    pub(super) fn begin(
+        &mut self,
+        step: &GroupStep,
+        draft: &ShareDraft,
+        token: RequestToken,
+        (delete, initialize): (TopicPartitions, StartOffsets),
+    ) -> Option<StateJob> {
+        if delete.is_empty() && initialize.is_empty() {
+            return None;
+        }
+        let since_ms = step.now.mono_ms;
+        let until_ms = since_ms.saturating_add(step.settings.share.job_limit_ms.into());
+        self.set(&draft.id, Some(BegunJob { token: Some(token), since_ms, until_ms }));
+        Some(StateJob { state_epoch: draft.group.epoch, delete, initialize })
+    }
+
+    /// Ends a job. Returns false if a later one has replaced it: that one may still overwrite its results.
+    pub(super) fn end(
+        &mut self,
+        group: &Str,
+        now: Now,
+        token: RequestToken,
+        is_complete: bool,
+    ) -> bool {
+        let Some(job) = self.begun.get(group).filter(|job| job.token == Some(token)) else {
+            return false;
+        };
+        let failed =
+            BegunJob { token: None, until_ms: now.mono_ms.saturating_add(FAILED_PAUSE_MS), ..*job };
+        self.set(group, (!is_complete).then_some(failed));
+        true
+    }
+}
+
+impl ShareDraft {
+    /// The subscribed partitions that have no state. A topic that is new to the group starts where
+    /// `share.auto.offset.reset` says. A partition that was added to a known topic starts at 0, or its first records
+    /// would be skipped (KAFKA-20742).
+    pub(super) fn missing(&self, image: &MetadataImage) -> StartOffsets {
+        let topics = self.group.subscriptions.keys().filter_map(|name| image.topics.get(name));
+        let missing = topics.filter_map(|topic| {
+            let ready = self.group.topics.initialized.get(&topic.id);
+            if ready.map_or(0, BTreeSet::len) >= topic.partitions.len() {
+                return None;
+            }
+            let start_offset = if ready.is_some() { 0 } else { -1 };
+            let lacking = topic
+                .partitions
+                .iter()
+                .filter(|(index, _)| ready.is_none_or(|ready| !ready.contains(index)));
+            Some((topic.id, lacking.map(|(index, _)| (*index, start_offset)).collect()))
+        });
+        missing.collect()
+    }
+
+    /// Records the partitions that get their first state. Returns the work: an unfinished deletion of their topics comes
+    /// first.
+    pub(super) fn prepare(
+        &mut self,
+        step: &mut GroupStep,
+        image: &MetadataImage,
+        starts: StartOffsets,
+    ) -> (TopicPartitions, StartOffsets) {
+        self.change_topics(step, image, |topics| {
+            for (id, partitions) in &starts {
+                let ready = topics.initialized.get(id);
+                let new = partitions
+                    .keys()
+                    .filter(|index| ready.is_none_or(|ready| !ready.contains(index)));
+                topics.initializing.entry(*id).or_default().extend(new);
+            }
+        });
+        let deleting = self.group.topics.deleting.iter().filter(|id| starts.contains_key(id));
+        (all_partitions(image, deleting), starts)
+    }
+
+    /// Records the outcome of a job.
+    pub(super) fn conclude(
+        &mut self,
+        step: &mut GroupStep,
+        image: &MetadataImage,
+        outcome: StateJobOutcome,
+    ) {
+        self.change_topics(step, image, |topics| {
+            topics.deleting.retain(|id| !outcome.deleted.contains(id));
+            for (id, done) in outcome.initialized {
+                // The topic may have been deleted meanwhile.
+                let Some(waiting) = topics.initializing.get_mut(&id) else { continue };
+                waiting.retain(|index| !done.contains(index));
+                topics.initialized.entry(id).or_default().extend(done);
+            }
+        });
+        if let Some(epoch) = outcome.fenced_by.filter(|epoch| *epoch >= self.group.epoch) {
+            self.begin_epoch_after(step, image, epoch);
+        }
+    }
+}
+
+/// All partitions of those topics that exist.
+pub(super) fn all_partitions<'a>(
+    image: &MetadataImage,
+    topics: impl Iterator<Item = &'a Uuid>,
+) -> TopicPartitions {
+    let topics = topics.filter_map(|id| image.topics.by_id(*id));
+    topics
+        .map(|topic| (topic.id, topic.partitions.iter().map(|(index, _)| *index).collect()))
+        .collect()
+}

@@ -1,0 +1,147 @@
+//! The five things that a broker asks of the state of one key, and the decision on each.
+
+use ottla_metadata::controller::Refusal;
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ErrorCode;
+
+use super::progress::{STATE_RANGES_MAX, ShareProgress};
+use super::records::{ShareStateKey, StoredShare};
+
+/// One partition of a request to the share coordinator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StateOperation {
+    /// Replaces the state. If `is_once` is set, the sender uses each epoch for one start offset only. A second request
+    /// with that epoch is then a late copy, and must not undo the progress since the first.
+    Initialize {
+        state_epoch: i32,
+        start_offset: i64,
+        is_once: bool,
+    },
+    /// Returns the whole state, and fences earlier leaders.
+    Read {
+        leader_epoch: i32,
+    },
+    Write {
+        state_epoch: i32,
+        leader_epoch: i32,
+        progress: ShareProgress,
+    },
+    Delete,
+    /// Returns the state without its ranges.
+    Summarize,
+}
+
+pub type StateQuestion = (ShareStateKey, StateOperation);
+
+/// Only `Read` and `Summarize` return a state; the others return the default.
+pub type StateAnswer = Result<StoredShare, Refusal>;
+
+/// The effect of an operation on a key's state.
+pub(super) enum StateChange {
+    Nothing,
+    Replaced(StoredShare),
+    /// The merged state, and the write that led to it.
+    Merged(StoredShare, ShareProgress),
+    Removed,
+}
+
+/// Decides on one operation. `stored` is the key's present state. The state after a write has all of its ranges
+/// only if `needs_ranges` is set: there may be thousands, and an update does not repeat them.
+pub(super) fn decide(
+    image: &MetadataImage,
+    key: &ShareStateKey,
+    stored: Option<&StoredShare>,
+    operation: StateOperation,
+    needs_ranges: bool,
+) -> Result<(StoredShare, StateChange), Refusal> {
+    check(key, stored, &operation)?;
+    if image.topics.partition(key.topic_id, key.partition).is_none() {
+        return Err(Refusal::new(
+            ErrorCode::UnknownTopicOrPartition,
+            "The partition does not exist.",
+        ));
+    }
+    let done = |change| Ok((StoredShare::default(), change));
+    match (operation, stored) {
+        (StateOperation::Initialize { state_epoch, is_once: true, .. }, Some(stored))
+            if state_epoch == stored.state_epoch =>
+        {
+            done(StateChange::Nothing)
+        }
+        (StateOperation::Initialize { state_epoch, start_offset, .. }, _) => {
+            done(StateChange::Replaced(StoredShare {
+                snapshot_epoch: stored.map_or(0, |stored| stored.snapshot_epoch.wrapping_add(1)),
+                state_epoch,
+                leader_epoch: stored.map_or(0, |stored| stored.leader_epoch),
+                progress: ShareProgress::at(start_offset),
+            }))
+        }
+        (_, None) => done(StateChange::Nothing),
+        (StateOperation::Delete, Some(_)) => done(StateChange::Removed),
+        (StateOperation::Summarize, Some(stored)) => Ok((summary(stored), StateChange::Nothing)),
+        (StateOperation::Read { leader_epoch }, Some(stored)) => {
+            let read = StoredShare { leader_epoch, ..stored.clone() };
+            let change = match leader_epoch == stored.leader_epoch {
+                true => StateChange::Nothing,
+                false => StateChange::Merged(read.clone(), ShareProgress::at(-1)),
+            };
+            Ok((read, change))
+        }
+        (StateOperation::Write { progress, .. }, Some(stored)) => {
+            // Each range of a write adds two borders at most.
+            let may_overflow =
+                stored.progress.ranges.len() + 2 * progress.ranges.len() > STATE_RANGES_MAX;
+            let mut merged =
+                if needs_ranges || may_overflow { stored.clone() } else { summary(stored) };
+            merged.progress.merge(&progress);
+            if merged.progress.ranges.len().max(progress.ranges.len()) > STATE_RANGES_MAX {
+                let message =
+                    format!("A partition's state may have at most {STATE_RANGES_MAX} ranges.");
+                return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            }
+            done(StateChange::Merged(merged, progress))
+        }
+    }
+}
+
+fn summary(stored: &StoredShare) -> StoredShare {
+    StoredShare { progress: ShareProgress { ranges: Vec::new(), ..stored.progress }, ..*stored }
+}
+
+/// Checks the numbers of an operation, in Kafka's order.
+fn check(
+    key: &ShareStateKey,
+    stored: Option<&StoredShare>,
+    operation: &StateOperation,
+) -> Result<(), Refusal> {
+    let (state_epoch, leader_epoch) = match *operation {
+        StateOperation::Initialize { state_epoch, .. } => (Some(state_epoch), None),
+        StateOperation::Read { leader_epoch } => (None, Some(leader_epoch)),
+        StateOperation::Write { state_epoch, leader_epoch, .. } => {
+            (Some(state_epoch), Some(leader_epoch))
+        }
+        StateOperation::Delete | StateOperation::Summarize => (None, None),
+    };
+    let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    if [Some(key.partition), state_epoch, leader_epoch].into_iter().flatten().any(i32::is_negative)
+    {
+        return invalid("A partition or an epoch is negative.");
+    }
+    let Some(stored) = stored else {
+        return leader_epoch
+            .map_or(Ok(()), |_| invalid("The share group has no state for this partition."));
+    };
+    if leader_epoch.is_some_and(|epoch| epoch < stored.leader_epoch) {
+        return Err(Refusal::new(
+            ErrorCode::FencedLeaderEpoch,
+            "The partition has a newer leader.",
+        ));
+    }
+    if state_epoch.is_some_and(|epoch| epoch < stored.state_epoch) {
+        return Err(Refusal::new(
+            ErrorCode::FencedStateEpoch,
+            "The group's coordinator has replaced the state.",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! The progress of one share group in one partition, and the rule that merges two of them. The result does not depend
+//! on the order of the merges, because a leader's writes may overtake each other.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+/// The records of a partition that a share group has finished or tried.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareProgress {
+    /// All records below it are finished. -1 until the first fetch has applied `share.auto.offset.reset`.
+    pub start_offset: i64,
+    /// Finished records from the start offset on; -1 if unknown (KIP-1226).
+    pub complete_count: i32,
+    /// An offset in no range is available, and was never delivered. Merged ranges are sorted and disjoint.
+    pub ranges: Vec<StateRange>,
+}
+
+/// Records with the same state and number of deliveries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StateRange {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    /// 0 available, 2 acknowledged, 3 archiving, 4 archived.
+    pub state: i8,
+    pub count: i16,
+}
+
+/// Limit for the ranges of one partition. Each takes 20 bytes of a snapshot, which must fit in a batch of 1 MiB.
+pub const STATE_RANGES_MAX: usize = 40_000;
+
+impl ShareProgress {
+    /// No record from this offset on was delivered.
+    pub fn at(start_offset: i64) -> Self {
+        let complete_count = if start_offset == -1 { -1 } else { 0 };
+        Self { start_offset, complete_count, ranges: Vec::new() }
+    }
+
+    /// The same with sorted and disjoint ranges.
+    pub(super) fn normalized(&self) -> Self {
+        Self { ranges: flatten(self.ranges.iter(), self.start_offset), ..*self }
+    }
+
+    /// Adds a write, whose ranges may overlap and have any order.
+    pub(super) fn merge(&mut self, write: &Self) {
+        self.complete_count = match write.start_offset.cmp(&self.start_offset) {
+            Ordering::Greater => write.complete_count,
+            Ordering::Equal => self.complete_count.max(write.complete_count),
+            Ordering::Less => self.complete_count,
+        };
+        let start = self.start_offset.max(write.start_offset);
+        self.start_offset = start;
+        self.ranges.drain(..self.ranges.partition_point(|range| range.last_offset < start));
+        if let Some(first) = self.ranges.first_mut() {
+            first.first_offset = first.first_offset.max(start);
+        }
+        // Only the ranges that the write touches can change.
+        let Some(low) = write.ranges.iter().map(|range| range.first_offset).min() else { return };
+        let high = write.ranges.iter().map(|range| range.last_offset).fold(low, i64::max);
+        let from = self.ranges.partition_point(|range| range.last_offset < low.saturating_sub(1));
+        let to = self.ranges.partition_point(|range| range.first_offset <= high.saturating_add(1));
+        let merged = flatten(self.ranges[from..to].iter().chain(&write.ranges), start);
+        self.ranges.splice(from..to, merged);
+    }
+}
+
+/// Makes ranges sorted and disjoint, and cuts them at `start`. In an overlap the higher count wins, then the higher
+/// state. Equal neighbours become one range.
+fn flatten<'a>(ranges: impl Iterator<Item = &'a StateRange>, start: i64) -> Vec<StateRange> {
+    // A range may end at the greatest offset, so the place behind it needs a wider number.
+    let mut borders = Vec::new();
+    for range in ranges.filter(|range| range.last_offset >= range.first_offset.max(start)) {
+        let rank = (range.count, range.state);
+        borders.push((i128::from(range.first_offset.max(start)), rank, 1));
+        borders.push((i128::from(range.last_offset) + 1, rank, -1));
+    }
+    borders.sort_unstable();
+    let mut open: BTreeMap<(i16, i8), i32> = BTreeMap::new();
+    let mut flat: Vec<StateRange> = Vec::new();
+    for (&(here, rank, change), &(next, ..)) in borders.iter().zip(borders.iter().skip(1)) {
+        let depth = open.entry(rank).or_default();
+        *depth += change;
+        if *depth == 0 {
+            open.remove(&rank);
+        }
+        let Some(&(count, state)) = open.keys().next_back().filter(|_| here < next) else {
+            continue;
+        };
+        let (first_offset, last_offset) = (here as i64, (next - 1) as i64);
+        match flat.last_mut() {
+            Some(last)
+                if (last.count, last.state, last.last_offset + 1)
+                    == (count, state, first_offset) =>
+            {
+                last.last_offset = last_offset;
+            }
+            _ => flat.push(StateRange { first_offset, last_offset, state, count }),
+        }
+    }
+    flat
+}
+
+/// Converts the `StateBatch` of any message to a range.
+macro_rules! ranges_of {
+    ($batches:expr) => {
+        $batches
+            .iter()
+            .map(|batch| $crate::share_state::progress::StateRange {
+                first_offset: batch.first_offset,
+                last_offset: batch.last_offset,
+                state: batch.delivery_state,
+                count: batch.delivery_count,
+            })
+            .collect()
+    };
+}
+
+/// Converts ranges to the `StateBatch` of a message's module.
+macro_rules! batches_of {
+    ($module:ident, $ranges:expr) => {
+        $ranges
+            .iter()
+            .map(|range| ottla_protocol::messages::$module::StateBatch {
+                first_offset: range.first_offset,
+                last_offset: range.last_offset,
+                delivery_state: range.state,
+                delivery_count: range.count,
+                ..Default::default()
+            })
+            .collect()
+    };
+}
+
+pub(super) use {batches_of, ranges_of};

@@ -1,0 +1,160 @@
+//! Encodes and decodes the records of `__share_group_state`, as Kafka 4 writes them. A snapshot has the whole state of
+//! a key, and each update after it is merged into that.
+
+use std::fmt;
+
+use ottla_protocol::messages::{
+    ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
+};
+use ottla_protocol::{Decoder, Str, Uuid};
+
+use super::progress::{ShareProgress, batches_of, ranges_of};
+use crate::group::records::{decode_body, decode_value, encode};
+use crate::record::{CoordinatorRecord, GroupRecordError};
+
+const SNAPSHOT: i16 = 0;
+const UPDATE: i16 = 1;
+
+/// One partition as one share group reads it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ShareStateKey {
+    pub group: Str,
+    pub topic_id: Uuid,
+    pub partition: i32,
+}
+
+/// The state of a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredShare {
+    /// Rises with each snapshot.
+    pub snapshot_epoch: i32,
+    /// Set by the group's coordinator. It fences the writes from before a change of the start offset.
+    pub state_epoch: i32,
+    /// Epoch of the last leader that has read the state. It fences earlier leaders.
+    pub leader_epoch: i32,
+    pub progress: ShareProgress,
+}
+
+pub(super) enum ShareStateRecord {
+    Snapshot(StoredShare),
+    /// It has no state epoch.
+    Update(StoredShare),
+    Removed,
+}
+
+impl ShareStateKey {
+    /// Reads the key of FindCoordinator. A group id may have colons, so the text is split from its end.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (rest, partition) = text.rsplit_once(':')?;
+        let (group, topic_id) = rest.rsplit_once(':')?;
+        let (topic_id, partition) = (topic_id.parse().ok()?, partition.parse().ok()?);
+        (!group.trim().is_empty()).then(|| Self {
+            group: Str::copy_from(group),
+            topic_id,
+            partition,
+        })
+    }
+}
+
+/// The text whose hash chooses the shard.
+impl fmt::Display for ShareStateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.group, self.topic_id, self.partition)
+    }
+}
+
+/// The state in a summary of a key that has none.
+impl Default for StoredShare {
+    fn default() -> Self {
+        Self { snapshot_epoch: 0, state_epoch: 0, leader_epoch: 0, progress: ShareProgress::at(-1) }
+    }
+}
+
+pub(super) fn decode(
+    record: &CoordinatorRecord,
+) -> Result<(ShareStateKey, ShareStateRecord), GroupRecordError> {
+    let mut key = Decoder::new(record.key.clone());
+    let kind = key.i16("type").map_err(|_| GroupRecordError::NoKey)?;
+    if kind != SNAPSHOT && kind != UPDATE {
+        return Err(GroupRecordError::UnknownType(kind));
+    }
+    // Both keys have the same fields.
+    let key: ShareSnapshotKey = decode_body("ShareSnapshotKey", &mut key, 0)?;
+    let key =
+        ShareStateKey { group: key.group_id, topic_id: key.topic_id, partition: key.partition };
+    macro_rules! stored {
+        ($value:ident, $state_epoch:expr) => {
+            StoredShare {
+                snapshot_epoch: $value.snapshot_epoch,
+                state_epoch: $state_epoch,
+                leader_epoch: $value.leader_epoch,
+                progress: ShareProgress {
+                    start_offset: $value.start_offset,
+                    complete_count: $value.delivery_complete_count,
+                    ranges: ranges_of!($value.state_batches),
+                },
+            }
+        };
+    }
+    let decoded = match &record.value {
+        None if kind == SNAPSHOT => ShareStateRecord::Removed,
+        None => {
+            let reason = "an update has no value".to_owned();
+            return Err(GroupRecordError::Malformed { kind: "ShareUpdateValue", reason });
+        }
+        Some(value) if kind == SNAPSHOT => {
+            let value: ShareSnapshotValue = decode_value("ShareSnapshotValue", value)?;
+            ShareStateRecord::Snapshot(stored!(value, value.state_epoch))
+        }
+        Some(value) => {
+            let value: ShareUpdateValue = decode_value("ShareUpdateValue", value)?;
+            ShareStateRecord::Update(stored!(value, 0))
+        }
+    };
+    Ok((key, decoded))
+}
+
+pub(super) fn snapshot(
+    key: &ShareStateKey,
+    stored: &StoredShare,
+    wall_ms: i64,
+) -> CoordinatorRecord {
+    let value = ShareSnapshotValue {
+        snapshot_epoch: stored.snapshot_epoch,
+        state_epoch: stored.state_epoch,
+        leader_epoch: stored.leader_epoch,
+        start_offset: stored.progress.start_offset,
+        delivery_complete_count: stored.progress.complete_count,
+        create_timestamp: wall_ms,
+        write_timestamp: wall_ms,
+        state_batches: batches_of!(share_snapshot_value, stored.progress.ranges),
+        ..Default::default()
+    };
+    CoordinatorRecord { value: Some(encode(0, &value, 0)), ..tombstone(key) }
+}
+
+/// The update that leads to `merged`. It has the merged start offset and count, because Kafka before 4.4 replays them
+/// without a comparison.
+pub(super) fn update(
+    key: &ShareStateKey,
+    merged: &StoredShare,
+    write: &ShareProgress,
+) -> CoordinatorRecord {
+    let value = ShareUpdateValue {
+        snapshot_epoch: merged.snapshot_epoch,
+        leader_epoch: merged.leader_epoch,
+        start_offset: merged.progress.start_offset,
+        delivery_complete_count: merged.progress.complete_count,
+        state_batches: batches_of!(share_update_value, write.normalized().ranges),
+        ..Default::default()
+    };
+    let ShareStateKey { group: group_id, topic_id, partition } = key.clone();
+    let key = ShareUpdateKey { group_id, topic_id, partition };
+    CoordinatorRecord { key: encode(UPDATE, &key, 0), value: Some(encode(0, &value, 0)) }
+}
+
+pub(super) fn tombstone(key: &ShareStateKey) -> CoordinatorRecord {
+    let ShareStateKey { group: group_id, topic_id, partition } = key.clone();
+    let key = ShareSnapshotKey { group_id, topic_id, partition };
+    CoordinatorRecord { key: encode(SNAPSHOT, &key, 0), value: None }
+}

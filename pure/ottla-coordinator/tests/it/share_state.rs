@@ -1,0 +1,275 @@
+//! The share coordinator: merging, fencing, snapshots and pruning.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_coordinator::share_state::records::StoredShare;
+use ottla_coordinator::share_state::shard::ShareStateTimers;
+use ottla_coordinator::{
+    CoordinatorMachine, CoordinatorRecord, Now, RequestToken, STATE_RANGES_MAX, ShareProgress,
+    ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard, StateAnswer,
+    StateOperation, StateRange,
+};
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::{ErrorCode, Uuid};
+
+use crate::random::Random;
+use crate::world::{self, World};
+
+const ROUND_MS: i32 = 1_000;
+const SETTINGS: ShareStateSettings = ShareStateSettings {
+    updates_per_snapshot: 3,
+    cold_snapshot_interval_ms: ROUND_MS,
+    prune_interval_ms: ROUND_MS,
+};
+
+/// A shard with its log. The topics 1 and 2 have two partitions each.
+struct StateWorld {
+    shard: ShareStateShard,
+    timers: ShareStateTimers,
+    now: Now,
+    image: Arc<MetadataImage>,
+    log: Vec<CoordinatorRecord>,
+    log_start: usize,
+}
+
+impl StateWorld {
+    fn new() -> Self {
+        let mut topics = World::new(world::settings());
+        topics.create_topic(1, "one", 2);
+        topics.create_topic(2, "two", 2);
+        let (shard, mut timers, now) =
+            (ShareStateShard::create(SETTINGS), Default::default(), Now::default());
+        shard.begin(&mut timers, now);
+        Self { shard, timers, now, image: topics.image, log: Vec::new(), log_start: 0 }
+    }
+
+    /// After every command, a load of the pruned log gives the same states.
+    fn run(&mut self, command: ShareStateCommand) -> Vec<StateAnswer> {
+        let mut decision = self.shard.handle(&mut self.timers, self.now, command);
+        for record in decision.records {
+            self.shard.replay(self.log.len() as i64, -1, &record).unwrap();
+            self.log.push(record);
+        }
+        self.log_start = decision.effects.first().map_or(self.log_start, |prune| prune.0 as usize);
+        let mut loaded = ShareStateShard::create(SETTINGS);
+        for (offset, record) in self.log.iter().enumerate().skip(self.log_start) {
+            loaded.replay(offset as i64, -1, record).unwrap();
+        }
+        assert!(loaded.states().eq(self.shard.states()));
+        decision.completions.pop().map(|completion| completion.reply).unwrap_or_default()
+    }
+
+    fn ask_all(
+        &mut self,
+        key: &ShareStateKey,
+        operations: Vec<StateOperation>,
+    ) -> Vec<StateAnswer> {
+        let questions = operations.into_iter().map(|operation| (key.clone(), operation)).collect();
+        self.run(ShareStateCommand::Ask {
+            token: RequestToken(0),
+            image: Arc::clone(&self.image),
+            questions,
+        })
+    }
+
+    fn ask(
+        &mut self,
+        key: &ShareStateKey,
+        operation: StateOperation,
+    ) -> Result<StoredShare, ErrorCode> {
+        self.ask_all(key, vec![operation]).remove(0).map_err(|refusal| refusal.code)
+    }
+
+    fn progress(&self, key: &ShareStateKey) -> ShareProgress {
+        self.shard.states().find(|(known, _)| *known == key).unwrap().1.progress.clone()
+    }
+
+    fn pass_round(&mut self) {
+        self.now.mono_ms += i64::from(ROUND_MS);
+        while ShareStateShard::deadline(&self.timers).unwrap() <= self.now.mono_ms {
+            self.run(ShareStateCommand::Timeout);
+        }
+    }
+}
+
+fn key(topic: u128, partition: i32) -> ShareStateKey {
+    ShareStateKey { group: "g".into(), topic_id: Uuid::from_u128(topic), partition }
+}
+
+fn initialize(state_epoch: i32, start_offset: i64) -> StateOperation {
+    StateOperation::Initialize { state_epoch, start_offset, is_once: true }
+}
+
+fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64) -> StateOperation {
+    StateOperation::Write { state_epoch, leader_epoch, progress: ShareProgress::at(start_offset) }
+}
+
+fn writing(progress: ShareProgress) -> StateOperation {
+    StateOperation::Write { state_epoch: 1, leader_epoch: 0, progress }
+}
+
+fn range(first_offset: i64, last_offset: i64) -> StateRange {
+    StateRange { first_offset, last_offset, state: 2, count: 1 }
+}
+
+fn random_write(random: &mut Random) -> ShareProgress {
+    let ranges = (0..random.below(4)).map(|_| {
+        let first_offset = random.below(60) as i64;
+        let (state, count) = ([0, 2, 3, 4][random.below(4)], random.below(3) as i16);
+        StateRange {
+            first_offset,
+            last_offset: first_offset + random.below(9) as i64 - 1,
+            state,
+            count,
+        }
+    });
+    let ranges = ranges.collect();
+    ShareProgress {
+        start_offset: random.below(20) as i64,
+        complete_count: random.below(9) as i32,
+        ranges,
+    }
+}
+
+/// The merge, offset by offset.
+fn model(writes: &[ShareProgress]) -> ShareProgress {
+    let (start_offset, complete_count) =
+        writes.iter().map(|w| (w.start_offset, w.complete_count)).max().unwrap();
+    let mut offsets = BTreeMap::new();
+    for range in writes.iter().flat_map(|write| &write.ranges) {
+        for offset in range.first_offset.max(start_offset)..=range.last_offset {
+            let rank = offsets.entry(offset).or_insert((range.count, range.state));
+            *rank = (range.count, range.state).max(*rank);
+        }
+    }
+    let mut ranges: Vec<StateRange> = Vec::new();
+    for (offset, (count, state)) in offsets {
+        match ranges
+            .last_mut()
+            .filter(|last| (last.last_offset + 1, last.count, last.state) == (offset, count, state))
+        {
+            Some(last) => last.last_offset = offset,
+            None => {
+                ranges.push(StateRange { first_offset: offset, last_offset: offset, state, count })
+            }
+        }
+    }
+    ShareProgress { start_offset, complete_count, ranges }
+}
+
+/// In Kafka a late write lowered the start offset and the count (pull requests 23074 and 23112).
+#[test]
+fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
+    for seed in 0..200 {
+        let (mut world, mut random) = (StateWorld::new(), Random(seed));
+        let mut writes: Vec<ShareProgress> = (0..10).map(|_| random_write(&mut random)).collect();
+        for key in [key(1, 0), key(1, 1)] {
+            world.ask(&key, initialize(1, -1)).unwrap();
+            for some in writes.chunks(1 + random.below(5)) {
+                let answers = world.ask_all(&key, some.iter().cloned().map(writing).collect());
+                assert!(answers.iter().all(Result::is_ok));
+                if random.below(3) == 0 {
+                    world.pass_round();
+                }
+            }
+            assert_eq!(world.progress(&key), model(&writes), "seed {seed}");
+            writes.sort_by_cached_key(|_| random.next());
+        }
+    }
+}
+
+/// KAFKA-19456
+#[test]
+fn only_initialize_and_read_raise_the_epochs() {
+    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    world.ask(&key, initialize(2, 0)).unwrap();
+    world.ask(&key, StateOperation::Read { leader_epoch: 5 }).unwrap();
+    let cases = [
+        (write(9, 9, 1), None),
+        (write(2, 5, 2), None),
+        (write(1, 5, 3), Some(ErrorCode::FencedStateEpoch)),
+        (write(2, 4, 3), Some(ErrorCode::FencedLeaderEpoch)),
+        (write(-1, 5, 3), Some(ErrorCode::InvalidRequest)),
+        (StateOperation::Read { leader_epoch: 4 }, Some(ErrorCode::FencedLeaderEpoch)),
+        (initialize(1, 7), Some(ErrorCode::FencedStateEpoch)),
+    ];
+    for (operation, error) in cases {
+        assert_eq!(world.ask(&key, operation.clone()).err(), error, "{operation:?}");
+    }
+    let stored = world.ask(&key, StateOperation::Summarize).unwrap();
+    assert_eq!((stored.state_epoch, stored.leader_epoch, stored.progress.start_offset), (2, 5, 2));
+}
+
+#[test]
+fn a_late_copy_of_initialize_keeps_the_progress_but_kafkas_reset_does_not() {
+    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    for operation in [initialize(2, 0), write(2, 0, 50), initialize(2, 0)] {
+        world.ask(&key, operation).unwrap();
+    }
+    assert_eq!(world.progress(&key).start_offset, 50);
+    world
+        .ask(&key, StateOperation::Initialize { state_epoch: 2, start_offset: 10, is_once: false })
+        .unwrap();
+    assert_eq!(world.progress(&key), ShareProgress::at(10));
+}
+
+#[test]
+fn keys_without_state_or_partition_get_kafkas_answers() {
+    let mut world = StateWorld::new();
+    assert_eq!(world.ask(&key(1, 0), write(1, 0, 0)), Err(ErrorCode::InvalidRequest));
+    assert_eq!(
+        world.ask(&key(1, 0), StateOperation::Read { leader_epoch: 0 }),
+        Err(ErrorCode::InvalidRequest)
+    );
+    assert_eq!(world.ask(&key(1, 0), StateOperation::Summarize).unwrap().progress.start_offset, -1);
+    world.ask(&key(1, 0), StateOperation::Delete).unwrap();
+    assert_eq!(world.ask(&key(1, 2), initialize(1, 0)), Err(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(world.ask(&key(1, -1), initialize(1, 0)), Err(ErrorCode::InvalidRequest));
+    assert_eq!(world.log, []);
+}
+
+/// KAFKA-19695
+#[test]
+fn neither_an_idle_key_nor_a_deleted_topic_stops_pruning() {
+    let mut world = StateWorld::new();
+    for key in [key(2, 0), key(1, 0), key(1, 1)] {
+        world.ask(&key, initialize(1, 0)).unwrap();
+    }
+    world.run(ShareStateCommand::TopicsDeleted([Uuid::from_u128(2)].into()));
+    for start in 0..20 {
+        world.ask(&key(1, 1), write(1, 0, start)).unwrap();
+    }
+    world.pass_round();
+    world.pass_round();
+    let end = world.log.len();
+    assert_eq!((end - world.log_start, world.shard.states().count()), (2, 2));
+    world.pass_round();
+    assert_eq!(world.log.len(), end, "an idle shard writes nothing");
+}
+
+#[test]
+fn the_largest_state_fits_in_a_batch_and_a_larger_one_is_refused() {
+    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    let with = |ranges| writing(ShareProgress { ranges, ..ShareProgress::at(0) });
+    let most = (0..STATE_RANGES_MAX as i64).map(|at| range(2 * at, 2 * at)).collect();
+    world.ask_all(&key, vec![initialize(1, 0), with(most)]);
+    assert!(world.log[1].value.as_ref().unwrap().len() < 900_000);
+    assert_eq!(
+        world.ask(&key, with(vec![range(i64::MAX, i64::MAX)])),
+        Err(ErrorCode::InvalidRequest)
+    );
+    world.ask(&key, with(vec![range(i64::MIN, i64::MAX)])).unwrap();
+    assert_eq!(world.progress(&key).ranges, [range(0, i64::MAX)]);
+}
+
+/// KAFKA-20183
+#[test]
+fn a_group_id_may_have_colons() {
+    let key = ShareStateKey { group: "a:b".into(), ..key(2, 7) };
+    assert_eq!(key.to_string(), "a:b:AAAAAAAAAAAAAAAAAAAAAg:7");
+    assert_eq!(ShareStateKey::parse(&key.to_string()), Some(key));
+    for text in ["", "g", "g:x:1", ":AAAAAAAAAAAAAAAAAAAAAg:7", "g:AAAAAAAAAAAAAAAAAAAAAg:x"] {
+        assert_eq!(ShareStateKey::parse(text), None, "{text}");
+    }
+}

@@ -1,0 +1,200 @@
+//! Guards of the APIs for share groups and for the share coordinator.
+
+use ottla_coordinator::share_state::wire::ShareStateRequest;
+use ottla_metadata::controller::Refusal;
+use ottla_protocol::acl::AclResourceType::{Group, Topic};
+use ottla_protocol::messages::{
+    self, alter_share_group_offsets_response as altered,
+    delete_share_group_offsets_response as deleted,
+    describe_share_group_offsets_response as offsets,
+    share_group_describe_response::DescribedGroup,
+};
+
+use super::{Admitted, Guarded, take_denied};
+use crate::api::access::{RequestAccess, message};
+
+impl Guarded for messages::ShareGroupHeartbeatRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        let checked = access
+            .check(Group, &self.group_id)
+            .and_then(|()| topics.try_for_each(|name| access.check(Topic, name)));
+        Admitted::whole(checked, |error| Self::Response {
+            error_code: error.code(),
+            ..Default::default()
+        })
+    }
+}
+
+impl Guarded for messages::ShareGroupDescribeRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let groups = take_denied(
+            &mut self.group_ids,
+            |id| access.check(Group, id),
+            |id, error| DescribedGroup {
+                group_id: id.clone(),
+                error_code: error.code(),
+                ..Default::default()
+            },
+        );
+        Admitted::Without(Self::Response { groups, ..Default::default() })
+    }
+
+    fn complete(response: &mut Self::Response, denied: Self::Response, access: &RequestAccess) {
+        for group in &mut response.groups {
+            access.limit(&mut group.authorized_operations, Group, &group.group_id);
+            let mut topics =
+                group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+            if let Err(error) = topics.try_for_each(|topic| access.check(Topic, &topic.topic_name))
+            {
+                *group = DescribedGroup {
+                    group_id: group.group_id.clone(),
+                    error_code: error.code(),
+                    error_message: Some(
+                        "The group has a topic that the client may not describe.".into(),
+                    ),
+                    ..Default::default()
+                };
+            }
+        }
+        response.groups.extend(denied.groups);
+    }
+}
+
+impl Guarded for messages::DescribeShareGroupOffsetsRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        let mut groups = take_denied(
+            &mut self.groups,
+            |group| access.check(Group, &group.group_id),
+            |group, error| offsets::DescribeShareGroupOffsetsResponseGroup {
+                group_id: group.group_id.clone(),
+                error_code: error.code(),
+                ..Default::default()
+            },
+        );
+        // One entry without an error follows for each admitted group, with its denied topics.
+        for group in &mut self.groups {
+            let topics = group.topics.as_mut().map(|topics| {
+                take_denied(
+                    topics,
+                    |topic| access.check(Topic, &topic.topic_name),
+                    |topic, error| {
+                        let partitions = topic.partitions.iter().map(|index| {
+                            offsets::DescribeShareGroupOffsetsResponsePartition {
+                                partition_index: *index,
+                                start_offset: -1,
+                                error_code: error.code(),
+                                error_message: message(error),
+                                ..Default::default()
+                            }
+                        });
+                        offsets::DescribeShareGroupOffsetsResponseTopic {
+                            topic_name: topic.topic_name.clone(),
+                            partitions: partitions.collect(),
+                            ..Default::default()
+                        }
+                    },
+                )
+            });
+            groups.push(offsets::DescribeShareGroupOffsetsResponseGroup {
+                topics: topics.unwrap_or_default(),
+                ..Default::default()
+            });
+        }
+        Admitted::Without(Self::Response { groups, ..Default::default() })
+    }
+
+    fn complete(response: &mut Self::Response, denied: Self::Response, access: &RequestAccess) {
+        let (admitted, refused): (Vec<_>, Vec<_>) =
+            denied.groups.into_iter().partition(|group| group.error_code == 0);
+        for (group, denied) in response.groups.iter_mut().zip(admitted) {
+            group.topics.retain(|topic| access.allows(Topic, &topic.topic_name));
+            group.topics.extend(denied.topics);
+        }
+        response.groups.extend(refused);
+    }
+}
+
+impl Guarded for messages::AlterShareGroupOffsetsRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        if let Err(error) = access.check(Group, &self.group_id) {
+            return Admitted::Refused(Self::Response {
+                error_code: error.code(),
+                error_message: message(error),
+                ..Default::default()
+            });
+        }
+        let responses = take_denied(
+            &mut self.topics,
+            |topic| access.check(Topic, &topic.topic_name),
+            |topic, error| {
+                let partitions = topic.partitions.iter().map(|asked| {
+                    altered::AlterShareGroupOffsetsResponsePartition {
+                        partition_index: asked.partition_index,
+                        error_code: error.code(),
+                        error_message: message(error),
+                        ..Default::default()
+                    }
+                });
+                altered::AlterShareGroupOffsetsResponseTopic {
+                    topic_name: topic.topic_name.clone(),
+                    partitions: partitions.collect(),
+                    ..Default::default()
+                }
+            },
+        );
+        Admitted::Without(Self::Response { responses, ..Default::default() })
+    }
+
+    fn complete(response: &mut Self::Response, denied: Self::Response, _: &RequestAccess) {
+        response.responses.extend(denied.responses);
+    }
+}
+
+impl Guarded for messages::DeleteShareGroupOffsetsRequest {
+    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+        if let Err(error) = access.check(Group, &self.group_id) {
+            return Admitted::Refused(Self::Response {
+                error_code: error.code(),
+                error_message: message(error),
+                ..Default::default()
+            });
+        }
+        let responses = take_denied(
+            &mut self.topics,
+            |topic| access.check(Topic, &topic.topic_name),
+            |topic, error| deleted::DeleteShareGroupOffsetsResponseTopic {
+                topic_name: topic.topic_name.clone(),
+                error_code: error.code(),
+                error_message: message(error),
+                ..Default::default()
+            },
+        );
+        Admitted::Without(Self::Response { responses, ..Default::default() })
+    }
+
+    fn complete(response: &mut Self::Response, denied: Self::Response, _: &RequestAccess) {
+        response.responses.extend(denied.responses);
+    }
+}
+
+macro_rules! guard_state_requests {
+    ($($request:ident),+) => {$(
+        impl Guarded for messages::$request {
+            fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+                Admitted::whole(access.check_cluster(), |code| {
+                    let places = self.questions().into_iter().map(|(key, _)| (key.topic_id, key.partition));
+                    Self::response(places.map(|place| (place, Err(Refusal { code, message: message(code) }))).collect())
+                })
+            }
+        }
+    )+};
+}
+
+guard_state_requests!(
+    InitializeShareGroupStateRequest,
+    ReadShareGroupStateRequest,
+    WriteShareGroupStateRequest,
+    DeleteShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest
+);

@@ -1,0 +1,179 @@
+//! Gives share groups their commands, and carries out the jobs that these begin at the share coordinators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::group::share::command::{
+    ShareGroupAnswer, ShareGroupCommand, StateJob, StateJobOutcome,
+};
+use ottla_coordinator::share_state::wire::StateAnswers;
+use ottla_coordinator::{
+    GroupReply, GroupShard, RequestToken, ShardCommand, ShareStateKey, StateOperation,
+};
+use ottla_env::Env;
+use ottla_metadata::controller::Refusal;
+use ottla_protocol::{ErrorCode, Str, Uuid};
+use tokio::sync::oneshot;
+
+use crate::drivers::coordinator::LiveShard;
+use crate::drivers::groups::GroupCoordinator;
+use crate::drivers::share_state::link::ShareStateLink;
+use crate::drivers::warning_pause::WarningPause;
+use crate::log::TransactionRule;
+
+/// A command that needs a job waits this long for the group's last one, and asks again after each pause.
+const BUSY_MAX: Duration = Duration::from_secs(10);
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+
+pub(crate) struct ShareGroupDriver<E: Env> {
+    groups: Arc<GroupCoordinator<E>>,
+    link: Arc<ShareStateLink<E>>,
+    failure_warning: WarningPause,
+}
+
+/// Gets the answers of the share coordinators once the group has recorded them. They are empty without a job.
+pub(crate) type JobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
+
+type Answered = Result<(ShareGroupAnswer, Option<StateJob>), Refusal>;
+
+impl<E: Env> ShareGroupDriver<E> {
+    pub(crate) fn new(groups: Arc<GroupCoordinator<E>>, link: Arc<ShareStateLink<E>>) -> Arc<Self> {
+        Arc::new(Self { groups, link, failure_warning: WarningPause::new() })
+    }
+
+    /// Returns the group's answer. A job goes on in a task of its own, even if the caller is dropped.
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        group: &Str,
+        command: ShareGroupCommand,
+    ) -> Result<(ShareGroupAnswer, JobEnd), Refusal> {
+        let live = self.groups.shard_of(group).await.map_err(Refusal::bare)?;
+        let ((answer, answered), (end, ended)) = (oneshot::channel(), oneshot::channel());
+        let (driver, group) = (Arc::clone(self), group.clone());
+        self.groups.env.spawn("share group", async move {
+            let (token, reply) = driver.step(&live, &group, command).await;
+            let mut is_unsure = reply.is_err();
+            let (reply, job) = match reply.map_err(Refusal::bare).flatten() {
+                Ok((answer, job)) => (Ok(answer), job),
+                Err(refusal) => (Err(refusal), None),
+            };
+            // The caller may be gone.
+            let _gone = answer.send(reply);
+            let finish =
+                |outcome| driver.step(&live, &group, ShareGroupCommand::Finish(token, outcome));
+            let mut answers = Ok(StateAnswers::new());
+            if let Some(job) = job {
+                let (got, outcome) = driver.carry_out(&group, job).await;
+                let (_, recorded) = finish(outcome).await;
+                is_unsure = recorded.is_err();
+                answers = recorded.map_err(Refusal::bare).flatten().map(|_| got);
+            }
+            if is_unsure {
+                // After a failed write the group may count a job as running. Its end as a failure needs no record.
+                let _ended_or_unloaded = finish(StateJobOutcome::default()).await;
+            }
+            let _gone = end.send(answers);
+        });
+        let answer = answered.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)))?;
+        Ok((answer, ended))
+    }
+
+    /// Alters or deletes offsets. Returns the answer of the share coordinators for each partition that was changed.
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        group: &Str,
+        command: ShareGroupCommand,
+    ) -> Result<StateAnswers, Refusal> {
+        let env = &self.groups.env;
+        let deadline = env.now() + BUSY_MAX;
+        while env.now() < deadline {
+            let (answer, ended) = self.ask(group, command.clone()).await?;
+            if answer != ShareGroupAnswer::Busy {
+                return ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)));
+            }
+            env.sleep(BUSY_PAUSE).await;
+        }
+        let message = "An earlier change of the group's state has not ended yet.";
+        Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message))
+    }
+
+    /// One command. A job belongs to the shard that began it: after a new load, the token means something else.
+    async fn step(
+        &self,
+        live: &Arc<LiveShard<E, GroupShard>>,
+        group: &Str,
+        command: ShareGroupCommand,
+    ) -> (RequestToken, Result<Answered, ErrorCode>) {
+        let (image, group, mut own) =
+            (self.groups.metadata.image(), group.clone(), RequestToken(0));
+        let command = |token| {
+            own = token;
+            ShardCommand::Share { token, image, group, command }
+        };
+        let reply = match self.groups.ask_shard(live, TransactionRule::Any, command).await {
+            Ok(GroupReply::Share(reply)) => Ok(reply),
+            Ok(_) => Err(ErrorCode::UnknownServerError),
+            Err(code) => Err(code),
+        };
+        (own, reply)
+    }
+
+    async fn carry_out(&self, group: &Str, job: StateJob) -> (StateAnswers, StateJobOutcome) {
+        let key = |topic_id: Uuid, partition: i32| ShareStateKey {
+            group: group.clone(),
+            topic_id,
+            partition,
+        };
+        let deletions = job.delete.iter().flat_map(|(id, all)| {
+            all.iter().map(|index| (key(*id, *index), StateOperation::Delete))
+        });
+        let mut answers = self.link.ask(deletions.collect()).await;
+        let has_failed = |answers: &StateAnswers, id: &Uuid| {
+            answers.range((*id, i32::MIN)..=(*id, i32::MAX)).any(|(_, answer)| answer.is_err())
+        };
+        let deleted = job.delete.keys().filter(|id| !has_failed(&answers, id)).copied().collect();
+
+        let (state_epoch, mut questions) = (job.state_epoch, Vec::new());
+        for (id, starts) in job.initialize.iter().filter(|(id, _)| !has_failed(&answers, id)) {
+            questions.extend(starts.iter().map(|(index, start_offset)| {
+                (
+                    key(*id, *index),
+                    StateOperation::Initialize {
+                        state_epoch,
+                        start_offset: *start_offset,
+                        is_once: true,
+                    },
+                )
+            }));
+        }
+        answers.extend(self.link.ask(questions).await);
+        let initialized = job.initialize.iter().filter(|(id, _)| !has_failed(&answers, id));
+        let initialized =
+            initialized.map(|(id, starts)| (*id, starts.keys().copied().collect())).collect();
+
+        let failures = || {
+            answers.iter().filter_map(|(place, answer)| Some((place, answer.as_ref().err()?.code)))
+        };
+        let fenced = failures().filter(|(_, code)| *code == ErrorCode::FencedStateEpoch);
+        let fenced =
+            fenced.map(|((id, index), _)| (key(*id, *index), StateOperation::Summarize)).collect();
+        let fenced_by = self
+            .link
+            .ask(fenced)
+            .await
+            .into_values()
+            .flatten()
+            .map(|stored| stored.state_epoch)
+            .max();
+        let failure = failures().next().map(|(_, code)| code.name());
+        if let Some(error) = failure.filter(|_| self.failure_warning.is_over(&self.groups.env)) {
+            tracing::warn!(
+                %group, error,
+                "cannot change the state of a share group; its members get no new partitions until that succeeds"
+            );
+        }
+        let outcome =
+            StateJobOutcome { deleted, initialized, is_complete: failure.is_none(), fenced_by };
+        (answers, outcome)
+    }
+}

@@ -1,0 +1,165 @@
+//! Takes questions to the share coordinators of their keys, on this node or another one, which may be Kafka's.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::Connection;
+use ottla_coordinator::share_state::wire::{self, ShareStateRequest, StateAnswers};
+use ottla_coordinator::{ShareStateKey, StateAnswer, StateOperation, StateQuestion};
+use ottla_env::Env;
+use ottla_metadata::controller::Refusal;
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    read_share_group_state_response, write_share_group_state_request,
+};
+
+use super::{ShareCoordinator, ShareStates};
+use crate::drivers::coordinator::{CoordinatedTopic, partition_of};
+use crate::drivers::peers::BrokerConnections;
+use crate::drivers::together;
+
+/// No attempt begins after this time.
+const RETRIES_MAX: Duration = Duration::from_secs(10);
+/// The pauses between attempts double from the first to the longest. A change of the metadata ends a pause.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// The way from this node to all share coordinators. A future of it may be dropped. An operation that has failed may
+/// still take effect.
+pub(crate) struct ShareStateLink<E: Env> {
+    own_id: i32,
+    shares: Arc<ShareCoordinator<E>>,
+    pub(crate) peers: Arc<BrokerConnections<E>>,
+}
+
+impl<E: Env> ShareStateLink<E> {
+    pub(crate) fn new(
+        own_id: i32,
+        shares: Arc<ShareCoordinator<E>>,
+        peers: Arc<BrokerConnections<E>>,
+    ) -> Arc<Self> {
+        Arc::new(Self { own_id, shares, peers })
+    }
+
+    /// Reads the state for the partition's leader, and fences earlier leaders.
+    pub(crate) async fn read(
+        &self,
+        key: &ShareStateKey,
+        leader_epoch: i32,
+    ) -> Result<read_share_group_state_response::PartitionResult, Refusal> {
+        let mut result =
+            wire::read_result(&self.ask_one(key, StateOperation::Read { leader_epoch }).await?);
+        result.partition = key.partition;
+        Ok(result)
+    }
+
+    /// Returns when the write is committed.
+    pub(crate) async fn write(
+        &self,
+        key: &ShareStateKey,
+        write: write_share_group_state_request::PartitionData,
+    ) -> Result<(), Refusal> {
+        self.ask_one(key, wire::write_operation(&write)).await.map(drop)
+    }
+
+    async fn ask_one(&self, key: &ShareStateKey, operation: StateOperation) -> StateAnswer {
+        let mut answers = self.ask(vec![(key.clone(), operation)]).await;
+        answers.pop_first().map_or_else(|| Err(unavailable()), |(_, answer)| answer)
+    }
+
+    /// Returns an answer for each question. All are of one group and one kind, and about different keys. They are
+    /// repeated while their coordinator moves, loads or cannot be reached.
+    pub(crate) async fn ask(&self, mut open: Vec<StateQuestion>) -> StateAnswers {
+        let (env, metadata) = (&self.shares.env, &self.shares.metadata);
+        let (deadline, mut pause) = (env.now() + RETRIES_MAX, FIRST_PAUSE);
+        let (mut images, mut answers) = (metadata.watch_image(), StateAnswers::new());
+        while !open.is_empty() {
+            images.mark_unchanged();
+            let image = metadata.image();
+            let mut got = self.attempt(&image, &open).await;
+            let is_last = env.now() >= deadline || self.shares.is_stopped();
+            open.retain(|(key, _)| {
+                let place = (key.topic_id, key.partition);
+                let answer = got.remove(&place).unwrap_or_else(|| Err(unavailable()));
+                let answer = answer.map_err(|refusal| {
+                    if is_elsewhere(refusal.code) { unavailable() } else { refusal }
+                });
+                let may_pass = answer.as_ref().is_err_and(|refusal| match refusal.code {
+                    // The coordinator's metadata lags behind this node's.
+                    ErrorCode::UnknownTopicOrPartition => {
+                        image.topics.partition(place.0, place.1).is_some()
+                    }
+                    code => is_elsewhere(code),
+                });
+                answers.insert(place, answer);
+                may_pass
+            });
+            if open.is_empty() || is_last {
+                break;
+            }
+            let _changed_or_not = env.timeout(pause, images.changed()).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+        answers
+    }
+
+    /// Asks each coordinator once. Keys whose coordinator cannot be reached get no answer.
+    async fn attempt(&self, image: &MetadataImage, questions: &[StateQuestion]) -> StateAnswers {
+        let Some(topic) = image.topics.get(ShareStates::TOPIC) else {
+            // The next attempt finds the topic.
+            let _created_or_not = self.shares.prepare(self.own_id).await;
+            return StateAnswers::new();
+        };
+        let mut by_broker: BTreeMap<i32, (i32, Vec<StateQuestion>)> = BTreeMap::new();
+        for question in questions {
+            let index = partition_of(&question.0.to_string(), topic.partitions.len());
+            let Some(shard) = topic.partitions.get(&index) else { continue };
+            by_broker.entry(shard.leader).or_insert((index, Vec::new())).1.push(question.clone());
+        }
+        let asks = by_broker.into_iter().map(|(broker, (lane, questions))| async move {
+            if broker == self.own_id {
+                return Some(self.shares.answer(questions).await);
+            }
+            let connection = self.peers.connection(broker, lane.into()).await?;
+            let patience = ShareStates::commit_limit(&self.shares.config.get());
+            send(&connection, &questions, patience).await
+        });
+        together::all(asks).await.into_iter().flatten().flatten().collect()
+    }
+}
+
+async fn send<E: Env>(
+    connection: &Connection<E>,
+    questions: &[StateQuestion],
+    patience: Duration,
+) -> Option<StateAnswers> {
+    macro_rules! call {
+        ($request:ident) => {
+            $request::answers(connection.call(&$request::asking(questions), patience).await.ok()?)
+        };
+    }
+    Some(match questions.first()?.1 {
+        StateOperation::Initialize { .. } => call!(InitializeShareGroupStateRequest),
+        StateOperation::Read { .. } => call!(ReadShareGroupStateRequest),
+        StateOperation::Write { .. } => call!(WriteShareGroupStateRequest),
+        StateOperation::Delete => call!(DeleteShareGroupStateRequest),
+        StateOperation::Summarize => call!(ReadShareGroupStateSummaryRequest),
+    })
+}
+
+fn is_elsewhere(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress
+    )
+}
+
+fn unavailable() -> Refusal {
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, "The share coordinator is not available.")
+}
