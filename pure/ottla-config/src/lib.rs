@@ -16,6 +16,7 @@
 //! - [`alter`]: checks changes of configuration, with Kafka's error messages.
 
 pub mod list;
+pub mod units;
 
 mod invalid;
 

@@ -127,6 +127,19 @@ impl<E: Env> CallerGateway<E> {
         })
     }
 
+    /// Whether the ACLs allow an operation on at least one name.
+    pub fn may_on_some(
+        &self,
+        caller: &HttpCaller,
+        operation: AclOperation,
+        kind: AclResourceType,
+    ) -> bool {
+        self.node().security.authorizer.as_ref().is_none_or(|authorizer| {
+            let requester = authorizer.requester(caller.kind, &caller.name, caller.host);
+            requester.may_on_some(&self.image(), operation, kind)
+        })
+    }
+
     /// Writes a denial to the audit log and to the node's log. `api` names the route.
     pub fn report_denial(
         &self,

@@ -14,6 +14,8 @@ mod log;
 
 mod resource_limits;
 
+pub mod activity;
+
 mod meters;
 
 mod loggers;

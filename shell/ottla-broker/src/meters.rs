@@ -10,6 +10,8 @@ use std::time::Duration;
 use ottla_env::{Distribution, Env, MonoTime};
 use parking_lot::Mutex;
 
+use crate::activity::{ActivityHistory, RecentGrowth};
+
 mod connections;
 mod quorum;
 mod requests;
@@ -35,6 +37,7 @@ pub(crate) struct NodeMeters {
     pub(crate) metadata_lag_ms: Gauge,
     pub(crate) controller_queue: Distribution,
     pub(crate) controller_work: Distribution,
+    pub(crate) history: Mutex<ActivityHistory>,
     fetchers: Mutex<Vec<Weak<FetcherMeter>>>,
 }
 
@@ -87,6 +90,8 @@ pub(crate) struct TopicMeters {
     pub(crate) fetches: Counter,
     pub(crate) failed_fetches: Counter,
     pub(crate) bytes_out: Counter,
+    /// Of `records_in`, `bytes_in` and `bytes_out`.
+    pub(crate) growth: [RecentGrowth; 3],
 }
 
 /// One replica fetcher.

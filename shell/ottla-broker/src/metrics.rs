@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_env::Env;
 
+use crate::activity::SurveyScope;
 use crate::drivers::peers::BrokerConnections;
 use crate::net::budget::Budget;
 use crate::node::Node;
@@ -22,6 +23,8 @@ mod process;
 mod quorum;
 mod requests;
 mod survey;
+
+mod history;
 
 pub use page::{Dialects, PageOptions};
 use page::{MetricsPage, PageSink, PageText};
@@ -113,7 +116,7 @@ impl<E: Env> Monitor<E> {
 
     /// Asks all brokers, and writes the offsets and lags of the whole cluster. Only a broker can reach the others.
     pub async fn cluster_page(&self, options: PageOptions, sink: PageSink<'_>) {
-        let survey = survey::take(self).await;
+        let survey = survey::take(self, SurveyScope::Everything).await;
         let mut page = MetricsPage::new(options, sink);
         cluster::write(&survey, &mut page);
         page.finish();

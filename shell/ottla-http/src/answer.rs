@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -17,6 +17,7 @@ pub(crate) type HttpResponse = Response<HttpBody>;
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const HTML: &str = "text/html; charset=utf-8";
 
 pub(crate) enum HttpBody {
     Whole(Bytes),
@@ -50,6 +51,10 @@ pub(crate) fn json(media_type: &'static str, value: &impl Serialize) -> HttpResu
     let bytes =
         serde_json::to_vec(value).map_err(|error| HttpError::new(500, error.to_string()))?;
     Ok(whole(media_type, bytes))
+}
+
+pub(crate) fn is_html_wanted(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/html"))
 }
 
 /// Status 204.

@@ -14,13 +14,13 @@ use ottla_broker::callers::HttpCaller;
 use ottla_env::os::OsEnv;
 
 use crate::admission::AdmissionRules;
-use crate::answer::{self, HttpBody, HttpResponse, JSON, TEXT};
+use crate::answer::{self, HTML, HttpBody, HttpResponse, JSON, TEXT};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::{HttpRoute, RouteRight};
 use crate::table::RouteTable;
-use crate::{events, monitoring, request_body};
+use crate::{console, events, monitoring, request_body};
 
 /// Limit for the path and the headers of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -48,8 +48,12 @@ impl HttpDispatcher {
             .is_some_and(|route| matches!(route.right, RouteRight::Open | RouteRight::Metrics));
         let has_login =
             peer.certified.is_some() || head.headers.contains_key(header::AUTHORIZATION);
+        let is_console = self.table.has_console && console::has_path(path);
+        // A link from a chat or a ticket may open a page of the console.
+        let may_navigate = is_open || is_console && method == Method::GET;
         let granted = check_size(&head)
-            .and_then(|()| self.rules.sites.check_origin(&head, is_open, has_login));
+            .and_then(|()| self.rules.sites.check_origin(&head, may_navigate, has_login));
+        let shows_errors = is_console && answer::is_html_wanted(&head.headers);
         let is_event_source =
             route.is_some_and(|route| events::is_for_browser(route, &head.headers));
         let error_type =
@@ -61,10 +65,12 @@ impl HttpDispatcher {
         };
         let mut response = answered.unwrap_or_else(|error| match error.status.is_server_error() {
             true if is_event_source => events::try_again(&error),
+            _ if shows_errors => console::failure(&error, failure(&error, Some(HTML))),
             _ => failure(&error, error_type),
         });
         let headers = response.headers_mut();
-        headers.extend(granted);
+        // No other site may read the console's answers, not even one that may call the other routes.
+        headers.extend(if is_console { console::guards() } else { granted });
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         response

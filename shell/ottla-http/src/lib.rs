@@ -1,5 +1,5 @@
-//! A node's HTTP server: metrics, health checks, schemas and records. `table` lists the routes, and `dispatch` leads
-//! each request to one of them. Handlers act as their caller (ADR 39).
+//! A node's HTTP server: the console, metrics, health checks, schemas and records. `table` lists the routes, and
+//! `dispatch` leads each request to one of them. Handlers act as their caller (ADR 39).
 //!
 //! A module uses only modules that stand before it in this file.
 
@@ -12,6 +12,10 @@ mod answer;
 mod scrapes;
 
 mod idle;
+
+mod together;
+
+mod pulse;
 
 mod started;
 
@@ -42,6 +46,8 @@ mod records;
 mod proxy;
 
 mod events;
+
+mod console;
 
 mod openapi;
 

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::Method;
-use hyper::header::{CONTENT_ENCODING, HeaderValue};
+use hyper::header::{ACCEPT_LANGUAGE, CONTENT_ENCODING, HeaderValue, LOCATION};
+use hyper::{Method, StatusCode};
 use ottla_broker::{Dialects, PageOptions};
 use ottla_env::Env;
 
@@ -18,6 +18,7 @@ use crate::route::RouteRight::{Metrics, Open};
 use crate::scrapes::PageKind;
 
 pub(crate) const PATHS: &str = "\
+/console/         the web console
 /metrics          this node
 /metrics/cluster  offsets and consumer lag of the whole cluster
 /metrics/clients  metrics that clients push to this node
@@ -43,7 +44,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
             ])
     });
     let short = [
-        HttpRoute::new((Method::GET, "/"), Open, "The most important paths", async |_| line(PATHS)),
+        HttpRoute::new((Method::GET, "/"), Open, "The most important paths", root),
         HttpRoute::new(
             (Method::GET, "/healthz"),
             Open,
@@ -67,6 +68,22 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
 
 fn line(text: &str) -> HttpResult<HttpResponse> {
     Ok(answer::whole(TEXT, format!("{text}\n")))
+}
+
+/// A browser is led to the console.
+async fn root(call: HttpCall) -> HttpResult<HttpResponse> {
+    let config = call.started.as_ref().map(|node| node.gateway.config());
+    let has_console = config.is_some_and(|config| config.ottla.console && config.is_broker());
+    let mut response = line(PATHS)?;
+    // Load balancers accept HTML too, but they ask for no language.
+    if has_console
+        && call.header(ACCEPT_LANGUAGE).is_some()
+        && answer::is_html_wanted(&call.head.headers)
+    {
+        *response.status_mut() = StatusCode::FOUND;
+        response.headers_mut().insert(LOCATION, HeaderValue::from_static("/console/"));
+    }
+    Ok(response)
 }
 
 async fn alive(call: HttpCall) -> HttpResult<HttpResponse> {

@@ -2,7 +2,7 @@
 //! during a long recovery.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ const UPKEEP_EVERY: Duration = Duration::from_secs(2);
 pub struct HttpServer {
     dispatcher: Arc<HttpDispatcher>,
     tasks: Vec<Task>,
+    console_url: Option<String>,
 }
 
 impl HttpServer {
@@ -84,8 +85,11 @@ impl HttpServer {
             keys.transpose().map_err(|fault| format!("{KEY} has https://: {fault}"))?.map(Arc::new);
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
-        let dispatcher =
-            Arc::new(HttpDispatcher { env: env.clone(), table: RouteTable::new(lone), rules });
+        let has_console = config.ottla.console && lone.is_none();
+        let console_url = listeners.first().filter(|_| has_console && config.is_broker());
+        let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
+        let table = RouteTable::new(lone, has_console);
+        let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules });
         let strangers = Arc::new(Strangers::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
@@ -103,7 +107,12 @@ impl HttpServer {
                  say; set ottla.http.metrics.login.enable=true to ask for a login"
             );
         }
-        Ok(Some(Self { dispatcher, tasks }))
+        Ok(Some(Self { dispatcher, tasks, console_url }))
+    }
+
+    /// The address of the console for a browser on this machine, if the node has one.
+    pub fn console_url(&self) -> Option<&str> {
+        self.console_url.as_deref()
     }
 
     /// Begins to serve the routes that need a node that has started.
@@ -115,6 +124,15 @@ impl HttpServer {
 impl Drop for HttpServer {
     fn drop(&mut self) {
         self.tasks.iter().for_each(Task::abort);
+    }
+}
+
+fn url_of(wanted: &HttpAddress, bound: SocketAddr) -> String {
+    let (scheme, ip) = (if wanted.has_tls { "https" } else { "http" }, bound.ip());
+    match ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST {
+        true => format!("{scheme}://localhost:{}", bound.port()),
+        false if bound.is_ipv6() => format!("{scheme}://{bound}"),
+        false => format!("{scheme}://{}:{}", wanted.host, bound.port()),
     }
 }
 

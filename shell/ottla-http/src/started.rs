@@ -12,6 +12,7 @@ use ottla_registry::SchemaRegistry;
 use crate::error::{HttpError, HttpResult};
 use crate::idle::IdleTable;
 use crate::memory::HttpMemory;
+use crate::pulse::{ClusterPulse, PulseKeeper};
 use crate::scrapes::Scrapes;
 
 /// Most callers whose connections to the brokers stay open between their requests.
@@ -24,14 +25,19 @@ pub(crate) struct StartedNode {
     schemas: Option<Arc<SchemaRegistry>>,
     pub(crate) memory: Arc<HttpMemory>,
     clients: IdleTable<HttpCaller, Client<OsEnv>>,
+    /// `None` without a console.
+    pulse: Option<PulseKeeper>,
 }
 
 impl StartedNode {
     pub(crate) fn new(env: &OsEnv, broker: &Broker<OsEnv>) -> StartedNode {
         let gateway = broker.callers();
+        let scrapes = Scrapes::start(env, broker.monitor());
+        let has_console = gateway.config().ottla.console && scrapes.monitor.is_broker();
         StartedNode {
             env: env.clone(),
-            scrapes: Scrapes::start(env, broker.monitor()),
+            pulse: has_console.then(|| PulseKeeper::start(env, &scrapes.monitor)),
+            scrapes,
             schemas: broker.schemas().cloned(),
             memory: HttpMemory::new(gateway.memory_bytes()),
             clients: IdleTable::new(CLIENTS_MAX.min(gateway.places_max() / 8).max(1)),
@@ -42,6 +48,19 @@ impl StartedNode {
     /// A client that acts as `caller` on every broker. With [`HttpCaller::node`] no ACL limits it.
     pub(crate) fn client(&self, caller: &HttpCaller) -> Client<OsEnv> {
         self.clients.get(caller, self.env.now(), || ottla_on_os::client_of(&self.gateway, caller))
+    }
+
+    /// Recent numbers of the whole cluster. They are measured as the node, so callers must check their user's rights.
+    pub(crate) async fn pulse(&self) -> Arc<ClusterPulse> {
+        match &self.pulse {
+            Some(keeper) => keeper.get(self.client(&HttpCaller::node())).await,
+            None => Arc::default(),
+        }
+    }
+
+    /// Makes the next [`Self::pulse`] measure again, because the cluster has changed.
+    pub(crate) fn outdate_pulse(&self) {
+        self.pulse.iter().for_each(PulseKeeper::outdate);
     }
 
     /// The node's schema registry. It checks no rights.

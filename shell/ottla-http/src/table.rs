@@ -13,7 +13,7 @@ use crate::lone::LoneRegistry;
 use crate::proxy::{self, ProxyState};
 use crate::route::{HttpRoute, RouteRight};
 use crate::started::StartedNode;
-use crate::{monitoring, openapi, schemas};
+use crate::{console, monitoring, openapi, schemas};
 
 pub(crate) struct RouteTable {
     /// The first row that fits a request serves it.
@@ -22,22 +22,26 @@ pub(crate) struct RouteTable {
     pub(crate) started: OnceLock<Arc<StartedNode>>,
     /// Set in a process that is only a schema registry. No node starts there.
     pub(crate) lone: Option<LoneRegistry>,
+    pub(crate) has_console: bool,
     proxy: Arc<ProxyState>,
 }
 
 impl RouteTable {
-    pub(crate) fn new(lone: Option<LoneRegistry>) -> Arc<RouteTable> {
+    pub(crate) fn new(lone: Option<LoneRegistry>, has_console: bool) -> Arc<RouteTable> {
         Arc::new_cyclic(|table| {
             let mut routes = monitoring::routes();
             routes.extend(schemas::routes(None));
             let proxy = ProxyState::new();
             routes.extend(proxy::routes(&proxy));
             routes.extend(events::routes(&TopicTails::new()));
+            if has_console {
+                routes.extend(console::routes());
+            }
             if let Some(lone) = &lone {
                 routes = schemas::routes(Some(&lone.schemas));
             }
             routes.push(document_route(table.clone()));
-            RouteTable { routes, started: OnceLock::new(), lone, proxy }
+            RouteTable { routes, started: OnceLock::new(), lone, has_console, proxy }
         })
     }
 

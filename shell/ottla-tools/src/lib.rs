@@ -5,7 +5,7 @@
 
 pub mod exit;
 pub mod output;
-pub mod units;
+pub use ottla_config::units;
 
 pub mod outside;
 

@@ -182,7 +182,8 @@ async fn serve(
         // The node runs. The next start finds the settings under the old name and continues with them.
         tracing::warn!(%error, "cannot rename joining.properties to joined.properties; the next start tries again");
     }
-    announce(&banner(&broker, &config, (env.now() - started).as_millis()));
+    let console_url = http.as_ref().and_then(ottla_http::HttpServer::console_url);
+    announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
     readiness::ready(config.node_id, loaded.as_kafka);
     container::address_notes(&config).iter().for_each(|note| tracing::info!("{note}"));
     let exposed = exposure::warnings(&config, broker.local_addrs());
@@ -262,12 +263,18 @@ async fn stop(broker: Broker<OsEnv>, mut signals: ShutdownSignals) {
     }
 }
 
-fn banner(broker: &Broker<OsEnv>, config: &BrokerConfig, millis: u128) -> String {
+fn banner(
+    broker: &Broker<OsEnv>,
+    config: &BrokerConfig,
+    console_url: Option<&str>,
+    millis: u128,
+) -> String {
     let mut text = format!("Ottla {} is ready in {millis} ms\n", env!("CARGO_PKG_VERSION"));
     let width = broker.local_addrs().iter().map(|(name, _)| name.len()).max().unwrap_or(0).max(7);
     for (name, address) in broker.local_addrs() {
         text.push_str(&format!("  {name:width$}  {address}\n"));
     }
+    text.extend(console_url.map(|url| format!("  {:width$}  {url}\n", "console")));
     text.push_str(&format!("  {:width$}  {}\n", "data", config.data_dir));
     text.push_str(&format!("  {:width$}  {}\n", "cluster", broker.cluster_id()));
     text

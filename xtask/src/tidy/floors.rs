@@ -6,6 +6,7 @@ use crate::source;
 const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
+    ("pure", "ottla-console", 0),
     ("pure", "ottla-judge", 0),
     ("pure", "ottla-pattern", 0),
     ("pure", "ottla-plant", 0),

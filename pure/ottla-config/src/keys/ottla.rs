@@ -75,9 +75,9 @@ keys! {
         /// Ports that the container's host publishes under another number, each as `HOST_PORT:CONTAINER_PORT`. Clients
         /// from ottla.gateway.addresses are told the host's port.
         gateway_ports: Vec<PublishedPort> = "", Check::Any, "ottla.gateway.ports", ReadOnly, Low;
-        /// Addresses for HTTP, separated by commas, or `off`. Each serves metrics, health checks, schemas and records.
-        /// One that begins with `https://` uses the node's keystore. If the key is not set and the port is taken, the
-        /// node runs without HTTP.
+        /// Addresses for HTTP, separated by commas, or `off`. Each serves the console, metrics, health checks, schemas
+        /// and records. One that begins with `https://` uses the node's keystore. If the key is not set and the port is
+        /// taken, the node runs without HTTP.
         http_listen: String = "127.0.0.1:9404", Check::ListenAddress, "ottla.http.listen",
             ReadOnly, Medium;
         /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
@@ -93,6 +93,13 @@ keys! {
         /// Public host names by which HTTP callers without a login may reach this node. `*` stands for all. Addresses,
         /// local names and advertised hosts need no entry.
         http_allowed_hosts: Vec<String> = "", Check::Any, "ottla.http.allowed.hosts", ReadOnly, Low;
+        /// Whether the addresses of ottla.http.listen serve the web console, and the node keeps the last hour for its
+        /// plots.
+        console: bool = "true", Check::Any, "ottla.console.enable", ReadOnly, Low;
+        /// Whether the console refuses all changes, whatever the ACLs allow. Other HTTP routes are not affected.
+        console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium;
+        /// Whether the console offers records as files.
+        console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

@@ -18,6 +18,7 @@ mod mutations;
 pub(crate) mod throttle;
 
 mod findings;
+mod activity;
 mod fetch_response;
 pub(crate) mod record_times;
 

@@ -6,7 +6,6 @@ use ottla_protocol::Str;
 use super::catalogue as m;
 use super::page::{MetricsPage, PageText};
 use super::survey::{ClusterSurvey, SurveyedPartition};
-use crate::partition::record_times::RecordTime;
 
 type PartitionColumn = (&'static m::Metric, fn(&SurveyedPartition) -> Option<i64>);
 
@@ -82,14 +81,7 @@ fn lags(survey: &ClusterSurvey) -> Vec<ConsumerLag<'_>> {
     for (group, found) in &survey.groups {
         for (&place, &committed) in &found.offsets {
             let partition = &survey.partitions[place];
-            let records = partition.bounds.map(|(_, end)| (end - committed).max(0));
-            let millis = match (records, survey.times.get(&(place, committed))) {
-                (Some(0), _) | (_, Some(RecordTime::NoRecord)) => Some(0),
-                (_, Some(RecordTime::At(time @ 0..))) => {
-                    Some(survey.now_ms.saturating_sub(*time).max(0))
-                }
-                _ => None,
-            };
+            let (records, millis) = survey.lag(place, committed);
             lags.push(ConsumerLag { group, partition, committed, records, millis });
         }
     }

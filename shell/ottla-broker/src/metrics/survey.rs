@@ -10,6 +10,7 @@ use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_protocol::Str;
 
 use super::Monitor;
+use crate::activity::SurveyScope;
 use crate::drivers::together;
 use crate::partition::record_times::RecordTime;
 
@@ -38,6 +39,7 @@ pub(super) struct SurveyedPartition {
     pub(super) state: Arc<PartitionRegistration>,
     /// The log start offset and the high watermark.
     pub(super) bounds: Option<(i64, i64)>,
+    is_wanted: bool,
 }
 
 #[derive(Default)]
@@ -47,16 +49,25 @@ pub(super) struct SurveyedGroup {
     pub(super) offsets: BTreeMap<usize, i64>,
 }
 
-pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
+pub(super) async fn take<E: Env>(monitor: &Monitor<E>, scope: SurveyScope) -> ClusterSurvey {
     let env = &monitor.node.env;
     let mut survey = ClusterSurvey::of(monitor.node.metadata.image());
     let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
     // Committed offsets come before the ends of the logs, so that they are never ahead of them.
-    let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
-    for (id, found) in live.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
+    let is_asked =
+        |id: &&i32| scope != SurveyScope::OwnGroups || **id == monitor.node.identity.node_id;
+    let asked: Vec<i32> = live.iter().filter(is_asked).copied().collect();
+    let rounds = asked.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
+    for (id, found) in asked.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
         let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
         survey.groups.extend(groups);
         survey.silent.extend((!is_complete).then_some(id));
+    }
+    if scope != SurveyScope::Everything {
+        survey.partitions.iter_mut().for_each(|partition| partition.is_wanted = false);
+        for place in survey.groups.values().flat_map(|group| group.offsets.keys()) {
+            survey.partitions[*place].is_wanted = true;
+        }
     }
     let rounds =
         live.iter().map(|id| env.timeout(ROUND_MAX, offsets::bounds(monitor, &survey, *id)));
@@ -65,7 +76,7 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
             survey.partitions[place].bounds = Some(bounds);
         }
     }
-    let unknown = survey.partitions.iter().filter(|partition| partition.bounds.is_none());
+    let unknown = survey.partitions.iter().filter(|one| one.is_wanted && one.bounds.is_none());
     survey.silent.extend(unknown.map(|partition| partition.state.leader));
     let behind = survey.behind();
     let rounds = behind
@@ -86,6 +97,7 @@ impl ClusterSurvey {
                 index: *index,
                 state: Arc::clone(state),
                 bounds: None,
+                is_wanted: true,
             }));
         }
         let (groups, times, silent) = Default::default();
@@ -103,6 +115,17 @@ impl ClusterSurvey {
         values.filter_map(move |(index, value)| {
             Some((first + usize::try_from(index).ok().filter(|index| *index < count)?, value))
         })
+    }
+
+    /// The lag of an offset that is committed at a place, in records and in milliseconds.
+    pub(super) fn lag(&self, place: usize, committed: i64) -> (Option<i64>, Option<i64>) {
+        let records = self.partitions[place].bounds.map(|(_, end)| (end - committed).max(0));
+        let millis = match (records, self.times.get(&(place, committed))) {
+            (Some(0), _) | (_, Some(RecordTime::NoRecord)) => Some(0),
+            (_, Some(RecordTime::At(time @ 0..))) => Some(self.now_ms.saturating_sub(*time).max(0)),
+            _ => None,
+        };
+        (records, millis)
     }
 
     /// The places and committed offsets that are below the high watermark, by leader and in order.

@@ -14,6 +14,8 @@ use ottla_protocol::messages::describe_log_dirs_response::{
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_protocol::{ErrorCode, Str};
 
+use crate::activity::NodeActivity;
+use crate::api::activity;
 use crate::api::context::RequestContext;
 use crate::api::findings::findings;
 use crate::log::{self, DataDir};
@@ -52,7 +54,10 @@ pub(crate) async fn handle<E: Env>(
     }
     let is_asked = NodeFinding::among(&request.unknown_tagged_fields).is_some();
     let field = is_asked.then(|| NodeFinding::field(&findings(node)));
-    let unknown_tagged_fields = field.into_iter().collect();
+    let mut unknown_tagged_fields: Vec<_> = field.into_iter().collect();
+    if NodeActivity::is_asked(&request.unknown_tagged_fields) {
+        unknown_tagged_fields.extend(activity::field(node).await);
+    }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
 }
 

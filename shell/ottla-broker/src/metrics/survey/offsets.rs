@@ -25,7 +25,7 @@ pub(super) async fn bounds<E: Env>(
     survey: &ClusterSurvey,
     broker: i32,
 ) -> Vec<(usize, (i64, i64))> {
-    let places = 0..survey.partitions.len();
+    let places = (0..survey.partitions.len()).filter(|place| survey.partitions[*place].is_wanted);
     let led: Vec<usize> =
         places.filter(|place| survey.partitions[*place].state.leader == broker).collect();
     if broker == monitor.node.identity.node_id {

@@ -1,0 +1,11 @@
+// Starts Chromium.
+import { existsSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
+import { chromium } from 'playwright-core'
+
+export function startBrowser() {
+  const inPath = process.env.PATH.split(delimiter).map(dir => join(dir, 'chromium'))
+  const executablePath = process.env.CHROMIUM ?? inPath.find(existsSync)
+  if (!executablePath) throw new Error('Install Chromium, or set CHROMIUM to its path.')
+  return chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] })
+}

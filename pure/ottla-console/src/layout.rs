@@ -1,0 +1,107 @@
+//! The frame around every page: its head, the navigation, and the name of the user.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::assets;
+
+/// The template of a page is the inside of `<main>`.
+pub trait ConsolePage: Template + Serialize {
+    const SECTION: ConsoleSection;
+    /// The names of a script and of a stylesheet among the assets, if the page has its own.
+    const SCRIPT: Option<&'static str> = None;
+    const STYLE: Option<&'static str> = None;
+
+    fn title(&self) -> String;
+}
+
+/// An entry of the navigation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConsoleSection {
+    Overview,
+    Topics,
+    Groups,
+    Flow,
+    Schemas,
+    Cluster,
+    Access,
+}
+
+/// Section, label, the end of its path, and the SVG path of its icon.
+#[rustfmt::skip]
+const NAVIGATION: [(ConsoleSection, &str, &str, &str); 7] = [
+    (ConsoleSection::Overview, "Overview", "", "M2 10.5h3.5L8 4l4 12 2.5-5.5H18"),
+    (ConsoleSection::Topics, "Topics", "topics", "M3 5h14M3 10h10M3 15h12.5"),
+    (ConsoleSection::Groups, "Groups", "groups", "M7.5 4a2.5 2.5 0 1 0 .01 0M2.5 16c0-5.5 10-5.5 10 0M13 4.3c2.7.6 2.7 3.8 0 4.4M15 12.2c1.6.6 2.5 2 2.5 3.8"),
+    (ConsoleSection::Flow, "Flow", "flow", "M2.5 10H6c4 0 3-5 7-5h4M6 10c4 0 3 5 7 5h4M15 3l2 2-2 2M15 13l2 2-2 2"),
+    (ConsoleSection::Schemas, "Schemas", "schemas", "M7.5 3.5C3 3.5 7 10 3 10c4 0 0 6.5 4.5 6.5M12.5 3.5C17 3.5 13 10 17 10c-4 0 0 6.5-4.5 6.5"),
+    (ConsoleSection::Cluster, "Cluster", "cluster", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.01M6 14h.01"),
+    (ConsoleSection::Access, "Access", "access", "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2"),
+];
+
+/// The node and the user, as every page names them.
+#[derive(Debug, Default)]
+pub struct ConsoleVisit {
+    pub node_id: Option<i32>,
+    /// `None` without a login.
+    pub user: Option<String>,
+    pub is_read_only: bool,
+}
+
+#[derive(Template)]
+#[template(path = "layout.html")]
+struct ConsoleLayout<'a> {
+    visit: &'a ConsoleVisit,
+    section: Option<ConsoleSection>,
+    title: &'a str,
+    script: Option<&'a str>,
+    style: Option<&'a str>,
+    content: String,
+}
+
+#[derive(Template)]
+#[template(path = "failure.html")]
+struct FailurePage<'a> {
+    title: &'a str,
+    message: &'a str,
+}
+
+impl ConsoleVisit {
+    /// The whole document of a page.
+    pub fn document<P: ConsolePage>(&self, page: &P) -> askama::Result<String> {
+        let (section, title, content) = (Some(P::SECTION), &page.title(), page.render()?);
+        ConsoleLayout { visit: self, section, title, script: P::SCRIPT, style: P::STYLE, content }
+            .render()
+    }
+
+    /// The document for a request that has failed with this HTTP status.
+    pub fn failure(&self, status: u16, message: &str) -> String {
+        let title = match status {
+            401 => "Please log in",
+            403 => "Not allowed",
+            404 => "Not found",
+            400..500 => "This request does not work",
+            _ => "The cluster cannot answer",
+        };
+        let content = FailurePage { title, message }.to_string();
+        ConsoleLayout { visit: self, section: None, title, script: None, style: None, content }
+            .to_string()
+    }
+}
+
+impl ConsoleLayout<'_> {
+    fn asset(&self, name: &str) -> String {
+        assets::path(name)
+    }
+
+    fn version(&self) -> &'static str {
+        env!("CARGO_PKG_VERSION")
+    }
+
+    /// Each entry, with whether it is the current one.
+    fn entries(&self) -> impl Iterator<Item = (bool, &'static str, &'static str, &'static str)> {
+        NAVIGATION
+            .into_iter()
+            .map(|(own, label, path, icon)| (Some(own) == self.section, label, path, icon))
+    }
+}

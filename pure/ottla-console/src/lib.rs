@@ -1,0 +1,22 @@
+//! The pages of the web console. A page is one struct: its template makes HTML of it, and serde makes JSON and CSV.
+//! Templates escape all text. `ottla-http` fills the structs (ADR 41).
+//!
+//! A module uses only modules that stand before it in this file.
+
+pub mod assets;
+
+pub mod link;
+
+pub mod shown;
+
+pub mod command;
+
+pub mod csv;
+
+pub mod table;
+
+pub mod plot;
+
+pub mod layout;
+
+pub mod pages;

@@ -1,0 +1,69 @@
+//! The first page: health, the last hour, and the busiest topics and groups.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::plot::{ShareBar, TimePlot};
+use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
+
+#[derive(Template, Serialize)]
+#[template(path = "overview.html")]
+pub struct OverviewPage {
+    pub cluster_id: String,
+    /// `None` if the user may not describe the cluster. Then the page has no plots either.
+    pub health: Option<HealthVerdict>,
+    pub plots: Vec<TimePlot>,
+    /// These count only the topics and groups that the user may describe.
+    pub topics: ShownCount,
+    pub partitions: ShownCount,
+    pub groups: ShownCount,
+    pub records: ShownCount,
+    pub bytes: ShownBytes,
+    pub busiest: Vec<BusyTopic>,
+    pub slowest: Vec<SlowGroup>,
+    /// The address for clients, while the cluster has no records of users.
+    pub first_steps: Option<FirstSteps>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct HealthVerdict {
+    /// `good`, `warn` or `bad`.
+    pub level: &'static str,
+    pub sentence: String,
+    /// The problems after the worst one.
+    pub further: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub struct BusyTopic {
+    pub name: String,
+    pub records_in: ShownRate,
+    pub bytes_in: ShownByteRate,
+    /// Of the bytes of the busiest topic.
+    pub share: ShareBar,
+}
+
+#[derive(Serialize)]
+pub struct SlowGroup {
+    pub id: String,
+    pub members: ShownCount,
+    pub lag: ShownCount,
+    pub lag_ms: ShownSpan,
+}
+
+#[derive(Serialize)]
+pub struct FirstSteps {
+    pub bootstrap: String,
+    /// The listener's protocol, if clients need more settings than the address.
+    pub protocol: Option<&'static str>,
+}
+
+impl ConsolePage for OverviewPage {
+    const SECTION: ConsoleSection = ConsoleSection::Overview;
+
+    fn title(&self) -> String {
+        "Overview".to_owned()
+    }
+}

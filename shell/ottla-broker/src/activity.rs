@@ -1,0 +1,162 @@
+//! The numbers that the console shows (ADR 41). A node reports its own in a tagged field of DescribeLogDirs, which
+//! Apache Kafka ignores. It sends the field only if the request has it.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use ottla_env::{BucketCounts, MonoTime};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::Str;
+use serde::{Deserialize, Serialize};
+
+/// The time between two samples. They are taken at multiples of it, so those of all nodes can be added.
+pub const SAMPLE_EVERY_MS: i64 = 5000;
+/// One hour.
+const SAMPLES_MAX: usize = 720;
+const TAG: u32 = 10_001;
+
+/// The report of one node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeActivity {
+    /// The node's clock.
+    pub now_ms: i64,
+    /// The oldest comes first.
+    pub history: Vec<ActivitySample>,
+    pub topics: Vec<(String, TopicActivity)>,
+}
+
+/// One node in the time before `at_ms`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ActivitySample {
+    pub at_ms: i64,
+    /// In a second.
+    pub records_in: f32,
+    pub bytes_in: f32,
+    pub bytes_out: f32,
+    /// The median and the 99th percentile of produce requests; 0 without any.
+    pub produce_ms: [f32; 2],
+    /// The last measure of the groups that this node coordinates.
+    pub worst_lag_ms: f32,
+}
+
+/// The partitions of a topic that a node leads.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicActivity {
+    pub bytes: u64,
+    /// The offsets between the starts and the high watermarks.
+    pub records: i64,
+    /// In a second, at the last sample.
+    pub records_in: f32,
+    pub bytes_in: f32,
+    pub bytes_out: f32,
+}
+
+/// The part of the cluster that a survey covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SurveyScope {
+    Everything,
+    /// All groups, and the partitions that they read.
+    Groups,
+    /// The same for the groups that this node coordinates.
+    OwnGroups,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct GroupBacklog {
+    pub members: Option<usize>,
+    /// The topics with committed offsets, by name.
+    pub topics: Vec<TopicBacklog>,
+}
+
+/// The lag of one group in one topic. A value is `None` if no partition's is known.
+#[derive(Debug, Clone)]
+pub struct TopicBacklog {
+    pub topic: Str,
+    pub committed_sum: i64,
+    /// The sum of all partitions.
+    pub records: Option<i64>,
+    /// The age of the oldest unread record.
+    pub millis: Option<i64>,
+}
+
+impl NodeActivity {
+    /// The field for a request.
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: TAG, data: Default::default() }
+    }
+
+    /// The report among the tagged fields of an answer.
+    pub fn among(fields: &[RawTaggedField]) -> Option<NodeActivity> {
+        serde_json::from_slice(&fields.iter().find(|field| field.tag == TAG)?.data).ok()
+    }
+
+    pub(crate) fn is_asked(fields: &[RawTaggedField]) -> bool {
+        fields.iter().any(|field| field.tag == TAG)
+    }
+
+    pub(crate) fn field(&self) -> RawTaggedField {
+        RawTaggedField { tag: TAG, data: serde_json::to_vec(self).unwrap_or_default().into() }
+    }
+}
+
+/// The last hour of this node, and the readings that the next sample begins with.
+#[derive(Default)]
+pub(crate) struct ActivityHistory {
+    pub(crate) samples: VecDeque<ActivitySample>,
+    pub(crate) sampled_at: MonoTime,
+    pub(crate) produce_times: BucketCounts,
+    pub(crate) worst_lag_ms: i64,
+}
+
+impl ActivityHistory {
+    pub(crate) fn add(&mut self, sample: ActivitySample) {
+        // The clock may have been set back.
+        while self.samples.back().is_some_and(|last| last.at_ms >= sample.at_ms) {
+            self.samples.pop_back();
+        }
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(sample);
+    }
+}
+
+/// The growth of a counter between the last two samples.
+#[derive(Default)]
+pub(crate) struct RecentGrowth {
+    total: AtomicU64,
+    /// The bits of an `f32`.
+    per_second: AtomicU32,
+}
+
+impl RecentGrowth {
+    /// Returns the new rate. Only one thread calls this.
+    pub(crate) fn sample(&self, total: u64, seconds: f32) -> f32 {
+        let rate = total.saturating_sub(self.total.load(Relaxed)) as f32 / seconds;
+        self.total.store(total, Relaxed);
+        self.per_second.store(rate.to_bits(), Relaxed);
+        rate
+    }
+
+    pub(crate) fn per_second(&self) -> f32 {
+        f32::from_bits(self.per_second.load(Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_keeps_one_hour_in_the_order_of_time() {
+        let mut history = ActivityHistory::default();
+        for at_ms in (0..2000).chain([1990]) {
+            history.add(ActivitySample { at_ms, ..Default::default() });
+            assert!(history.samples.len() <= SAMPLES_MAX);
+        }
+        assert!(history.samples.iter().map(|sample| sample.at_ms).eq(1280..=1990));
+    }
+}

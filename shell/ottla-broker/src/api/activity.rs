@@ -1,0 +1,35 @@
+//! This node's report for the console.
+
+use std::sync::Arc;
+
+use ottla_env::Env;
+use ottla_protocol::RawTaggedField;
+
+use crate::activity::{NodeActivity, RecentGrowth, TopicActivity};
+use crate::node::Node;
+use crate::partition::registry::HostedTopic;
+
+/// It takes milliseconds on a large node, so it does not run on a network thread. `None` if the node stops.
+pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField> {
+    let reader = Arc::clone(node);
+    let reading = node.env.run_blocking(move || {
+        let history = reader.meters.history.lock().samples.iter().copied().collect();
+        let now_ms = reader.env.wall_ms();
+        let topics = reader.partitions.topics();
+        let topics = topics.iter().map(|topic| (topic.name.to_string(), of_topic(topic))).collect();
+        NodeActivity { now_ms, history, topics }.field()
+    });
+    reading.await.ok()
+}
+
+fn of_topic<E: Env>(topic: &HostedTopic<E>) -> TopicActivity {
+    let [records_in, bytes_in, bytes_out] =
+        topic.meters.growth.each_ref().map(RecentGrowth::per_second);
+    let mut sum = TopicActivity { records_in, bytes_in, bytes_out, ..Default::default() };
+    for partition in topic.partitions().filter(|partition| partition.is_leader()) {
+        let offsets = partition.log.offsets();
+        sum.records = sum.records.saturating_add(offsets.high_watermark - offsets.log_start);
+        sum.bytes += partition.log.size_in_bytes();
+    }
+    sum
+}

@@ -1,0 +1,46 @@
+//! The web console under `/console/` (ADR 41). A handler fills the struct of its page, or plans a change. `frame` does
+//! the rest. The structs and templates are in `ottla-console`.
+
+use hyper::HeaderMap;
+use hyper::header::{self, HeaderValue};
+use ottla_console::layout::ConsoleVisit;
+
+use crate::answer::{HttpBody, HttpResponse};
+use crate::error::HttpError;
+use crate::route::HttpRoute;
+
+mod change;
+
+mod frame;
+
+mod health;
+
+mod topics;
+
+mod overview;
+
+const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
+
+pub(crate) fn routes() -> Vec<HttpRoute> {
+    let mut routes = vec![frame::assets()];
+    routes.extend(overview::routes());
+    routes.extend(topics::routes());
+    routes
+}
+
+pub(crate) fn has_path(path: &str) -> bool {
+    path.strip_prefix("/console").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// The headers of every answer.
+pub(crate) fn guards() -> HeaderMap {
+    let guards =
+        [(header::CONTENT_SECURITY_POLICY, POLICY), (header::REFERRER_POLICY, "same-origin")];
+    guards.into_iter().map(|(name, text)| (name, HeaderValue::from_static(text))).collect()
+}
+
+/// Puts a page into the response for an error.
+pub(crate) fn failure(error: &HttpError, response: HttpResponse) -> HttpResponse {
+    let page = ConsoleVisit::default().failure(error.status.as_u16(), &error.message);
+    response.map(|_| HttpBody::Whole(page.into()))
+}
