@@ -72,7 +72,7 @@ public class Originals {
     private static void call(String name, String[] arguments) {
         try {
             var tool = Class.forName(name);
-            if (name.endsWith(".ConsoleConsumer")) {
+            if (name.endsWith(".ConsoleConsumer") || name.endsWith(".ConsoleShareConsumer")) {
                 var count = tool.getDeclaredField("messageCount");
                 count.setAccessible(true);
                 count.set(null, 0);

@@ -18,6 +18,7 @@ mod quotas;
 mod records;
 mod replicas;
 mod reset;
+mod share_groups;
 mod status;
 mod throttles;
 mod tokens;
@@ -36,6 +37,7 @@ pub use producers::{ActiveProducer, HangingTransaction};
 pub use quotas::{ClientQuota, QuotaHolder};
 pub use replicas::{Election, Fates, Reassignment};
 pub use reset::{OffsetGoal, OffsetMove};
+pub use share_groups::{ShareGroupDescription, ShareGroupMemberDescription, ShareGroupOffset};
 pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
     PartitionStates,

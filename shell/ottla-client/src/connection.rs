@@ -416,7 +416,7 @@ impl<E: Env> Connection<E> {
         response.map_err(|error| protocol(&error))
     }
 
-    fn failure(&self) -> Error {
+    pub(crate) fn failure(&self) -> Error {
         self.waiting.failure(&self.address)
     }
 }

@@ -22,7 +22,7 @@ use crate::offsets::{
 };
 use crate::topic_partition::TopicPartition;
 
-mod decode;
+pub(crate) mod decode;
 mod fetch;
 mod heartbeat;
 mod membership;

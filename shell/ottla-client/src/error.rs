@@ -144,6 +144,10 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
              session expires"
         }
         ErrorCode::FencedInstanceId => "another consumer with the same instance id has replaced it",
+        ErrorCode::InvalidRecordState => {
+            "the lock has expired, or the group forbids renewals: finish sooner, or raise the \
+             group's share.record.lock.duration.ms"
+        }
         ErrorCode::OffsetOutOfRange => {
             "the record at this offset was deleted or is not written yet"
         }

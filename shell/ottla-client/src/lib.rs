@@ -1,4 +1,4 @@
-//! An async Kafka client: producer, consumer and admin.
+//! An async Kafka client: producer, consumer, share consumer and admin.
 //!
 //! All code is generic over the environment it runs in ([`ottla_env::Env`]), so the same client serves the command
 //! line, tests and the simulator. Callers identify topics by name, not by id. Error texts say what to do next.
@@ -22,6 +22,7 @@ pub mod offsets;
 pub mod producer;
 pub mod assignor;
 pub mod consumer;
+pub mod share;
 pub mod admin;
 
 pub use admin::{Admin, NewTopic};
@@ -38,4 +39,7 @@ pub use producer::{
     ProducerRecord, TransactionOptions, TransactionWriter,
 };
 pub use security::{ClientSecurity, ClientTls, TlsSettings, TokenLogin};
+pub use share::{
+    AckOutcome, LockedRecord, ShareAck, ShareAcquireMode, ShareConsumer, ShareConsumerOptions,
+};
 pub use topic_partition::TopicPartition;

@@ -18,6 +18,7 @@ pub mod record_json;
 pub mod table;
 
 pub mod acl;
+pub mod queue;
 pub mod quota;
 pub mod cluster;
 pub mod cert;

@@ -24,6 +24,7 @@ mod cluster;
 mod configs;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
 mod groups;
 mod consumer_groups;
 mod consumer_perf;
@@ -36,6 +37,7 @@ mod log_dirs;
 mod metadata_quorum;
 mod producer_perf;
 mod reassign;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -51,6 +53,7 @@ pub const SCRIPTS: &[ClientScript] = &[
     configs::SCRIPT,
     console_consumer::SCRIPT,
     console_producer::SCRIPT,
+    console_share_consumer::SCRIPT,
     consumer_groups::SCRIPT,
     consumer_perf::SCRIPT,
     cub::SCRIPT,
@@ -63,6 +66,7 @@ pub const SCRIPTS: &[ClientScript] = &[
     metadata_quorum::SCRIPT,
     producer_perf::SCRIPT,
     reassign::SCRIPT,
+    share_groups::SCRIPT,
     topics::SCRIPT,
     transactions::SCRIPT,
 ];

@@ -13,6 +13,7 @@ use ottla_tools::commands::group::GroupCommand;
 use ottla_tools::commands::perf::PerfCommand;
 use ottla_tools::commands::produce::Produce;
 use ottla_tools::commands::profile::ProfileCommand;
+use ottla_tools::commands::queue::QueueCommand;
 use ottla_tools::commands::quota::QuotaCommand;
 use ottla_tools::commands::schema::SchemaCommand;
 use ottla_tools::commands::scripts::ScriptsCommand;
@@ -45,6 +46,9 @@ pub(crate) enum Command {
     /// List, describe, move and delete consumer groups.
     #[command(subcommand, alias = "groups")]
     Group(GroupCommand),
+    /// Use topics as work queues: run a command for each record, show share groups, send dead letters back.
+    #[command(subcommand, alias = "queues")]
+    Queue(QueueCommand),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     Txn(TxnCommand),

@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Some(Command::Produce(flags)) => commands::produce::run(flags),
         Some(Command::Consume(flags)) => commands::consume::run(flags),
         Some(Command::Group(command)) => commands::group::run(command),
+        Some(Command::Queue(command)) => commands::queue::run(&command),
         Some(Command::Schema(command)) => commands::schema::run(&command),
         Some(Command::Txn(command)) => commands::txn::run(command),
         Some(Command::Acl(command)) => commands::acl::run(command),

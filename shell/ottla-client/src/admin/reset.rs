@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ottla_env::Env;
 use ottla_protocol::Str;
 
-use super::Admin;
+use super::{Admin, ShareGroupOffset};
 use crate::error::{Error, Result};
-use crate::offsets::{Committed, Isolation, OffsetSpec};
+use crate::offsets::{Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
 /// A place in a partition. One that lies outside it stands for the nearer end.
@@ -50,7 +50,22 @@ impl<E: Env> Admin<E> {
         goals: &OffsetGoals,
     ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
         let committed = self.group_offsets(group).await?;
-        self.moves(goals, &committed, Isolation::ReadUncommitted).await
+        let before = committed.into_iter().map(|(one, committed)| (one, committed.offset));
+        self.moves(goals, &before.collect(), Isolation::ReadUncommitted).await
+    }
+
+    /// The same for a share group, from the result of [`Admin::share_group_offsets`].
+    /// [`Admin::set_share_group_offsets`] sets the new offsets.
+    ///
+    /// # Errors
+    /// Those of [`Admin::find_offsets`].
+    pub async fn plan_share_reset(
+        &self,
+        offsets: &BTreeMap<TopicPartition, ShareGroupOffset>,
+        goals: &OffsetGoals,
+    ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
+        let before = offsets.iter().filter_map(|(one, offset)| Some((one.clone(), offset.start?)));
+        self.moves(goals, &before.collect(), Isolation::ReadUncommitted).await
     }
 
     /// Finds the offsets of places, for a reader without committed offsets.
@@ -69,7 +84,7 @@ impl<E: Env> Admin<E> {
     async fn moves(
         &self,
         goals: &OffsetGoals,
-        committed: &BTreeMap<TopicPartition, Committed>,
+        committed: &BTreeMap<TopicPartition, i64>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
         let all = |spec| Vec::from_iter(goals.iter().map(|(one, _)| (one.clone(), spec)));
@@ -85,7 +100,7 @@ impl<E: Env> Admin<E> {
         for (one, goal) in goals {
             // `list_offsets` succeeds only with an offset for each partition.
             let (start, end) = (starts[one].offset, ends[one].offset);
-            let before = committed.get(one).map(|committed| committed.offset);
+            let before = committed.get(one).copied();
             let wanted = match *goal {
                 OffsetGoal::Beginning => start,
                 OffsetGoal::End => end,

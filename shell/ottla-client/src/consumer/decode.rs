@@ -15,13 +15,13 @@ use super::ConsumedRecord;
 const UNPACKED_BYTES_MAX: usize = 512 << 20;
 
 /// Fetched records of one partition that were not handed out yet.
-pub(super) struct FetchedRecords {
+pub(crate) struct FetchedRecords {
     topic: Str,
     partition: i32,
     batches: Batches,
     current: Option<CurrentBatch>,
     /// The offset after the last record that was handed out or skipped.
-    pub(super) position: i64,
+    pub(crate) position: i64,
     /// Aborted transactions that begin at a later offset: first offset and producer id.
     aborted: VecDeque<(i64, i64)>,
     /// Ids of producers with an aborted transaction at the current position.
@@ -38,7 +38,7 @@ struct CurrentBatch {
 impl FetchedRecords {
     /// `bytes` were fetched from `position` on. `aborted` has first offsets and producer ids; it is empty for
     /// `read_uncommitted`.
-    pub(super) fn new(
+    pub(crate) fn new(
         topic: Str,
         partition: i32,
         bytes: &Bytes,
@@ -58,7 +58,7 @@ impl FetchedRecords {
     }
 
     /// Returns the next record; `None` at the end of the bytes.
-    pub(super) fn next_record(&mut self) -> Result<Option<ConsumedRecord>, BatchError> {
+    pub(crate) fn next_record(&mut self) -> Result<Option<ConsumedRecord>, BatchError> {
         loop {
             let Some(current) = &mut self.current else {
                 if !self.next_batch()? {

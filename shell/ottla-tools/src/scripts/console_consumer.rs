@@ -10,7 +10,7 @@ use crate::scripts::flags::{FlagSyntax, parsed};
 use crate::scripts::reading::{ReadScope, ScriptReader};
 use crate::scripts::script::{ClientScript, SERVER, ZOOKEEPER};
 
-mod formatter;
+pub(crate) mod formatter;
 
 use formatter::RecordFormatter;
 
@@ -121,7 +121,7 @@ async fn copy(
     {
         let (mut out, mut taken, mut result) = (Vec::new(), 0, Ok(()));
         for record in records.iter().take(limit - *count) {
-            if let Err(fault) = formatter.write(record, &mut out) {
+            if let Err(fault) = formatter.write(record, None, &mut out) {
                 let text = format!(
                     "offset {} of {}-{}: {fault}",
                     record.offset, record.topic, record.partition

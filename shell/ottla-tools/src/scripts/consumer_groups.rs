@@ -20,8 +20,8 @@ use crate::scripts::requests;
 use crate::scripts::script::{CONFIG, ClientScript, SERVER, ZOOKEEPER};
 
 mod csv;
-mod describe;
-mod reset;
+pub(crate) mod describe;
+pub(crate) mod reset;
 
 pub(crate) const SCRIPT: ClientScript = ClientScript {
     name: "kafka-consumer-groups",

@@ -199,7 +199,7 @@ impl FollowingConsumer<'_> {
 }
 
 /// Lets the broker create missing topics, if its settings allow that.
-async fn create(admin: &OsAdmin, names: &[Str]) -> ScriptOutcome {
+pub(crate) async fn create(admin: &OsAdmin, names: &[Str]) -> ScriptOutcome {
     let topics = names
         .iter()
         .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });

@@ -8,17 +8,17 @@ use ottla_protocol::{DecodeError, decode_exact};
 use crate::scripts::error::{ScriptOutcome, fail};
 use crate::scripts::flags::ScriptFlags;
 use crate::scripts::java;
-use crate::scripts::layout::quoted;
+use crate::scripts::layout::{or, quoted};
 use crate::scripts::properties::ScriptProperties;
 
-pub(super) enum RecordFormatter {
+pub(crate) enum RecordFormatter {
     Fields(FieldFormat),
     /// The commits in `__consumer_offsets`.
     Offsets,
     Silent,
 }
 
-pub(super) struct FieldFormat {
+pub(crate) struct FieldFormat {
     fields: Vec<&'static str>,
     properties: ScriptProperties,
     key: Deserialize,
@@ -30,7 +30,7 @@ pub(super) struct FieldFormat {
 type Deserialize = fn(&[u8]) -> Option<Vec<u8>>;
 
 impl RecordFormatter {
-    pub(super) fn of(flags: &ScriptFlags) -> ScriptOutcome<Self> {
+    pub(crate) fn of(flags: &ScriptFlags) -> ScriptOutcome<Self> {
         // The package of these classes differs between Kafka's versions.
         let class = flags.text("formatter")?.unwrap_or("DefaultMessageFormatter");
         match class.rsplit(['.', '$']).next() {
@@ -67,11 +67,17 @@ impl RecordFormatter {
         }))
     }
 
-    pub(super) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) -> Result<(), String> {
+    /// Only a record of a share group has a delivery count.
+    pub(crate) fn write(
+        &self,
+        record: &ConsumedRecord,
+        delivery: Option<i16>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         match self {
             Self::Fields(format) => {
                 for (at, field) in format.fields.iter().enumerate() {
-                    let text = format.field(field, record);
+                    let text = format.field(field, record, delivery);
                     out.extend(text.ok_or_else(|| {
                         format!("the length of the {field} does not fit the deserializer")
                     })?);
@@ -89,7 +95,7 @@ impl RecordFormatter {
 }
 
 impl FieldFormat {
-    fn field(&self, name: &str, record: &ConsumedRecord) -> Option<Vec<u8>> {
+    fn field(&self, name: &str, record: &ConsumedRecord, delivery: Option<i16>) -> Option<Vec<u8>> {
         let null = || Some(self.properties.exact("null.literal", "null").to_vec());
         let text = match name {
             "value" => return record.value.as_deref().map_or_else(null, self.value),
@@ -100,7 +106,7 @@ impl FieldFormat {
             "timestamp" => format!("CreateTime:{}", record.timestamp),
             "partition" => format!("Partition:{}", record.partition),
             "offset" => format!("Offset:{}", record.offset),
-            "delivery" => "Delivery:NOT_PRESENT".to_owned(),
+            "delivery" => format!("Delivery:{}", or(delivery, "NOT_PRESENT")),
             // Kafka's console consumer drops the epoch before it calls the formatter.
             "epoch" => "Epoch:NOT_PRESENT".to_owned(),
             _ if record.headers.is_empty() => "NO_HEADERS".to_owned(),

@@ -157,7 +157,7 @@ fn members(group: &GroupDescription, epochs: Option<&DescribedGroup>, is_verbose
 }
 
 /// `a:0,1;b:2`
-fn assignment<'a>(partitions: impl Iterator<Item = (&'a Str, i32)>) -> String {
+pub(crate) fn assignment<'a>(partitions: impl Iterator<Item = (&'a Str, i32)>) -> String {
     let mut topics: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, index) in partitions {
         topics.entry(topic).or_default().insert(index);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::OffsetGoal;
+use ottla_client::admin::{OffsetGoal, ShareGroupOffset};
 use ottla_client::{Error, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
@@ -17,7 +17,7 @@ use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::scripts::layout::{joined, row, shown, table};
 
 /// The place to move to.
-enum ResetGoal {
+pub(crate) enum ResetGoal {
     Everywhere(OffsetGoal),
     /// The offsets of a file by their group. Those without one apply to all groups.
     File(BTreeMap<Option<String>, Vec<(TopicPartition, OffsetGoal)>>),
@@ -51,7 +51,7 @@ pub(super) async fn run(
             Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => {
                 return Err(error.into());
             }
-            _ => plans.push((group, plan(call, admin, group, &goal).await?)),
+            _ => plans.push((group, plan(call, admin, group, &goal, None).await?)),
         }
     }
     let mut rows = Vec::new();
@@ -63,8 +63,14 @@ pub(super) async fn run(
             offsets.iter().map(|(one, offset)| row![group, one.topic, one.partition, offset]),
         );
     }
-    if flags.has("export") {
-        let first = usize::from(flags.all("group").len() == 1);
+    print(call, &rows);
+    Ok(())
+}
+
+/// Each row has group, topic, partition and offset.
+pub(crate) fn print(call: &ScriptCall, rows: &[Vec<String>]) {
+    if call.flags.has("export") {
+        let first = usize::from(call.flags.all("group").len() == 1);
         call.line(&joined(rows.iter().map(|cells| csv::line(&cells[first..])), ""));
     } else {
         let columns = [
@@ -73,12 +79,11 @@ pub(super) async fn run(
             ("PARTITION", Fixed(10)),
             ("NEW-OFFSET", Fixed(0)),
         ];
-        say!(call, "\n{}", table(&columns, &rows));
+        say!(call, "\n{}", table(&columns, rows));
     }
-    Ok(())
 }
 
-fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
+pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
     let goals = [
         "to-earliest",
         "to-latest",
@@ -116,11 +121,13 @@ fn goal(call: &ScriptCall) -> ScriptOutcome<ResetGoal> {
     ))
 }
 
-async fn plan(
+/// A share group has its start offsets in place of committed ones.
+pub(crate) async fn plan(
     call: &ScriptCall,
     admin: &OsAdmin,
     group: &Str,
     goal: &ResetGoal,
+    shared: Option<&BTreeMap<TopicPartition, ShareGroupOffset>>,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let goals: BTreeMap<TopicPartition, OffsetGoal> = match goal {
         ResetGoal::File(lines) => {
@@ -131,9 +138,10 @@ async fn plan(
             own.into_iter().flatten().flatten().cloned().collect()
         }
         ResetGoal::Everywhere(goal) => {
-            let partitions = match call.flags.has("all-topics") {
-                true => admin.group_offsets(group).await?.into_keys().collect(),
-                false => super::named_partitions(&call.flags, admin).await?,
+            let partitions = match (call.flags.has("all-topics"), shared) {
+                (true, Some(shared)) => shared.keys().cloned().collect(),
+                (true, None) => admin.group_offsets(group).await?.into_keys().collect(),
+                (false, _) => super::named_partitions(&call.flags, admin).await?,
             };
             partitions.into_iter().map(|one| (one, *goal)).collect()
         }
@@ -145,7 +153,12 @@ async fn plan(
         let fault = if found.is_some() { "have no leader" } else { "do not exist" };
         return fail(format!("The partitions \"{one}\" {fault}"));
     }
-    let moves = match admin.plan_reset(group, &Vec::from_iter(goals)).await {
+    let goals = Vec::from_iter(goals);
+    let moves = match shared {
+        Some(shared) => admin.plan_share_reset(shared, &goals).await,
+        None => admin.plan_reset(group, &goals).await,
+    };
+    let moves = match moves {
         Err(Error::Invalid(text)) => return usage(text),
         moves => moves?,
     };

@@ -1,0 +1,237 @@
+//! Share groups (KIP-932): list, describe, and change start offsets. [`Admin::delete_group`] deletes them.
+
+use std::collections::BTreeMap;
+
+use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::Str;
+use ottla_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::share_group_describe_response::Member;
+use ottla_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+};
+
+use super::{Admin, GroupListing};
+use crate::client::CoordinatorKind;
+use crate::error::{Error, Result};
+use crate::offsets;
+use crate::topic_partition::TopicPartition;
+
+/// A share group in detail.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareGroupDescription {
+    pub group: Str,
+    /// "Empty", "Stable" or "Dead".
+    pub state: Str,
+    pub group_epoch: i32,
+    pub assignment_epoch: i32,
+    pub assignor: Str,
+    pub coordinator: i32,
+    /// In the order of their ids.
+    pub members: Vec<ShareGroupMemberDescription>,
+}
+
+/// A member of a share group. Several members may have the same partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareGroupMemberDescription {
+    pub member_id: Str,
+    pub member_epoch: i32,
+    pub client_id: Str,
+    pub host: Str,
+    pub topics: Vec<Str>,
+    pub assignment: Vec<TopicPartition>,
+}
+
+/// The progress of a share group in one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareGroupOffset {
+    /// All records below this offset are finished. The stored value may trail. `None` before the first fetch.
+    pub start: Option<i64>,
+    pub leader_epoch: Option<i32>,
+    /// The records that are not finished (KIP-1226). `None` before the first fetch, and from brokers before 4.2.
+    pub lag: Option<i64>,
+}
+
+impl<E: Env> Admin<E> {
+    /// Lists the share groups.
+    ///
+    /// # Errors
+    /// Those of [`Admin::list_groups`].
+    pub async fn list_share_groups(&self) -> Result<Vec<GroupListing>> {
+        let mut groups = self.list_groups().await?;
+        groups.retain(|listed| listed.kind.eq_ignore_ascii_case("share"));
+        Ok(groups)
+    }
+
+    /// Describes a share group and its members.
+    ///
+    /// # Errors
+    /// The coordinator's answer: GROUP_ID_NOT_FOUND also for a group of another type.
+    pub async fn describe_share_group(&self, group: &Str) -> Result<ShareGroupDescription> {
+        let request =
+            ShareGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() };
+        let doing = || format!("describe share group \"{group}\"");
+        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+            let mut groups = response.groups.iter();
+            groups.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+        });
+        let (mut response, coordinator) = answered.await?;
+        let described = response.groups.pop().ok_or_else(|| Error::answer(-1, doing(), None))?;
+        let mut members = Vec::from_iter(described.members.into_iter().map(member));
+        members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
+        Ok(ShareGroupDescription {
+            group: described.group_id,
+            state: described.group_state,
+            group_epoch: described.group_epoch,
+            assignment_epoch: described.assignment_epoch,
+            assignor: described.assignor_name,
+            coordinator,
+            members,
+        })
+    }
+
+    /// Reads the start offset and the lag of each partition in which a share group has state. A group that does not
+    /// exist has none.
+    ///
+    /// # Errors
+    /// The coordinator's answer.
+    pub async fn share_group_offsets(
+        &self,
+        group: &Str,
+    ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>> {
+        let asked = DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.clone(),
+            topics: None,
+            ..Default::default()
+        };
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: vec![asked], ..Default::default() };
+        let doing = || format!("read the offsets of share group \"{group}\"");
+        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+            response.groups.iter().try_for_each(|one| {
+                check(one.error_code, doing, &one.error_message)?;
+                // A topic that was just deleted must not hide the others.
+                let partitions = one.topics.iter().flat_map(|topic| &topic.partitions);
+                let mut kept = partitions.filter(|partition| !is_missing(partition.error_code));
+                kept.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+            })
+        });
+        let mut found = BTreeMap::new();
+        for topic in answered.await?.0.groups.into_iter().flat_map(|one| one.topics) {
+            for one in topic.partitions.iter().filter(|one| one.error_code == 0) {
+                let offset = ShareGroupOffset {
+                    start: (one.start_offset >= 0).then_some(one.start_offset),
+                    leader_epoch: (one.leader_epoch >= 0).then_some(one.leader_epoch),
+                    lag: (one.lag >= 0).then_some(one.lag),
+                };
+                found.insert(TopicPartition::new(&topic.topic_name, one.partition_index), offset);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Sets start offsets of a share group, and creates the group if it is missing. The group forgets which records of
+    /// these partitions it has finished. It must have no members.
+    ///
+    /// # Errors
+    /// The coordinator's answer, such as NON_EMPTY_GROUP. After an error about one partition, others may have changed.
+    pub async fn set_share_group_offsets(
+        &self,
+        group: &Str,
+        to: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<()> {
+        let partitions = Vec::from_iter(to.keys().cloned());
+        let topics = offsets::group_by_topic(&partitions).into_iter().map(|(name, indexes)| {
+            let partitions =
+                indexes.into_iter().map(|index| AlterShareGroupOffsetsRequestPartition {
+                    partition_index: index,
+                    start_offset: to[&TopicPartition::new(&name, index)],
+                    ..Default::default()
+                });
+            let partitions = partitions.collect();
+            AlterShareGroupOffsetsRequestTopic {
+                topic_name: name,
+                partitions,
+                ..Default::default()
+            }
+        });
+        let request = AlterShareGroupOffsetsRequest {
+            group_id: group.clone(),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let doing = || format!("set the offsets of share group \"{group}\"");
+        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+            check(response.error_code, doing, &response.error_message)?;
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let mut known = partitions.filter(|partition| !is_missing(partition.error_code));
+            known.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+        });
+        let topics = answered.await?.0.responses;
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+    }
+
+    /// Deletes the state of a share group in some topics, and returns the result for each. The group must have no members.
+    ///
+    /// # Errors
+    /// The coordinator's answer about the group, such as NON_EMPTY_GROUP.
+    pub async fn delete_share_group_offsets(
+        &self,
+        group: &Str,
+        topics: &[Str],
+    ) -> Result<BTreeMap<Str, Result<()>>> {
+        let topics = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic {
+            topic_name: name.clone(),
+            ..Default::default()
+        });
+        let request = DeleteShareGroupOffsetsRequest {
+            group_id: group.clone(),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let doing = || format!("delete offsets of share group \"{group}\"");
+        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+            check(response.error_code, doing, &response.error_message)
+        });
+        let topics = answered.await?.0.responses.into_iter();
+        Ok(topics
+            .map(|one| (one.topic_name, check(one.error_code, doing, &one.error_message)))
+            .collect())
+    }
+}
+
+const GROUP: CoordinatorKind = CoordinatorKind::Group;
+
+fn check(code: i16, doing: impl FnOnce() -> String, message: &Option<Str>) -> Result<()> {
+    Error::check(code, doing, message.as_deref())
+}
+
+/// Kafka calls these errors retriable, but a topic that is not there does not come by waiting.
+fn is_missing(code: i16) -> bool {
+    code == ErrorCode::UnknownTopicOrPartition.code() || code == ErrorCode::UnknownTopicId.code()
+}
+
+fn member(member: Member) -> ShareGroupMemberDescription {
+    let topics = member.assignment.topic_partitions.iter();
+    let mut assignment = Vec::from_iter(topics.flat_map(|topic| {
+        topic.partitions.iter().map(|index| TopicPartition::new(&topic.topic_name, *index))
+    }));
+    assignment.sort();
+    ShareGroupMemberDescription {
+        member_id: member.member_id,
+        member_epoch: member.member_epoch,
+        client_id: member.client_id,
+        host: member.client_host,
+        topics: member.subscribed_topic_names,
+        assignment,
+    }
+}

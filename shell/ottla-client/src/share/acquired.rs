@@ -1,0 +1,63 @@
+//! Picks the acquired records out of the whole batches in an answer.
+
+use ottla_protocol::Str;
+use ottla_protocol::messages::share_fetch_response::PartitionData;
+use ottla_protocol::records::BatchError;
+
+use super::acks::{GAP, QueuedAck};
+use super::record::{LockOrigin, LockedRecord, ShareAck};
+use crate::consumer::decode::FetchedRecords;
+
+/// The acquired offsets of one partition: each has a record or an acknowledgement.
+#[derive(Debug, Default)]
+pub(super) struct AcquiredOffsets {
+    pub(super) records: Vec<LockedRecord>,
+    /// Gaps for markers and compacted offsets, and releases for offsets that could not be read.
+    pub(super) acks: Vec<QueuedAck>,
+    pub(super) fault: Option<BatchError>,
+}
+
+pub(super) fn pick(topic: &Str, answer: &PartitionData, origin: LockOrigin) -> AcquiredOffsets {
+    let mut picked = AcquiredOffsets::default();
+    let mut ranges = Vec::from_iter(&answer.acquired_records);
+    ranges.sort_by_key(|range| range.first_offset);
+    let Some(first) = ranges.first().map(|range| range.first_offset) else { return picked };
+    let bytes = answer.records.clone().unwrap_or_default();
+    let mut fetched =
+        FetchedRecords::new(topic.clone(), origin.partition.1, &bytes, first, Vec::new());
+    let mut ahead = None;
+    for range in ranges {
+        let mut unseen = |first, last, code| {
+            if first <= last {
+                picked.acks.push(QueuedAck::unseen((first, last), code, origin.lock));
+            }
+        };
+        let mut next = range.first_offset;
+        while next <= range.last_offset {
+            if ahead.is_none() && picked.fault.is_none() {
+                ahead = fetched
+                    .next_record()
+                    .map_err(|error| picked.fault = Some(error))
+                    .ok()
+                    .flatten();
+            }
+            let Some(record) = ahead.take_if(|record| record.offset <= range.last_offset) else {
+                break;
+            };
+            if record.offset >= next {
+                unseen(next, record.offset - 1, GAP);
+                next = record.offset.saturating_add(1);
+                picked.records.push(LockedRecord {
+                    record,
+                    delivery_count: range.delivery_count,
+                    origin,
+                });
+            }
+        }
+        // A gap finishes an offset for good, so it needs proof that no record is there.
+        let proven = fetched.position.max(next).min(range.last_offset.saturating_add(1));
+        unseen(next, proven - 1, GAP);
+        unseen(proven, range.last_offset, ShareAck::Release as i8);
+    }
+    picked
+}

@@ -1,0 +1,169 @@
+//! The consumer's reactions to the answers of leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
+
+use super::record::LockOrigin;
+use super::session::{LeaderSession, SessionTrouble};
+use super::{ShareConsumer, acquired};
+use crate::connection::Connection;
+use crate::error::{Error, Result};
+
+/// Most outcomes that polls keep for the next commit.
+const OUTCOMES_KEPT_MAX: usize = 100_000;
+
+/// The end of a request, with the id of its broker.
+pub(super) enum ShareAnswer<E: Env> {
+    Fetched(i32, Result<(Arc<Connection<E>>, ShareFetchResponse)>),
+    Acknowledged(i32, Result<ShareAcknowledgeResponse>),
+    Metadata,
+}
+
+impl<E: Env> ShareConsumer<E> {
+    /// Takes the answers that have arrived, and ends the sessions whose connection has ended.
+    pub(super) fn take_answers(&mut self) {
+        while let Ok(answer) = self.answers.try_recv() {
+            self.take_answer(answer);
+        }
+        let idle = self.sessions.iter().filter(|(_, session)| session.request.is_none());
+        let lost = idle.filter_map(|(broker, session)| {
+            Some((*broker, session.connection.as_ref().filter(|one| one.is_failed())?.failure()))
+        });
+        for (broker, error) in Vec::from_iter(lost) {
+            self.end_session(broker, &error);
+        }
+    }
+
+    /// A request must be under way.
+    pub(super) async fn next_answer(&mut self) {
+        if let Some(answer) = self.answers.recv().await {
+            self.take_answer(answer);
+        }
+    }
+
+    pub(super) fn take_answer(&mut self, answer: ShareAnswer<E>) {
+        match answer {
+            ShareAnswer::Metadata => self.metadata.is_under_way = false,
+            ShareAnswer::Fetched(broker, Ok((connection, answer))) => {
+                self.take_records(broker, connection, &answer);
+            }
+            ShareAnswer::Fetched(broker, Err(error)) => {
+                self.end_session(broker, &error);
+                self.note_trouble(broker, error);
+            }
+            ShareAnswer::Acknowledged(broker, Ok(answer)) => self.take_outcomes(broker, &answer),
+            ShareAnswer::Acknowledged(broker, Err(error)) => self.end_session(broker, &error),
+        }
+    }
+
+    /// Forgets the outcomes that an application without commits would never ask for.
+    pub(super) fn trim_outcomes(&mut self) {
+        self.outcomes.drain(..self.outcomes.len().saturating_sub(OUTCOMES_KEPT_MAX));
+    }
+
+    fn take_records(
+        &mut self,
+        broker: i32,
+        connection: Arc<Connection<E>>,
+        answer: &ShareFetchResponse,
+    ) {
+        let Some(session) = self.sessions.get_mut(&broker) else { return };
+        (session.request, session.connection) = (None, Some(connection));
+        self.serial += 1;
+        let (before, mut trouble) = (self.records.len(), None);
+        for topic in &answer.responses {
+            for one in &topic.partitions {
+                let partition = (topic.topic_id, one.partition_index);
+                let Some(name) = session.partitions.get(&partition) else { continue };
+                let doing = || format!("fetch from {name}-{}", one.partition_index);
+                trouble = Error::check(one.error_code, doing, one.error_message.as_deref())
+                    .err()
+                    .or(trouble);
+                let origin =
+                    LockOrigin { broker, session: session.number, partition, lock: self.serial };
+                let picked = acquired::pick(name, one, origin);
+                if let Some(fault) = picked.fault {
+                    let code = ErrorCode::CorruptMessage;
+                    self.failure = Some(Error::Answer {
+                        code,
+                        doing: doing(),
+                        message: Some(fault.to_string()),
+                    });
+                }
+                self.records.extend(picked.records);
+                picked.acks.into_iter().for_each(|ack| session.acks.push(partition, ack));
+            }
+        }
+        let has_records = self.records.len() > before;
+        self.empty_fetches = if has_records { 0 } else { self.empty_fetches.saturating_add(1) };
+        if let (true, Ok(ms @ 1..)) =
+            (has_records, u64::try_from(answer.acquisition_lock_timeout_ms))
+        {
+            self.lock_duration = Some(Duration::from_millis(ms));
+        }
+        // One partition that fails must not slow down the others of its leader.
+        if has_records || trouble.is_none() {
+            session.trouble = None;
+        }
+        match trouble {
+            Some(error) if has_records && may_pass(&error) => self.metadata.is_stale = true,
+            Some(error) => self.note_trouble(broker, error),
+            None => {}
+        }
+    }
+
+    fn take_outcomes(&mut self, broker: i32, answer: &ShareAcknowledgeResponse) {
+        let Some(session) = self.sessions.get_mut(&broker) else { return };
+        session.request = None;
+        let topics = answer.responses.iter();
+        let answers: BTreeMap<_, _> = topics
+            .flat_map(|topic| {
+                topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
+            })
+            .collect();
+        let sent = std::mem::take(&mut session.sent);
+        self.outcomes.extend(session.acks.settle(sent, |partition| {
+            let (code, message) = answers
+                .get(&partition)
+                .map_or((-1, None), |one| (one.error_code, one.error_message.as_deref()));
+            Error::check(code, || "acknowledge the record".to_owned(), message)
+        }));
+    }
+
+    /// The locks of the session are gone, or out of reach. The next fetch opens another one.
+    fn end_session(&mut self, broker: i32, error: &Error) {
+        let Some(session) = self.sessions.get_mut(&broker) else { return };
+        self.serial += 1;
+        let ended = std::mem::replace(session, LeaderSession::new(self.serial));
+        session.trouble = ended.trouble;
+        let result = Err(error.clone());
+        self.outcomes.extend(ended.sent.end(&result).chain(ended.acks.end(&result)));
+        self.records.retain(|record| record.origin.session != ended.number);
+    }
+
+    /// Pauses the fetches from a broker. The application hears of an error that cannot pass, or has lasted too long.
+    fn note_trouble(&mut self, broker: i32, error: Error) {
+        let Some(session) = self.sessions.get_mut(&broker) else { return };
+        let (now, options) = (self.client.env().now(), self.client.options());
+        let (mut since, pause) = match session.trouble {
+            Some(trouble) => (trouble.since, (trouble.pause * 2).min(options.retry_backoff_max)),
+            None => (now, options.retry_backoff),
+        };
+        if !may_pass(&error) || now.since(since) >= options.api_timeout {
+            (since, self.failure) = (now, Some(error));
+        }
+        session.trouble = Some(SessionTrouble { since, pause, retry_at: now + pause });
+        self.metadata.is_stale = true;
+    }
+}
+
+/// A leader answers UNKNOWN_SERVER_ERROR while the group has no state for the partition.
+fn may_pass(error: &Error) -> bool {
+    error.is_retriable()
+        || matches!(error.code(), Some(ErrorCode::UnknownServerError | ErrorCode::FencedStateEpoch))
+}

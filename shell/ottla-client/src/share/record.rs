@@ -1,0 +1,72 @@
+//! A record that a member holds, and the ways to acknowledge it.
+
+use std::ops::Deref;
+
+use ottla_protocol::Uuid;
+
+use crate::consumer::ConsumedRecord;
+use crate::error::Result;
+use crate::topic_partition::TopicPartition;
+
+/// A record that is locked for this member. It has the fields of a [`ConsumedRecord`].
+///
+/// Accepting, releasing or rejecting uses it up, so it cannot be acknowledged twice. A record that is dropped is delivered
+/// again when its lock expires.
+#[derive(Debug)]
+#[must_use = "accept, release or reject the record"]
+pub struct LockedRecord {
+    pub(super) record: ConsumedRecord,
+    pub(super) delivery_count: i16,
+    pub(super) origin: LockOrigin,
+}
+
+impl LockedRecord {
+    /// 1 at the first delivery. A change of the leader may lower it.
+    pub fn delivery_count(&self) -> i16 {
+        self.delivery_count
+    }
+}
+
+impl Deref for LockedRecord {
+    type Target = ConsumedRecord;
+
+    fn deref(&self) -> &ConsumedRecord {
+        &self.record
+    }
+}
+
+/// The kind of an acknowledgement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+#[repr(i8)]
+pub enum ShareAck {
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+    Renew = 4,
+}
+
+/// The leader's answer to the acknowledgement of one record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AckOutcome {
+    pub partition: TopicPartition,
+    pub offset: i64,
+    pub ack: ShareAck,
+    /// `Ok` if the leader has stored the acknowledgement, or the group had finished the record already. After an error
+    /// the acknowledgement may have counted or not.
+    pub result: Result<()>,
+}
+
+/// A topic's id and a partition's number.
+pub(super) type PartitionId = (Uuid, i32);
+
+/// Where a lock was given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LockOrigin {
+    pub(super) broker: i32,
+    pub(super) session: u64,
+    pub(super) partition: PartitionId,
+    /// Records with the same number were locked together, so they expire together.
+    pub(super) lock: u64,
+}

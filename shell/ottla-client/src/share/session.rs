@@ -1,0 +1,73 @@
+//! The share session with one leader. It belongs to one connection, and has one request at a time under way, because
+//! fetches and acknowledgements count up the same epoch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime, Task};
+use ottla_protocol::Str;
+
+use super::acks::AckQueue;
+use super::record::PartitionId;
+use crate::connection::Connection;
+
+/// Partitions with the names of their topics.
+pub(super) type NamedPartitions = BTreeMap<PartitionId, Str>;
+
+pub(super) struct LeaderSession<E: Env> {
+    /// Tells this session from earlier ones with the same broker.
+    pub(super) number: u64,
+    /// `None` until the first fetch is answered.
+    pub(super) connection: Option<Arc<Connection<E>>>,
+    /// Of the next request.
+    pub(super) epoch: i32,
+    /// The partitions that the leader has in the session.
+    pub(super) partitions: NamedPartitions,
+    pub(super) acks: AckQueue,
+    /// The request under way, and its acknowledgements.
+    pub(super) request: Option<Task>,
+    pub(super) sent: AckQueue,
+    pub(super) trouble: Option<SessionTrouble>,
+}
+
+/// Fetches have failed since the last good answer.
+#[derive(Clone, Copy)]
+pub(super) struct SessionTrouble {
+    pub(super) since: MonoTime,
+    pub(super) pause: Duration,
+    pub(super) retry_at: MonoTime,
+}
+
+impl<E: Env> LeaderSession<E> {
+    pub(super) fn new(number: u64) -> Self {
+        LeaderSession {
+            number,
+            connection: None,
+            epoch: 0,
+            partitions: NamedPartitions::new(),
+            acks: AckQueue::default(),
+            request: None,
+            sent: AckQueue::default(),
+            trouble: None,
+        }
+    }
+
+    pub(super) fn has_acks(&self) -> bool {
+        !self.acks.is_empty() || !self.sent.is_empty()
+    }
+
+    pub(super) fn is_fetching(&self) -> bool {
+        self.request.is_some() && self.sent.is_empty()
+    }
+
+    /// Returns the epoch for a request. It wraps to 1, because 0 opens a session.
+    pub(super) fn next_epoch(&mut self) -> i32 {
+        let next = self.epoch.checked_add(1).unwrap_or(1);
+        std::mem::replace(&mut self.epoch, next)
+    }
+
+    pub(super) fn abort(&self) {
+        self.request.iter().for_each(Task::abort);
+    }
+}

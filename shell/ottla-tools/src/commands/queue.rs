@@ -1,0 +1,75 @@
+//! `ottla queue`: topics as work queues, through share groups (KIP-932).
+
+use clap::Subcommand;
+use ottla_client::Admin;
+use ottla_client::admin::{ConfigEntry, Resource};
+use ottla_env::os::OsEnv;
+use ottla_protocol::Str;
+
+use super::CommandResult;
+use crate::exit::Exit;
+
+mod show;
+mod originals;
+mod redrive;
+mod start;
+mod work;
+
+/// `ottla queue ...`
+#[derive(Debug, Subcommand)]
+pub enum QueueCommand {
+    /// List share groups with their members and unfinished records.
+    #[command(alias = "ls")]
+    List(show::ListQueues),
+    /// Show a share group's partitions, members, settings and dead letters.
+    Describe(show::DescribeQueue),
+    /// Run a command for each record of a topic, with the record on its standard input.
+    ///
+    /// Exit code 0 accepts the record, 65 rejects it, and any other gives it back for another try. Start as many workers as
+    /// you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
+    /// OTTLA_QUEUE_OFFSET and OTTLA_QUEUE_DELIVERY. Ctrl-C waits for running commands; a second one kills them.
+    Work(work::WorkFlags),
+    /// Send a share group's dead letters back to their topics, each of them once.
+    Redrive(redrive::RedriveFlags),
+}
+
+pub fn run(command: &QueueCommand) -> Exit {
+    match command {
+        QueueCommand::List(flags) => {
+            flags.connection.run(|client| show::list(Admin::new(client), flags))
+        }
+        QueueCommand::Describe(flags) => {
+            flags.connection.run(|client| show::describe(Admin::new(client), flags))
+        }
+        QueueCommand::Work(flags) => {
+            flags.connection.run(|client| work::run(Admin::new(client), flags))
+        }
+        QueueCommand::Redrive(flags) => {
+            flags.connection.run(|client| redrive::run(Admin::new(client), flags))
+        }
+    }
+}
+
+/// The group's key that names the topic for its dead letters.
+const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
+
+/// The settings that were made for this group.
+async fn own_settings(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Vec<(Str, Str)>> {
+    let entries = admin.describe_configs(&Resource::Group(group.clone())).await?;
+    let is_own = |entry: &ConfigEntry| entry.source == ottla_client::admin::ConfigSource::Group;
+    let own = entries.into_iter().filter(is_own);
+    let mut settings = Vec::from_iter(own.filter_map(|entry| Some((entry.name, entry.value?))));
+    settings.sort();
+    Ok(settings)
+}
+
+/// The value of a setting, unless it is empty.
+fn setting(settings: &[(Str, Str)], name: &str) -> Option<Str> {
+    let found = settings.iter().find(|(key, value)| *key == name && !value.is_empty());
+    found.map(|(_, value)| value.clone())
+}
+
+/// The consumer group whose offsets say which dead letters were sent back.
+fn redrive_group(group: &str) -> Str {
+    Str::from(format!("{group}.redrive"))
+}

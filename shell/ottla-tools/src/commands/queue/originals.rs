@@ -1,0 +1,84 @@
+//! Reads the records that dead letters point to.
+
+use std::time::Duration;
+
+use ottla_client::{Client, ConsumedRecord, Consumer, ConsumerOptions, Error, TopicPartition};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_protocol::ErrorCode;
+
+use super::super::CommandResult;
+
+pub(super) struct OriginalRecords {
+    client: Client<OsEnv>,
+    consumer: Consumer<OsEnv>,
+    /// The records of the last poll, in order. Dead letters often point to neighbours.
+    recent: Vec<ConsumedRecord>,
+}
+
+impl OriginalRecords {
+    pub(super) fn new(client: &Client<OsEnv>) -> OriginalRecords {
+        let options = ConsumerOptions {
+            reset: None,
+            auto_commit: None,
+            fetch_max_wait: Duration::ZERO,
+            partition_max_bytes: 128 << 10,
+            ..ConsumerOptions::default()
+        };
+        let consumer = Consumer::new(client.clone(), options);
+        OriginalRecords { client: client.clone(), consumer, recent: Vec::new() }
+    }
+
+    /// `None` if the record was deleted or compacted away.
+    pub(super) async fn read(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> CommandResult<Option<ConsumedRecord>> {
+        if let Some(record) = self.among_recent(partition, offset) {
+            return Ok(Some(record));
+        }
+        match self.poll_from(partition, offset).await {
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::OffsetOutOfRange | ErrorCode::UnknownTopicOrPartition)
+                ) =>
+            {
+                Ok(None)
+            }
+            polled => Ok(polled.map(|()| self.among_recent(partition, offset))?),
+        }
+    }
+
+    fn among_recent(&self, partition: &TopicPartition, offset: i64) -> Option<ConsumedRecord> {
+        let record =
+            &self.recent[self.recent.binary_search_by_key(&offset, |one| one.offset).ok()?];
+        (record.topic == partition.topic && record.partition == partition.partition)
+            .then(|| record.clone())
+    }
+
+    async fn poll_from(&mut self, partition: &TopicPartition, offset: i64) -> Result<(), Error> {
+        const POLL: Duration = Duration::from_millis(100);
+        let cluster = self.client.topics(std::slice::from_ref(&partition.topic), false).await?;
+        if cluster
+            .topic(&partition.topic)
+            .and_then(|topic| topic.partition(partition.partition))
+            .is_none()
+        {
+            return Ok(());
+        }
+        self.consumer.assign([partition.clone()]);
+        self.consumer.seek(partition, offset)?;
+        let (env, after) = (self.client.env(), self.client.options().api_timeout);
+        let deadline = env.now() + after;
+        while env.now() <= deadline {
+            self.recent = self.consumer.poll(POLL).await?;
+            let is_past = self.consumer.position(partition).is_some_and(|at| at > offset);
+            if is_past || self.consumer.end_offset(partition).is_some_and(|end| end <= offset) {
+                return Ok(());
+            }
+        }
+        Err(Error::Timeout { doing: format!("reading offset {offset} of {partition}"), after })
+    }
+}

@@ -1,0 +1,200 @@
+//! `ottla queue list` and `ottla queue describe`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use ottla_client::admin::{ShareGroupDescription, ShareGroupOffset};
+use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
+use serde_json::{Value, json};
+
+use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, table};
+use crate::exit::Exit;
+use crate::output::{self, shown};
+
+#[derive(Debug, Args)]
+pub struct ListQueues {
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    pub(super) connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct DescribeQueue {
+    /// Share group to describe.
+    group: String,
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Format,
+    #[command(flatten)]
+    pub(super) connection: ClusterFlags,
+}
+
+type ShareOffsets = BTreeMap<TopicPartition, ShareGroupOffset>;
+
+pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResult {
+    let mut table = table::table(&["GROUP", "STATE", "MEMBERS", "UNFINISHED", "TOPICS"]);
+    let mut objects = Vec::new();
+    for listed in admin.list_share_groups().await? {
+        let group = match admin.describe_share_group(&listed.group).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
+            described => described?,
+        };
+        let offsets = admin.share_group_offsets(&group.group).await?;
+        let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| &*one.topic)));
+        let (members, lag) = (group.members.len(), total_lag(&offsets));
+        table.add_row([
+            &*group.group,
+            &*group.state,
+            &members.to_string(),
+            &number(lag),
+            &topics.join(","),
+        ]);
+        objects.push(json!({
+            "group": &*group.group,
+            "state": &*group.state,
+            "members": members,
+            "unfinished": lag,
+            "topics": topics,
+        }));
+    }
+    output::print(&flags.output.list(&table, objects));
+    Ok(Exit::Done)
+}
+
+/// All that is shown of one group.
+struct QueueReport {
+    group: ShareGroupDescription,
+    offsets: ShareOffsets,
+    settings: Vec<(Str, Str)>,
+    /// The topic, and its offsets that no redrive has passed. Other groups may use the topic too.
+    dead_letters: Option<(Str, Option<i64>)>,
+}
+
+pub(super) async fn describe(admin: Admin<OsEnv>, flags: &DescribeQueue) -> CommandResult {
+    let name = Str::from(&flags.group);
+    let group = admin.describe_share_group(&name).await?;
+    let offsets = admin.share_group_offsets(&name).await?;
+    // The rest needs further rights, and must not hide the group.
+    let warn = |failure: Failure| output::complain(&format!("warning: {}", failure.text()));
+    let settings = super::own_settings(&admin, &name).await.map_err(warn).unwrap_or_default();
+    let mut dead_letters = None;
+    if let Some(topic) = super::setting(&settings, super::DEAD_LETTER_KEY) {
+        let count = count_dead_letters(&admin, &name, &topic).await.map_err(warn).ok();
+        dead_letters = Some((topic, count));
+    }
+    let report = QueueReport { group, offsets, settings, dead_letters };
+    output::print(&match flags.output {
+        Format::Text => report.text(),
+        Format::Json => format!("{:#}\n", report.json()),
+        Format::Jsonl => format!("{}\n", report.json()),
+    });
+    Ok(Exit::Done)
+}
+
+async fn count_dead_letters(admin: &Admin<OsEnv>, group: &str, topic: &Str) -> CommandResult<i64> {
+    let topics = std::slice::from_ref(topic);
+    admin.client().topics(topics, false).await?;
+    let partitions = consume::partitions(admin.client(), topics, &[])?;
+    let all = |spec| Vec::from_iter(partitions.iter().map(|one| (one.clone(), spec)));
+    let redriven = admin.group_offsets(&super::redrive_group(group)).await?;
+    let starts = admin.list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
+    let ends = admin.list_offsets(&all(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
+    let left = partitions.iter().map(|one| {
+        let from = starts[one].offset.max(redriven.get(one).map_or(0, |found| found.offset));
+        (ends[one].offset - from).max(0)
+    });
+    Ok(left.sum())
+}
+
+impl QueueReport {
+    fn members_by_partition(&self) -> BTreeMap<&TopicPartition, usize> {
+        let mut counts = BTreeMap::new();
+        for partition in self.group.members.iter().flat_map(|member| &member.assignment) {
+            *counts.entry(partition).or_default() += 1;
+        }
+        counts
+    }
+
+    fn text(&self) -> String {
+        let ShareGroupDescription { group, state, coordinator, members, .. } = &self.group;
+        let mut text = format!(
+            "share group {}, state {state}, coordinator {coordinator}, members {}, unfinished {}\n",
+            shown(group),
+            members.len(),
+            number(total_lag(&self.offsets)),
+        );
+        if let Some((topic, count)) = &self.dead_letters {
+            text += &format!("dead letters in {}: {}\n", shown(topic), number(*count));
+        }
+        let mut section = |header: &[&str], rows: Vec<Vec<String>>| {
+            if !rows.is_empty() {
+                let mut table = table::table(header);
+                rows.into_iter().for_each(|row| table.add_row(row));
+                text += &format!("\n{}", table::text(&table));
+            }
+        };
+        let counts = self.members_by_partition();
+        let partitions = self.offsets.iter().map(|(one, offset)| {
+            let members = counts.get(one).unwrap_or(&0).to_string();
+            let (start, lag) = (number(offset.start), number(offset.lag));
+            vec![one.topic.to_string(), one.partition.to_string(), start, lag, members]
+        });
+        section(&["TOPIC", "PARTITION", "START", "UNFINISHED", "MEMBERS"], partitions.collect());
+        let members = members.iter().map(|one| {
+            let names = [&one.member_id, &one.client_id, &one.host].map(ToString::to_string);
+            [&names[..], &[one.assignment.len().to_string()]].concat()
+        });
+        section(&["MEMBER", "CLIENT", "HOST", "PARTITIONS"], members.collect());
+        let settings =
+            self.settings.iter().map(|(key, value)| vec![key.to_string(), value.to_string()]);
+        section(&["SETTING", "VALUE"], settings.collect());
+        text
+    }
+
+    fn json(&self) -> Value {
+        let counts = self.members_by_partition();
+        let partitions = self.offsets.iter().map(|(one, offset)| {
+            json!({
+                "topic": &*one.topic,
+                "partition": one.partition,
+                "start_offset": offset.start,
+                "unfinished": offset.lag,
+                "members": counts.get(one).unwrap_or(&0),
+            })
+        });
+        let members = self.group.members.iter().map(|member| {
+            let assigned = member
+                .assignment
+                .iter()
+                .map(|one| json!({ "topic": &*one.topic, "partition": one.partition }));
+            json!({
+                "member_id": &*member.member_id,
+                "client_id": &*member.client_id,
+                "host": &*member.host,
+                "partitions": Value::from_iter(assigned),
+            })
+        });
+        let dead_letters = self.dead_letters.as_ref();
+        json!({
+            "group": &*self.group.group,
+            "state": &*self.group.state,
+            "coordinator": self.group.coordinator,
+            "unfinished": total_lag(&self.offsets),
+            "dead_letters": dead_letters.map(|(topic, count)| json!({ "topic": &**topic, "count": count })),
+            "partitions": Value::from_iter(partitions),
+            "members": Value::from_iter(members),
+            "settings": Value::from_iter(self.settings.iter().map(|(key, value)| (&**key, &**value))),
+        })
+    }
+}
+
+/// `None` if no partition knows its lag.
+fn total_lag(offsets: &ShareOffsets) -> Option<i64> {
+    offsets.values().filter_map(|offset| offset.lag).reduce(i64::saturating_add)
+}
+
+fn number(number: Option<i64>) -> String {
+    number.map_or("-".to_owned(), |number| number.to_string())
+}
