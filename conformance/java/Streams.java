@@ -1,5 +1,8 @@
 // Kafka Streams against the broker at $BOOTSTRAP, with exactly_once_v2. Prints one `ok` or `not ok` line per check.
 //
+// The arguments are the values of `group.protocol` to try. With `streams` each task has a standby, and the broker must
+// allow a session of 6 s and a heartbeat every 500 ms.
+//
 // Some applications run in processes of their own, and are killed while they work: for minutes if $LONG is 1.
 
 import java.io.File;
@@ -19,20 +22,30 @@ import java.util.Properties;
 import java.util.Random;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.StreamsGroupDescription;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.GroupState;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.serialization.LongDeserializer;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.KeyQueryMetadata;
 import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.tests.SmokeTestDriver;
 
@@ -51,12 +64,16 @@ public class Streams {
     static final int LINES = 1000;
     static final List<Process> children = new ArrayList<>();
     static boolean failed = false;
+    static String protocol;
 
     public static void main(String[] args) throws Exception {
         Path folder = Files.createTempDirectory("ottla-streams-");
         Runtime.getRuntime().addShutdownHook(new Thread(() -> children.forEach(Process::destroyForcibly)));
-        check("words are counted exactly once", () -> countWords(folder.resolve("words")));
-        check("Kafka's smoke test, with killed applications", () -> smokeTest(folder.resolve("smoke")));
+        for (String name : args) {
+            protocol = name;
+            check(name + ": words are counted exactly once", () -> countWords(folder.resolve(name + "-words")));
+            check(name + ": Kafka's smoke test, with killed applications", () -> smokeTest(folder.resolve(name + "-smoke")));
+        }
         // After a failure the logs of the applications stay.
         if (!failed) try (var files = Files.walk(folder)) {
             files.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
@@ -79,22 +96,24 @@ public class Streams {
 
     /** The counts of each word are 1, 2, 3 and so on, each once, although an application is replaced meanwhile. */
     static void countWords(Path folder) throws Exception {
-        String run = Long.toHexString(SEED), in = "lines-" + run, out = "counts-" + run;
+        String run = protocol + "-" + Long.toHexString(SEED), in = "lines-" + run, out = "counts-" + run;
         createTopics(List.of(in, out), PARTITIONS);
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(in)
             .flatMapValues(line -> Arrays.asList(line.split(" ")))
             .groupBy((key, word) -> word)
-            .count()
+            .count(Materialized.as("counts"))
             .toStream()
             .to(out, Produced.with(Serdes.String(), Serdes.Long()));
         Map<String, Long> expected = new TreeMap<>();
-        KafkaStreams first = new KafkaStreams(builder.build(), settings("words-" + run, folder.resolve("1")));
-        KafkaStreams second = new KafkaStreams(builder.build(), settings("words-" + run, folder.resolve("2")));
+        prepareGroup("words-" + run);
+        KafkaStreams first = new KafkaStreams(builder.build(), settings("words-" + run, folder, 1));
+        KafkaStreams second = new KafkaStreams(builder.build(), settings("words-" + run, folder, 2));
         first.start();
         writeLines(in, expected);
         second.start();
         writeLines(in, expected);
+        if (protocol.equals("streams")) checkStandbys("words-" + run, first, second);
         first.close(Duration.ofSeconds(30));
         writeLines(in, expected);
         try {
@@ -104,14 +123,79 @@ public class Streams {
         }
     }
 
+    /** Both applications work, each has a standby of the other's state, and both know where to query a key. */
+    static void checkStandbys(String group, KafkaStreams first, KafkaStreams second) throws Exception {
+        await("a stable group with standbys", () -> hasStandbys(describe(group), PARTITIONS));
+        await("the same endpoints in both applications", () -> {
+            if (!first.state().isRunningOrRebalancing() || !second.state().isRunningOrRebalancing()) return false;
+            KeyQueryMetadata one = first.queryMetadataForKey("counts", "word1", new StringSerializer());
+            KeyQueryMetadata other = second.queryMetadataForKey("counts", "word1", new StringSerializer());
+            return one != null && one.equals(other) && one.standbyHosts().size() == 1 && !one.standbyHosts().contains(one.activeHost());
+        });
+    }
+
+    static boolean hasStandbys(StreamsGroupDescription group, int least) {
+        int standbys = group.members().stream().flatMap(member -> member.assignment().standbyTasks().stream())
+            .mapToInt(tasks -> tasks.partitions().size()).sum();
+        return group.groupState() == GroupState.STABLE && standbys >= least
+            && group.members().stream().noneMatch(member -> member.assignment().activeTasks().isEmpty());
+    }
+
+    static StreamsGroupDescription describe(String group) throws Exception {
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", SERVERS))) {
+            return admin.describeStreamsGroups(List.of(group)).all().get().get(group);
+        }
+    }
+
+    /** Removes the group and the topics of an earlier run. With `streams` the settings of the group are on the broker. */
+    static void prepareGroup(String group) throws Exception {
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", SERVERS))) {
+            await("the end of the earlier group", () -> {
+                try {
+                    admin.deleteConsumerGroups(List.of(group)).all().get();
+                } catch (ExecutionException error) {
+                    if (!(error.getCause() instanceof GroupIdNotFoundException)) throw error;
+                }
+                return true;
+            });
+            admin.deleteTopics(admin.listTopics().names().get().stream().filter(name -> name.startsWith(group + "-")).toList()).all().get();
+            if (!protocol.equals("streams")) return;
+            var changes = Map.of("session.timeout.ms", "6000", "heartbeat.interval.ms", "500", "num.standby.replicas", "1",
+                    "initial.rebalance.delay.ms", "500").entrySet().stream()
+                .map(one -> new AlterConfigOp(new ConfigEntry("streams." + one.getKey(), one.getValue()), AlterConfigOp.OpType.SET));
+            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), changes.toList())).all().get();
+        }
+    }
+
+    /** An error of the cluster counts as "not yet". */
+    static void await(String what, Callable<Boolean> isThere) throws Exception {
+        long deadline = System.currentTimeMillis() + 120_000;
+        for (String last = "no error"; ; Thread.sleep(250)) {
+            try {
+                if (isThere.call()) return;
+            } catch (ExecutionException error) {
+                last = error.getCause().toString();
+            }
+            require(System.currentTimeMillis() < deadline, "waited in vain for " + what + ": " + last);
+        }
+    }
+
+    static Properties settings(String application, Path folder, int port) {
+        Properties settings = settings(application, folder.resolve(Integer.toString(port)));
+        // Nothing listens there: the address only names the application in answers to queries.
+        settings.put("application.server", "localhost:" + port);
+        return settings;
+    }
+
     static Properties settings(String application, Path folder) {
         Properties settings = new Properties();
         settings.putAll(Map.of("application.id", application, "bootstrap.servers", SERVERS, "state.dir", folder.toString(),
             "processing.guarantee", "exactly_once_v2", "replication.factor", REPLICAS, "statestore.cache.max.bytes", 0,
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
+        settings.putAll(Map.of("commit.interval.ms", 100, "auto.offset.reset", "earliest", "topology.optimization", "none",
+            "group.protocol", protocol));
         // A new member is noticed soon, and a killed one too.
-        settings.putAll(Map.of("commit.interval.ms", 100, "session.timeout.ms", 6000, "heartbeat.interval.ms", 500,
-            "auto.offset.reset", "earliest", "topology.optimization", "none"));
+        if (protocol.equals("classic")) settings.putAll(Map.of("session.timeout.ms", 6000, "heartbeat.interval.ms", 500));
         return settings;
     }
 
@@ -154,6 +238,9 @@ public class Streams {
     static void smokeTest(Path folder) throws Exception {
         List<String> topics = new ArrayList<>(Arrays.asList(SmokeTestDriver.topics()));
         topics.addAll(List.of("fk", "min-raw", "min-suppressed", "sws-raw", "sws-suppressed"));
+        children.forEach(Process::destroyForcibly);
+        children.clear();
+        prepareGroup("SmokeTest");
         createTopics(topics.stream().distinct().toList(), PARTITIONS);
         avoidMidnight();
         var killer = new Thread(() -> replaceApplications(folder));
@@ -168,6 +255,7 @@ public class Streams {
             require(children.stream().allMatch(Process::isAlive), "an application has ended: see " + folder);
             var result = SmokeTestDriver.verify(SERVERS, written, 500, true);
             require(result.passed(), result.result().replace('\n', ' '));
+            if (protocol.equals("streams")) await("a stable group with standbys", () -> hasStandbys(describe("SmokeTest"), 1));
         } finally {
             System.setOut(output);
         }

@@ -10,6 +10,7 @@ Each file gets a new Ottla cluster, unless --bootstrap names a running one. The 
     file NAME TEXT  writes a file; \\n is a line end, $D the folder of the data directories
     beside …        runs `ottla …` until the file ends, with one line on its standard input
     until TEXT: …   repeats `ottla …` until its output contains the text
+    streams GROUP N lets N threads join a streams group that reads `orders`; with 0 its threads leave
     $ SCRIPT ARGS   a case; @ is --bootstrap-server with the address, $B the address, $C that of a controller
     < TEXT          a line of its standard input
     only REGEX      compares only the lines that match
@@ -37,6 +38,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 from harness import Node, free_addresses, voter_settings
+from harness.streams import StreamsThread, settle
 
 HERE = pathlib.Path(__file__).resolve().parent
 CLASSES = {
@@ -59,6 +61,7 @@ CLASSES = {
     "producer-perf-test": "ProducerPerformance",
     "reassign-partitions": "reassign.ReassignPartitionsCommand",
     "share-groups": "consumer.group.ShareGroupCommand",
+    "streams-groups": "streams.StreamsGroupCommand",
     "topics": "TopicCommand",
     "transactions": "TransactionsCommand",
 }
@@ -122,6 +125,7 @@ class Run:
     broker: str = ""
     controller: str = ""
     data: str = "DATA"
+    threads: dict[str, list[StreamsThread]] = dataclasses.field(default_factory=dict)
 
     def start(self, stack: contextlib.ExitStack, nodes: int, directories: int = 1) -> None:
         if self.flags.bootstrap:
@@ -150,6 +154,13 @@ class Run:
             if time.monotonic() > end:
                 sys.exit(f"{command} never printed {text!r}: {answer}")
             time.sleep(0.02)
+
+    def streams(self, group: str, count: str) -> None:
+        for thread in self.threads.pop(group, []):
+            thread.beat(-1)
+        port = int(self.broker.rpartition(":")[2])
+        self.threads[group] = [StreamsThread(port, group, f"thread-{at}") for at in range(int(count))]
+        settle(self.threads[group])
 
     def words(self, text: str) -> list[str]:
         text = re.sub(r" @(?= |$)", " --bootstrap-server $B", text)
@@ -205,6 +216,8 @@ class Run:
                 elif word == "until":
                     text, _, command = rest.partition(": ")
                     self.until(text, [str(self.flags.ottla), *self.words(command)])
+                elif word == "streams":
+                    self.streams(*rest.split())
                 elif word == "$":
                     yield self.case(step)
         if self.java:

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use clients::{CHURN, CLIENTS, ConformanceClient};
+use clients::{CLIENTS, ConformanceClient, LONG_ONLY, SETTINGS};
 use harness::SingleNode;
 
 use crate::source;
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         Some(address) => clients(&ConformanceTarget::of(address, Path::new(""))),
         None => {
             let node =
-                SingleNode::temporary(&harness::ottla_binary(options.binary.as_ref())?, &[])?;
+                SingleNode::temporary(&harness::ottla_binary(options.binary.as_ref())?, &SETTINGS)?;
             clients(&ConformanceTarget::of(&node.address, &node.data))
         }
     };
@@ -154,7 +154,9 @@ fn parse(args: &[String]) -> Result<ConformanceOptions, String> {
     }
     if options.clients.is_empty() {
         let fitting = CLIENTS.iter().filter(|client| client.nodes <= options.nodes);
-        options.clients.extend(fitting.filter(|client| options.long || client.name != CHURN));
+        options
+            .clients
+            .extend(fitting.filter(|client| options.long || !LONG_ONLY.contains(&client.name)));
     }
     Ok(options)
 }

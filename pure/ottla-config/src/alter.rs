@@ -13,6 +13,7 @@ use crate::resolve::{self, Overrides};
 use crate::review;
 use crate::share_settings;
 use crate::snapshot::{BrokerConfig, LISTENERS_ARE_FIXED};
+use crate::streams_limits;
 use crate::value;
 
 /// Operations of IncrementalAlterConfigs.
@@ -168,6 +169,9 @@ pub fn check_topic(config: &BrokerConfig, settings: &Overrides) -> Result<(), Al
 pub fn check_group(config: &BrokerConfig, settings: &Overrides) -> Result<(), AlterRefusal> {
     check_each(Scope::Group, "group config name", settings)?;
     for (name, text) in settings {
+        if let Some(message) = streams_limits::fault(&config.streams, name, text) {
+            return Err(AlterRefusal::InvalidConfig(message));
+        }
         let number = text.trim().parse::<i64>().ok();
         let outside = number.and_then(|number| group_limits::outside(&config.group, name, number));
         let outside = outside.or_else(|| share_settings::fault(&config.share, name, text));

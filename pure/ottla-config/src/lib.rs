@@ -49,6 +49,8 @@ pub mod parse;
 pub mod providers;
 pub mod review;
 
+mod streams_limits;
+
 mod group_limits;
 mod share_settings;
 mod snapshot;

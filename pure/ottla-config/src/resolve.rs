@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::definition::{ConfigSourceCode, ConfigType, KeyDef, Scope, Synonym};
-use crate::keys;
+use crate::keys::{self, streams};
 use crate::layers::Layers;
 use crate::list;
 
@@ -87,12 +87,19 @@ pub fn topic_keys(layers: &Layers, overrides: &Overrides) -> Vec<Resolved> {
 
 /// A group key: the group's own value, or that of the broker key behind it.
 pub fn group_key(layers: &Layers, overrides: &Overrides, name: &str) -> Option<Resolved> {
-    scoped_key(Scope::Group, ConfigSourceCode::Group, layers, overrides, name)
+    let mut key = scoped_key(Scope::Group, ConfigSourceCode::Group, layers, overrides, name)?;
+    // The key has no default, and Kafka shows the assignor that is in use.
+    if name == "streams.assignor.name" {
+        key.value.get_or_insert_with(|| streams::ASSIGNOR.to_owned());
+    }
+    Some(key)
 }
 
-/// All group keys that clients may see.
+/// All group keys that clients may see: the public ones, and internal ones that the group has set.
 pub fn group_keys(layers: &Layers, overrides: &Overrides) -> Vec<Resolved> {
-    visible(Scope::Group).filter_map(|name| group_key(layers, overrides, name)).collect()
+    let all = keys::keys(Scope::Group).iter();
+    let shown = all.filter(|def| !def.internal || overrides.contains_key(def.name));
+    shown.filter_map(|def| group_key(layers, overrides, def.name)).collect()
 }
 
 /// A key of a client metrics subscription.
@@ -161,10 +168,6 @@ fn in_unit(text: &str, factor: i64) -> String {
         Ok(number) if factor != 1 => number.saturating_mul(factor).to_string(),
         _ => text.to_owned(),
     }
-}
-
-fn visible(scope: Scope) -> impl Iterator<Item = &'static str> {
-    keys::keys(scope).iter().filter(|def| !def.internal).map(|def| def.name)
 }
 
 fn scoped_key(

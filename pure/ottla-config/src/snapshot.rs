@@ -25,6 +25,7 @@ use crate::keys::replication::ReplicationConfig;
 use crate::keys::sasl::SaslConfig;
 use crate::keys::security::SecurityConfig;
 use crate::keys::share::ShareConfig;
+use crate::keys::streams::StreamsConfig;
 use crate::keys::topic::TopicDefaults;
 use crate::keys::topic_level::TopicConfig;
 use crate::keys::transaction::TransactionConfig;
@@ -57,6 +58,7 @@ pub struct BrokerConfig {
     pub group: GroupCoordinatorConfig,
     pub share: ShareConfig,
     pub transaction: TransactionConfig,
+    pub streams: StreamsConfig,
     pub quorum: QuorumConfig,
     pub replication: ReplicationConfig,
     pub security: SecurityConfig,
@@ -162,6 +164,7 @@ impl BrokerConfig {
             resolve::scoped_text(Scope::Group, &self.layers, &Overrides::default(), name)
         };
         let read = GroupConfig::read(&mut KeyReader::with_defaults(&text, &default));
+        let read = read.map(|own| own.within_streams_limits(&self.streams, &self.group_defaults));
         read.map_or_else(|| self.group_defaults.clone(), |own| own.within(&self.group))
             .within_share_limits(&self.share)
     }
@@ -357,6 +360,7 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
                 sasl: SaslConfig::read(&mut reader)?,
                 ottla: OttlaConfig::read(&mut reader)?,
                 topic_defaults: TopicConfig::read(&mut topic_reader)?,
+                streams: StreamsConfig::read(&mut reader)?,
                 group_defaults: GroupConfig::read(&mut group_reader)?,
                 layers: layers.clone(),
             },

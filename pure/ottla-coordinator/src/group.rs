@@ -20,6 +20,7 @@ pub mod classic;
 pub mod consumer;
 
 pub mod share;
+pub mod streams;
 
 pub mod soft;
 

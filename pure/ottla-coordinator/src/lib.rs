@@ -36,6 +36,7 @@ pub mod share_state;
 pub use group::command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
 pub use group::shard::GroupShard;
 pub use group::soft::GroupSoftState;
+pub use group::streams::{StreamsCommand, StreamsHeartbeat, StreamsOptions, StreamsReply};
 pub use group::undo::{GroupDecision, GroupUndo};
 pub use machine::{
     Completion, CoordinatorMachine, Decision, DecisionOf, RequestToken, TransactionalProducer,
@@ -43,7 +44,9 @@ pub use machine::{
 pub use now::Now;
 pub use ottla_pattern::NamePattern;
 pub use record::{CoordinatorRecord, GroupRecordError};
-pub use settings::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings, TransactionSettings};
+pub use settings::{
+    ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings, TransactionSettings,
+};
 pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
 pub use share_state::progress::{STATE_RANGES_MAX, ShareProgress, StateRange};
 pub use share_state::records::ShareStateKey;

@@ -30,8 +30,7 @@ impl fmt::Display for GroupRecordError {
             GroupRecordError::NoKey => f.write_str("the record has no key"),
             GroupRecordError::UnknownType(kind) => write!(
                 f,
-                "record type {kind} is not supported: a newer version wrote the partition, or it \
-                 holds streams groups"
+                "record type {kind} is not supported: a newer version wrote the partition"
             ),
             GroupRecordError::UnknownVersion { kind, version } => {
                 write!(f, "{kind} has version {version}; upgrade this node to read it")

@@ -27,6 +27,7 @@ pub struct GroupSettings {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,
+    pub streams: StreamsSettings,
     /// `group.consumer.max.size`
     pub consumer_max_size: usize,
     /// `group.consumer.assignors`. The first one is the default.
@@ -101,6 +102,7 @@ impl Default for GroupSettings {
             offset_metadata_max: 4_096,
             offsets_retention_ms: 7 * 24 * 3_600_000,
             offsets_retention_check_interval_ms: 600_000,
+            streams: StreamsSettings::default(),
             consumer_max_size: i32::MAX as usize,
             consumer_assignors: vec![ServerAssignor::Uniform, ServerAssignor::Range],
             may_upgrade: true,
@@ -108,6 +110,27 @@ impl Default for GroupSettings {
             consumer_times: ConsumerGroupTimes::default(),
             own_session_timeouts_ms: BTreeMap::new(),
             share: ShareGroupSettings::default(),
+        }
+    }
+}
+
+/// The settings of streams groups that no heartbeat brings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamsSettings {
+    /// `group.streams.max.size`
+    pub max_size: usize,
+    /// `group.streams.session.timeout.ms`, for the sessions that begin when the shard is loaded.
+    pub session_timeout_ms: i32,
+    /// The same for groups that have settings of their own.
+    pub own_session_timeouts_ms: BTreeMap<Str, i32>,
+}
+
+impl Default for StreamsSettings {
+    fn default() -> Self {
+        Self {
+            max_size: i32::MAX as usize,
+            session_timeout_ms: 45_000,
+            own_session_timeouts_ms: BTreeMap::new(),
         }
     }
 }

@@ -17,7 +17,9 @@ pub enum Timer {
     Sync { group: Str },
     /// The group's record must get the new ids of static members.
     StaticIds { group: Str },
-    /// A member of a consumer group of KIP-848 must have done something.
+    /// The first members of a streams group have had their time to join.
+    FirstTasks { group: Str },
+    /// A member of a consumer group of KIP-848, or of a streams group, must have done something.
     Member { group: Str, member: Str, wait: MemberWait },
     /// The session of a member of a share group ends.
     ShareSession { group: Str, member: Str },

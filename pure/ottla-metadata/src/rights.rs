@@ -54,6 +54,9 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::OffsetDelete => row![whole(Delete, Group), each(Read, Topic)],
         K::DescribeGroups => row![each(Describe, Group)],
         K::DeleteGroups => row![each(Delete, Group)],
+        K::StreamsGroupHeartbeat => row![whole(Read, Group), whole(Describe, Topic)],
+        K::StreamsGroupDescribe => row![each(Describe, Group), each(Describe, Topic)],
+        K::StreamsGroupTopologyDescriptionUpdate => row![whole(Read, Group)],
         K::ListGroups => row![listed(Describe, Group).or_cluster(Describe)],
 
         K::InitProducerId => row![

@@ -20,6 +20,7 @@ mod replicas;
 mod reset;
 mod share_groups;
 mod status;
+mod streams;
 mod throttles;
 mod tokens;
 mod topics;
@@ -42,6 +43,7 @@ pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
     PartitionStates,
 };
+pub use streams::{StreamsGroupDescription, StreamsGroupMember, StreamsTasks, SubtopologyTopics};
 pub use throttles::ThrottledMoves;
 pub use tokens::TokenListing;
 pub use topics::NewTopic;

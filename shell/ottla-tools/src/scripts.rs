@@ -38,6 +38,7 @@ mod metadata_quorum;
 mod producer_perf;
 mod reassign;
 mod share_groups;
+mod streams_groups;
 mod topics;
 mod transactions;
 
@@ -67,6 +68,7 @@ pub const SCRIPTS: &[ClientScript] = &[
     producer_perf::SCRIPT,
     reassign::SCRIPT,
     share_groups::SCRIPT,
+    streams_groups::SCRIPT,
     topics::SCRIPT,
     transactions::SCRIPT,
 ];

@@ -25,11 +25,17 @@ const JAVA: &str = "../../harness/fetch-kafka tools";
 const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs \
     -a -x franz-go/franz-go || { echo 'run the clients kafkajs, kafka-python, franz-go and java first' >&2; false; }";
 
-/// This program takes minutes, so it runs only by name or with `--long`.
-pub(crate) const CHURN: &str = "churn";
+/// These programs take minutes, so they run only by name or with `--long`.
+pub(crate) const LONG_ONLY: [&str; 2] = [CHURN, NEWEST_STREAMS];
+const CHURN: &str = "churn";
+const NEWEST_STREAMS: &str = "streams-4.4";
+
+/// Lets streams groups notice a killed application in seconds.
+pub(crate) const SETTINGS: [&str; 2] =
+    ["group.streams.min.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=500"];
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 19] = [
+pub(crate) const CLIENTS: [ConformanceClient; 20] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
@@ -106,7 +112,14 @@ pub(crate) const CLIENTS: [ConformanceClient; 19] = [
         name: "kafka-streams",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Streams.java 2>/dev/null",
+        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Streams.java classic streams 2>/dev/null",
+        nodes: 1,
+    },
+    ConformanceClient {
+        name: NEWEST_STREAMS,
+        folder: "java",
+        install: "../../harness/fetch-kafka streams 4.4.0",
+        run: "java -cp '../../target/kafka-streams-4.4.0/libs/*' Streams.java streams 2>/dev/null",
         nodes: 1,
     },
     ConformanceClient {

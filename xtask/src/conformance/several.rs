@@ -25,6 +25,7 @@ pub(super) fn run(
     let folder = std::env::temp_dir().join(format!("ottla-conformance-{}", std::process::id()));
     let network = TestNetwork::loopback(options.nodes)?;
     let mut more = vec!["auto.create.topics.enable=true".to_string()];
+    more.extend(super::SETTINGS.map(str::to_owned));
     if options.clients.iter().any(|client| client.nodes > 1) {
         more.push(format!("ottla.metadata.version={TOOLS_LEVEL}"));
     }

@@ -2,7 +2,7 @@
 
 use crate::check::{Check, at_least};
 use crate::definition::Synonym;
-use crate::keys::reason::{INLINE, NO_STREAMS};
+use crate::keys::reason::{INLINE, NO_WARMUPS, STICKY_ALONE};
 
 keys! {
     /// Settings of one group.
@@ -59,6 +59,38 @@ keys! {
         share_session_timeout_ms: i32 = "45000", at_least(1),
             "share.session.timeout.ms", ClusterWide, Medium,
             from &[Synonym { name: "group.share.session.timeout.ms", factor: 1 }];
+        /// Lag at which a task counts as caught up.
+        streams_acceptable_recovery_lag: i64 = "10000", at_least(0),
+            "streams.acceptable.recovery.lag", ClusterWide, Medium internal,
+            from &[Synonym { name: "group.streams.acceptable.recovery.lag", factor: 1 }];
+        /// Shortest time between two assignments.
+        streams_assignment_interval_ms: i32 = "1000", at_least(0),
+            "streams.assignment.interval.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.streams.assignment.interval.ms", factor: 1 }];
+        /// Heartbeat interval of members.
+        streams_heartbeat_interval_ms: i32 = "5000", at_least(1),
+            "streams.heartbeat.interval.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.streams.heartbeat.interval.ms", factor: 1 }];
+        /// How long the first assignment waits for more members.
+        streams_initial_rebalance_delay_ms: i32 = "3000", at_least(0),
+            "streams.initial.rebalance.delay.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.streams.initial.rebalance.delay.ms", factor: 1 }];
+        /// Standby replicas of each task.
+        streams_num_standby_replicas: i32 = "0", at_least(0),
+            "streams.num.standby.replicas", ClusterWide, Medium,
+            from &[Synonym { name: "group.streams.num.standby.replicas", factor: 1 }];
+        /// Client tags that each member should have. The assignor does not use them.
+        streams_rack_aware_assignment_tags: Vec<String> = "", Check::Any,
+            "streams.rack.aware.assignment.tags", ClusterWide, Low,
+            from &[Synonym { name: "group.streams.rack.aware.assignment.tags", factor: 1 }];
+        /// Session timeout of members.
+        streams_session_timeout_ms: i32 = "45000", at_least(1),
+            "streams.session.timeout.ms", ClusterWide, Medium,
+            from &[Synonym { name: "group.streams.session.timeout.ms", factor: 1 }];
+        /// How often members report the offsets of their tasks.
+        streams_task_offset_interval_ms: i32 = "60000", at_least(1),
+            "streams.task.offset.interval.ms", ClusterWide, Medium internal,
+            from &[Synonym { name: "group.streams.task.offset.interval.ms", factor: 1 }];
     }
     shared {
     }
@@ -71,40 +103,14 @@ keys! {
         Boolean "share.assignor.offload.enable" = "true", Check::Any,
             ClusterWide, Medium internal,
             from &[Synonym { name: "group.share.assignor.offload.enable", factor: 1 }] => INLINE;
-        /// Lag at which a task counts as caught up.
-        Long "streams.acceptable.recovery.lag" = "10000", at_least(0),
-            ClusterWide, Medium internal,
-            from &[Synonym { name: "group.streams.acceptable.recovery.lag", factor: 1 }] => NO_STREAMS;
-        /// Shortest time between two assignments.
-        Int "streams.assignment.interval.ms" = "1000", at_least(0), ClusterWide, Medium,
-            from &[Synonym { name: "group.streams.assignment.interval.ms", factor: 1 }] => NO_STREAMS;
         /// The assignor of the group.
-        String "streams.assignor.name" = null, Check::Any, ClusterWide, Medium => NO_STREAMS;
+        String "streams.assignor.name" = null, Check::Any, ClusterWide, Medium => STICKY_ALONE;
         /// Whether assignments are computed on another thread.
         Boolean "streams.assignor.offload.enable" = "true", Check::Any,
             ClusterWide, Medium internal,
-            from &[Synonym { name: "group.streams.assignor.offload.enable", factor: 1 }] => NO_STREAMS;
-        /// Heartbeat interval of members.
-        Int "streams.heartbeat.interval.ms" = "5000", at_least(1), ClusterWide, Medium,
-            from &[Synonym { name: "group.streams.heartbeat.interval.ms", factor: 1 }] => NO_STREAMS;
-        /// How long the first assignment waits for more members.
-        Int "streams.initial.rebalance.delay.ms" = "3000", at_least(0), ClusterWide, Medium,
-            from &[Synonym { name: "group.streams.initial.rebalance.delay.ms", factor: 1 }] => NO_STREAMS;
-        /// Standby replicas of each task.
-        Int "streams.num.standby.replicas" = "0", at_least(0), ClusterWide, Medium,
-            from &[Synonym { name: "group.streams.num.standby.replicas", factor: 1 }] => NO_STREAMS;
+            from &[Synonym { name: "group.streams.assignor.offload.enable", factor: 1 }] => INLINE;
         /// Warm-up replicas.
         Int "streams.num.warmup.replicas" = "2", at_least(0), ClusterWide, Medium internal,
-            from &[Synonym { name: "group.streams.num.warmup.replicas", factor: 1 }] => NO_STREAMS;
-        /// Client tags that standby replicas are spread over.
-        List "streams.rack.aware.assignment.tags" = "", Check::Any, ClusterWide, Low,
-            from &[Synonym { name: "group.streams.rack.aware.assignment.tags", factor: 1 }] => NO_STREAMS;
-        /// Session timeout of members.
-        Int "streams.session.timeout.ms" = "45000", at_least(1), ClusterWide, Medium,
-            from &[Synonym { name: "group.streams.session.timeout.ms", factor: 1 }] => NO_STREAMS;
-        /// How often members report the offsets of their tasks.
-        Int "streams.task.offset.interval.ms" = "60000", at_least(1),
-            ClusterWide, Medium internal,
-            from &[Synonym { name: "group.streams.task.offset.interval.ms", factor: 1 }] => NO_STREAMS;
+            from &[Synonym { name: "group.streams.num.warmup.replicas", factor: 1 }] => NO_WARMUPS;
     }
 }

@@ -17,7 +17,6 @@ pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_SECURITY: &str =
     "this version does not support Kerberos and OAuth client assertions";
 pub(crate) const NO_SCOPES: &str = "rights come from ACLs, not from scopes";
-pub(crate) const NO_STREAMS: &str = "this version does not support streams groups";
 pub(crate) const NO_TIERS: &str = "this version does not support tiered storage";
 pub(crate) const NO_TWO_PHASE_COMMIT: &str =
     "this version does not support two-phase commit with other systems";
@@ -36,5 +35,7 @@ pub(crate) const PEER_LIMITS: &str = "connections between nodes have limits of t
 pub(crate) const RECOVERY: &str =
     "the size of the write-ahead log limits recovery, which needs no extra threads";
 pub(crate) const STABLE: &str = "unstable versions are never served";
+pub(crate) const STICKY_ALONE: &str = "streams groups always use the assignor sticky";
+pub(crate) const NO_WARMUPS: &str = "as in Kafka 4.4, no member gets warm-up tasks";
 pub(crate) const TWO_SNAPSHOTS: &str =
     "the node keeps the last two snapshots, and the metadata log from the older one on";

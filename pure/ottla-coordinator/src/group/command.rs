@@ -14,6 +14,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{Str, Uuid};
 
 use crate::group::share::command::{ShareGroupCommand, ShareGroupReply};
+use crate::group::streams::{StreamsCommand, StreamsReply};
 pub use crate::machine::RequestToken as GroupToken;
 use crate::machine::TransactionalProducer;
 use crate::settings::ConsumerGroupTimes;
@@ -66,6 +67,12 @@ pub enum ShardCommand {
         image: Arc<MetadataImage>,
         version: i16,
         request: LeaveGroupRequest,
+    },
+    /// A request for a streams group.
+    Streams {
+        token: GroupToken,
+        image: Arc<MetadataImage>,
+        command: StreamsCommand,
     },
     /// A member of a consumer group of KIP-848.
     ConsumerGroupHeartbeat {
@@ -140,6 +147,7 @@ impl ShardCommand {
     pub(crate) fn image(&self) -> Option<&Arc<MetadataImage>> {
         match self {
             ShardCommand::JoinGroup { image, .. }
+            | ShardCommand::Streams { image, .. }
             | ShardCommand::SyncGroup { image, .. }
             | ShardCommand::LeaveGroup { image, .. }
             | ShardCommand::ConsumerGroupHeartbeat { image, .. }
@@ -158,6 +166,7 @@ pub enum GroupReply {
     SyncGroup(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
     LeaveGroup(LeaveGroupResponse),
+    Streams(StreamsReply),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerGroupDescribe(Vec<consumer_group_describe_response::DescribedGroup>),
     Share(ShareGroupReply),

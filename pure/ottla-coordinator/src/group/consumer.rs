@@ -30,7 +30,7 @@ pub(crate) mod leave;
 pub(crate) mod records;
 
 pub(crate) use advance::Advance;
-pub(crate) use draft::GroupDraft;
+pub(crate) use draft::{GroupDraft, GroupRefusal};
 pub use group::{ConsumerGroup, ConsumerGroupState};
 pub use member::{ConsumerMember, MemberState, OwnedPartitions};
 pub use records::{ConsumerChange, ConsumerRecord, ResolvedPattern};

@@ -13,6 +13,7 @@ use crate::group::records;
 use crate::group::share;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
+use crate::group::streams;
 
 pub(crate) fn delete(
     groups: &mut LiveGroups,
@@ -51,6 +52,12 @@ fn delete_one(
     group_id: &Str,
 ) -> Result<(), ErrorCode> {
     match hard.groups().get(group_id) {
+        Some(StoredGroup::Streams(group)) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),
+        Some(StoredGroup::Streams(group)) => {
+            offsets::delete::delete_all(hard, step, group_id);
+            streams::delete(groups, step, group_id, group);
+            Ok(())
+        }
         Some(StoredGroup::Classic(_)) | None => delete_classic(groups, hard, step, group_id),
         Some(StoredGroup::Share(_)) => share::delete(groups, hard, step, group_id),
         Some(StoredGroup::Consumer(group)) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),

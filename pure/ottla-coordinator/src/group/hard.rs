@@ -13,6 +13,7 @@ use crate::group::metadata::GroupMetadata;
 use crate::group::records::{self, GroupRecord};
 use crate::group::share::ShareGroup;
 use crate::group::share::group::ShareChange;
+use crate::group::streams::{StreamsGroup, StreamsRecord};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 /// Producer id of records outside transactions.
@@ -27,11 +28,14 @@ pub enum StoredGroup {
     Consumer(Arc<ConsumerGroup>),
     /// Members share partitions, and have no offsets (KIP-932).
     Share(Arc<ShareGroup>),
+    /// The coordinator assigns the tasks of a Kafka Streams application (KIP-1071).
+    Streams(Arc<StreamsGroup>),
 }
 
 impl StoredGroup {
     pub fn member_count(&self) -> usize {
         match self {
+            Self::Streams(group) => group.member_count(),
             Self::Classic(group) => group.members.len(),
             Self::Consumer(group) => group.member_count(),
             Self::Share(group) => group.members.len(),
@@ -88,6 +92,10 @@ impl Hard {
         &self.offsets
     }
 
+    pub fn streams_group(&self, id: &str) -> Option<&Arc<StreamsGroup>> {
+        if let StoredGroup::Streams(group) = self.groups.get(id)? { Some(group) } else { None }
+    }
+
     /// Applies the record at `record_offset` of the log.
     pub fn replay(
         &mut self,
@@ -109,6 +117,7 @@ impl Hard {
             GroupRecord::Offset { group, topic, partition, value: None } => {
                 self.offsets.remove(&group, &topic, partition);
             }
+            GroupRecord::Streams { group, record } => self.replay_streams(&group, record),
             GroupRecord::Offset { group, topic, partition, value: Some(value) } => {
                 self.ensure_group(&group);
                 let offset = committed(record_offset, &value);
@@ -166,6 +175,25 @@ impl Hard {
     fn ensure_group(&mut self, group: &Str) {
         if !self.groups.contains_key(group) {
             self.groups.insert(group.detach(), StoredGroup::Classic(GroupMetadata::default()));
+        }
+    }
+
+    fn replay_streams(&mut self, group: &Str, record: StreamsRecord) {
+        match self.groups.get_mut(group) {
+            Some(StoredGroup::Streams(_)) if matches!(record, StreamsRecord::Metadata(None)) => {
+                self.groups.remove(group);
+                if self.offsets.committed().of_group(group).is_some() {
+                    self.ensure_group(group);
+                }
+            }
+            Some(StoredGroup::Streams(known)) => Arc::make_mut(known).apply(record),
+            _ if record.is_tombstone() => {}
+            // This may replace a classic group: an earlier offset commit looked like one.
+            _ => {
+                let mut new = StreamsGroup::default();
+                new.apply(record);
+                self.groups.insert(group.detach(), StoredGroup::Streams(Arc::new(new)));
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use crate::group::hard::{Hard, StoredGroup};
 use crate::group::soft::LiveGroups;
 
 /// Types of groups.
+const STREAMS: &str = "streams";
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 const SHARE: &str = "share";
@@ -23,6 +24,7 @@ pub(crate) fn list(
     };
     let stored = hard.groups().iter().filter(|(id, _)| !groups.live.contains_key(*id));
     let stored = stored.map(|(id, group)| match group {
+        StoredGroup::Streams(known) => (id, known.state(), Str::from(STREAMS), STREAMS),
         StoredGroup::Classic(known) => {
             let state =
                 if known.members.is_empty() { GroupState::Empty } else { GroupState::Stable };

@@ -16,6 +16,7 @@ use crate::group::consumer::{ConsumerRecord, records as consumer};
 use crate::group::metadata::{GroupMetadata, StoredMember};
 use crate::group::share::group::ShareChange;
 use crate::group::share::records as share;
+use crate::group::streams::{StreamsRecord, records as streams};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -36,6 +37,7 @@ pub enum GroupRecord {
     Group { group: Str, value: Option<GroupMetadata> },
     Consumer { group: Str, record: ConsumerRecord },
     Share { group: Str, change: ShareChange },
+    Streams { group: Str, record: StreamsRecord },
 }
 
 /// Fails for a record of an unknown type or version. The caller must not skip it.
@@ -51,6 +53,10 @@ pub fn decode(record: &CoordinatorRecord) -> Result<GroupRecord, GroupRecordErro
             };
             let OffsetCommitKey { group, topic, partition } = key;
             Ok(GroupRecord::Offset { group, topic, partition, value })
+        }
+        _ if streams::KINDS.contains(&kind) => {
+            let (group, record) = streams::decode(kind, &mut key, record.value.as_ref())?;
+            Ok(GroupRecord::Streams { group, record })
         }
         GROUP_METADATA => {
             let key: GroupMetadataKey = decode_body("GroupMetadataKey", &mut key, 0)?;

@@ -25,7 +25,7 @@ use crate::group::offsets;
 use crate::group::soft::{GroupSoftState, LiveGroups};
 use crate::group::step::GroupStep;
 use crate::group::undo::{GroupDecision, GroupUndo, Sequel};
-use crate::group::{delete, describe, list, share};
+use crate::group::{delete, describe, list, share, streams};
 use crate::machine::CoordinatorMachine;
 use crate::now::Now;
 use crate::record::{CoordinatorRecord, GroupRecordError};
@@ -68,6 +68,7 @@ impl GroupShard {
             for (id, group) in self.hard.groups() {
                 match group {
                     StoredGroup::Classic(known) if known.members.is_empty() => {}
+                    StoredGroup::Streams(_) => streams::expect_all(groups, &self.hard, step, id),
                     StoredGroup::Classic(_) => self.load(groups, step, id),
                     StoredGroup::Consumer(_) if planted(Plant::DeadConsumerStays) => {}
                     StoredGroup::Consumer(known) => {
@@ -107,19 +108,18 @@ impl GroupShard {
     fn carry_out(&self, groups: &mut LiveGroups, step: &mut GroupStep, command: ShardCommand) {
         match command {
             ShardCommand::JoinGroup { token, client, version, member_suffix, request, .. } => {
-                let group_id = request.group_id.clone();
-                let request = Join { token, client, version, member_suffix, request };
-                join::join(groups, &self.hard, step, &request);
-                groups.forget_idle(&group_id);
+                let join = Join { token, client, version, member_suffix, request };
+                join::join(groups, &self.hard, step, &join);
+                groups.forget_idle(&join.request.group_id);
             }
             ShardCommand::SyncGroup { token, request, .. } => {
                 self.sync(groups, step, token, &request)
             }
             ShardCommand::Heartbeat { token, request } => {
-                let result = self.heartbeat(groups, step, &request);
-                let error_code = result.err().unwrap_or(ErrorCode::None).code();
-                let response = HeartbeatResponse { error_code, ..Default::default() };
-                step.complete(token, GroupReply::Heartbeat(response));
+                self.answer_heartbeat(groups, step, token, &request)
+            }
+            ShardCommand::Streams { token, command, .. } => {
+                streams::carry_out(groups, &self.hard, step, token, command)
             }
             ShardCommand::LeaveGroup { token, version, request, .. } => {
                 let response = self.leave(groups, step, version, &request);
@@ -127,10 +127,7 @@ impl GroupShard {
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::ConsumerGroupHeartbeat { token, beat, .. } => {
-                self.beat(groups, step, token, &beat, Advance::Group);
-                if !step.decision.records.is_empty() && beat.request.member_epoch >= 0 {
-                    step.decision.undo.sequel = Some(Sequel::Heartbeat(token, Box::new(beat)));
-                }
+                self.beat_with_sequel(groups, step, token, beat)
             }
             ShardCommand::ConsumerGroupDescribe { token, image, groups: ids } => {
                 let found = consumer::describe::describe(&self.hard, &self.settings, &image, &ids);
@@ -141,8 +138,7 @@ impl GroupShard {
                 step.complete(token, GroupReply::Share(reply));
             }
             ShardCommand::OffsetCommit { token, version, request } => {
-                let asked = (token, version);
-                offsets::commit::commit(groups, &self.hard, step, asked, &request);
+                offsets::commit::commit(groups, &self.hard, step, (token, version), &request);
                 groups.forget_idle(&request.group_id);
             }
             ShardCommand::TransactionalOffsetCommit { token, version, producer, request } => {
@@ -177,6 +173,32 @@ impl GroupShard {
             }
             ShardCommand::Timeout { .. } => self.timeout(groups, step),
             ShardCommand::Unload => Self::unload(groups, step),
+        }
+    }
+
+    fn answer_heartbeat(
+        &self,
+        groups: &mut LiveGroups,
+        step: &mut GroupStep,
+        token: GroupToken,
+        request: &HeartbeatRequest,
+    ) {
+        let result = self.heartbeat(groups, step, request);
+        let error_code = result.err().unwrap_or(ErrorCode::None).code();
+        let response = HeartbeatResponse { error_code, ..Default::default() };
+        step.complete(token, GroupReply::Heartbeat(response));
+    }
+
+    fn beat_with_sequel(
+        &self,
+        groups: &mut LiveGroups,
+        step: &mut GroupStep,
+        token: GroupToken,
+        beat: MemberHeartbeat,
+    ) {
+        self.beat(groups, step, token, &beat, Advance::Group);
+        if !step.decision.records.is_empty() && beat.request.member_epoch >= 0 {
+            step.decision.undo.sequel = Some(Sequel::Heartbeat(token, Box::new(beat)));
         }
     }
 
@@ -283,6 +305,12 @@ impl GroupShard {
                 groups.save_before_leaving(&id, 1);
                 with_group(groups, &id, |group| group.session_timeout(step, &member));
                 id
+            }
+            Timer::FirstTasks { group: id } => {
+                return streams::end_first_delay(groups, &self.hard, step, &id);
+            }
+            Timer::Member { group: id, member, .. } if self.hard.streams_group(&id).is_some() => {
+                return streams::timeout(groups, &self.hard, step, (&id, &member));
             }
             Timer::Member { group: id, member, wait } => {
                 let member = (&id, &member);

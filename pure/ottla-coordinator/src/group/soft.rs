@@ -9,6 +9,7 @@ use ottla_protocol::Str;
 use crate::group::classic::ClassicGroup;
 use crate::group::hard::Hard;
 use crate::group::share::ShareJobs;
+use crate::group::streams::StreamsMemory;
 use crate::now::Now;
 use crate::timers::GroupTimers;
 
@@ -51,7 +52,8 @@ pub(crate) struct LiveGroups {
     /// Last check of the topics of each consumer group of KIP-848.
     checks: BTreeMap<Str, TopicCheck>,
     pub(crate) share_jobs: ShareJobs,
-    /// The entries of `live` and `checks` before the current command.
+    pub(crate) streams: BTreeMap<Str, StreamsMemory>,
+    /// The entries of `live`, `checks` and `streams` before the current command.
     pub(crate) saved: SavedGroups,
 }
 
@@ -60,6 +62,7 @@ pub(crate) struct LiveGroups {
 pub(crate) struct SavedGroups {
     live: Vec<(Str, Option<ClassicGroup>)>,
     checks: Vec<(Str, Option<TopicCheck>)>,
+    streams: Vec<(Str, Option<StreamsMemory>)>,
 }
 
 /// When the topics of a group were last compared with the metadata.
@@ -99,6 +102,15 @@ impl LiveGroups {
     pub(crate) fn restore(&mut self, saved: SavedGroups) {
         restore(&mut self.live, saved.live);
         restore(&mut self.checks, saved.checks);
+        restore(&mut self.streams, saved.streams);
+    }
+
+    pub(crate) fn set_streams(&mut self, group: &Str, memory: Option<StreamsMemory>) {
+        let earlier = match memory {
+            Some(memory) => self.streams.insert(group.detach(), memory),
+            None => self.streams.remove(group),
+        };
+        self.saved.streams.push((group.detach(), earlier));
     }
 
     /// Says whether the topics of the group must be compared with the image, and whether also those of its regular

@@ -7,7 +7,7 @@ use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::group::share::command::ShareGroupCommand;
 use ottla_coordinator::timers::{MemberWait, Timer};
 use ottla_coordinator::{
-    CoordinatorMachine, GroupReply, GroupShard, GroupSoftState, Now, ShardCommand,
+    CoordinatorMachine, GroupReply, GroupShard, GroupSoftState, Now, ShardCommand, StreamsCommand,
 };
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::{ErrorCode, Str};
@@ -76,6 +76,9 @@ fn session_of(command: &ShardCommand) -> Option<Timer> {
             });
         }
         ShardCommand::ConsumerGroupHeartbeat { beat, .. } => {
+            (&beat.request.group_id, &beat.request.member_id)
+        }
+        ShardCommand::Streams { command: StreamsCommand::Heartbeat(beat), .. } => {
             (&beat.request.group_id, &beat.request.member_id)
         }
         ShardCommand::JoinGroup { request, .. } => (&request.group_id, &request.member_id),

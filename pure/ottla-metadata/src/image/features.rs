@@ -40,13 +40,12 @@ impl Supported {
 }
 
 /// All features that this node supports. `metadata.version` is first, as in Kafka's bootstrap records.
-/// Features whose APIs are missing (streams groups) are not listed, because clients
-/// would use them.
-pub const SUPPORTED: [Supported; 6] = [
+pub const SUPPORTED: [Supported; 7] = [
     Supported { name: METADATA_VERSION, min: 7, max: 33, initial: 33, since: 7 },
     Supported { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1, initial: 1, since: 26 },
     Supported { name: "group.version", min: 0, max: 1, initial: 1, since: 22 },
     Supported { name: SHARE_VERSION, min: 0, max: 2, initial: 2, since: 28 },
+    Supported { name: "streams.version", min: 0, max: 1, initial: 1, since: 29 },
     Supported { name: "transaction.version", min: 0, max: 2, initial: 2, since: 24 },
     Supported { name: KRAFT_VERSION, min: 0, max: 1, initial: 0, since: 21 },
 ];

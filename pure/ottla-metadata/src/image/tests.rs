@@ -149,7 +149,7 @@ fn clients_see_only_supported_features() {
         level("metadata.version", 30),
         level("group.version", 1),
         level("transaction.version", 2),
-        level("streams.version", 1),
+        level("future.version", 1),
     ]);
     let served: Vec<(&str, i16)> =
         image.features.served().map(|(name, level)| (name.as_str(), level)).collect();

@@ -18,6 +18,7 @@ mod groups;
 mod offsets;
 mod partitions;
 mod share_groups;
+mod streams;
 mod telemetry;
 mod topics;
 mod transactions;

@@ -24,6 +24,8 @@ pub(crate) mod record_times;
 
 mod transaction;
 
+mod streams;
+
 mod security_changes;
 
 pub(crate) mod handlers;

@@ -209,6 +209,13 @@ impl<E: Env> Table<E> {
         plain!(OffsetCommitRequest, 2..=10, offset_commit),
         plain!(OffsetFetchRequest, 1..=10, offset_fetch),
         plain!(OffsetDeleteRequest, 0..=0, offset_delete),
+        plain!(StreamsGroupHeartbeatRequest, 0..=1, streams_group_heartbeat),
+        plain!(StreamsGroupDescribeRequest, 0..=1, streams_group_describe),
+        plain!(
+            StreamsGroupTopologyDescriptionUpdateRequest,
+            0..=0,
+            streams_group_topology_description_update
+        ),
         plain!(ListGroupsRequest, 0..=5, list_groups),
         plain!(DescribeGroupsRequest, 0..=6, describe_groups),
         plain!(DeleteGroupsRequest, 0..=3, delete_groups),

@@ -15,6 +15,7 @@ mod matrix;
 mod quotas;
 mod scenarios;
 mod strangers;
+mod streams;
 
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");

@@ -105,6 +105,9 @@ impl<E: Env> Admin<E> {
         if is_missing && let Ok(consumers) = self.describe_consumer_group(group).await {
             return Ok(("consumer", consumers));
         }
+        if is_missing && let Ok(streams) = self.describe_streams_group(group).await {
+            return Ok(("streams", streams.as_group()));
+        }
         described.map(|described| ("classic", described))
     }
 

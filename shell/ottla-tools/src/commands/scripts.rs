@@ -47,6 +47,7 @@ const CLASSES: &[(&str, &str)] = &[
     ("ReassignPartitionsCommand", "kafka-reassign-partitions"),
     ("ShareGroupCommand", "kafka-share-groups"),
     ("StorageTool", "kafka-storage"),
+    ("StreamsGroupCommand", "kafka-streams-groups"),
     ("TopicCommand", "kafka-topics"),
     ("TransactionsCommand", "kafka-transactions"),
 ];

@@ -108,7 +108,11 @@ async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     match action {
         "list" => list(call, &admin).await?,
         "delete" => delete(call, &admin, &groups).await,
-        "delete-offsets" => delete_offsets(call, &admin).await?,
+        "delete-offsets" => {
+            let group = Str::from(call.flags.needed::<String>("group")?);
+            let partitions = named_partitions(&call.flags, &admin, "topic").await?;
+            delete_offsets(call, &admin, &group, partitions).await?
+        }
         "reset-offsets" => reset::run(call, &admin, &groups).await?,
         _ => describe::run(call, &admin, &groups).await?,
     }
@@ -167,13 +171,17 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) {
     }
 }
 
-async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
-    let group = Str::from(call.flags.needed::<String>("group")?);
+pub(super) async fn delete_offsets(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+    group: &Str,
+    partitions: Vec<TopicPartition>,
+) -> ScriptOutcome {
     let coordinator =
-        Target::Broker(admin.client().coordinator(CoordinatorKind::Group, &group).await?);
+        Target::Broker(admin.client().coordinator(CoordinatorKind::Group, group).await?);
     let mut verdict = format!("Request succeeded for deleting offsets from group {group}.");
     let mut rows = Vec::new();
-    for TopicPartition { topic, partition } in named_partitions(&call.flags, admin).await? {
+    for TopicPartition { topic, partition } in partitions {
         let partitions = vec![OffsetDeleteRequestPartition { partition_index: partition }];
         let topics = vec![OffsetDeleteRequestTopic { name: topic.clone(), partitions }];
         let request = OffsetDeleteRequest { group_id: group.clone(), topics };
@@ -198,19 +206,20 @@ async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     Ok(())
 }
 
-/// The partitions of all `--topic` flags, in order.
-async fn named_partitions(
+/// The partitions of all flags with this name, in order.
+pub(super) async fn named_partitions(
     flags: &ScriptFlags,
     admin: &OsAdmin,
+    flag: &str,
 ) -> ScriptOutcome<Vec<TopicPartition>> {
     let mut found = BTreeSet::new();
-    for text in flags.all("topic") {
+    for text in flags.all(flag) {
         let Some((topic, indexes)) = text.split_once(':') else {
             found.extend(requests::partitions(admin, &[Str::copy_from(text)]).await?);
             continue;
         };
         for index in indexes.split(',') {
-            found.insert(TopicPartition::new(topic.to_owned(), parsed("topic", index)?));
+            found.insert(TopicPartition::new(topic.to_owned(), parsed(flag, index)?));
         }
     }
     Ok(Vec::from_iter(found))

@@ -13,6 +13,7 @@ use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
+use crate::group::streams;
 use crate::timers::Timer;
 
 /// From this version on a dynamic member first gets its id, and joins again with it (KIP-394).
@@ -91,6 +92,15 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
     if request.protocols.len() > PROTOCOLS_MAX {
         return join.fail(step, &request.member_id, ErrorCode::InconsistentGroupProtocol);
     }
+    match hard.streams_group(&request.group_id) {
+        Some(group) if !group.is_empty() => {
+            return join.fail(step, &request.member_id, ErrorCode::InconsistentGroupProtocol);
+        }
+        Some(group) if request.member_id.is_empty() => {
+            streams::delete(groups, step, &request.group_id, group);
+        }
+        _ => {}
+    }
     if let Some(mut draft) = GroupDraft::open(hard, &request.group_id) {
         if !draft.is_empty() {
             match classic_requests::join(draft, groups, step, join) {
@@ -110,7 +120,7 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
         Some(StoredGroup::Share(_)) => {
             return join.fail(step, &Str::default(), ErrorCode::InconsistentGroupProtocol);
         }
-        Some(StoredGroup::Consumer(_)) | None => !groups.live.contains_key(&request.group_id),
+        _ => !groups.live.contains_key(&request.group_id),
     };
     let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();
     // Only a new group and a replaced member of a stable one need a record.

@@ -37,7 +37,7 @@ pub(super) fn open(
             return Ok(GroupDraft::new(id.clone(), Arc::clone(group)));
         }
         Some((_, StoredGroup::Classic(metadata))) => Some(metadata),
-        Some((_, StoredGroup::Share(_))) => {
+        Some(_) => {
             let message = format!("Group {group_id} is not a consumer group.");
             return refuse(ErrorCode::GroupIdNotFound, message);
         }

@@ -110,6 +110,7 @@ fn validate(
     request: &OffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
     match hard.groups().get(&request.group_id) {
+        Some(StoredGroup::Streams(group)) => return group.check_commit(version, request),
         Some(StoredGroup::Consumer(group)) => return group.check_commit(version, request),
         Some(StoredGroup::Share(_)) => return Err(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => {}

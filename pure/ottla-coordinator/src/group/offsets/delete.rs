@@ -23,6 +23,9 @@ pub(crate) fn delete(
     request: &OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     match hard.groups().get(&request.group_id) {
+        Some(StoredGroup::Streams(group)) => {
+            return delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request);
+        }
         Some(StoredGroup::Consumer(group)) => {
             return delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request);
         }

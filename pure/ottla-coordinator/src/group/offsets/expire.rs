@@ -10,6 +10,7 @@ use crate::group::hard::{Hard, StoredGroup};
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
+use crate::group::streams;
 
 /// Deletes expired offsets, and empty groups that have no offsets left. A wall clock that has just jumped ahead may soon
 /// be corrected, so the next check decides.
@@ -21,6 +22,13 @@ pub(crate) fn expire(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep)
     }
     for (id, stored) in hard.groups() {
         match stored {
+            StoredGroup::Streams(group) => {
+                let is_subscribed = |topic: &str| group.is_subscribed_to(topic);
+                let retention = Retention::Since(group.empty_since_ms().unwrap_or(i64::MIN));
+                if expire_offsets(id, retention, is_subscribed, hard, step) && group.is_empty() {
+                    streams::delete(groups, step, id, group);
+                }
+            }
             StoredGroup::Classic(metadata) => {
                 let loaded;
                 let group = match groups.live.get(id) {

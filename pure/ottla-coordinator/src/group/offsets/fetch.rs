@@ -28,6 +28,7 @@ pub(crate) fn fetch(
 ) -> OffsetFetchResponseGroup {
     let group = &request.group_id;
     let checked = match hard.groups().get(group) {
+        Some(StoredGroup::Streams(known)) => known.check_fetch(request),
         Some(StoredGroup::Consumer(known)) => known.check_fetch(request),
         Some(StoredGroup::Share(_)) => Err(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => Ok(()),

@@ -26,6 +26,7 @@ fn a_cluster_begins_with_kafkas_bootstrap_transaction() {
             "FeatureLevelRecord",
             "FeatureLevelRecord",
             "FeatureLevelRecord",
+            "FeatureLevelRecord",
             "ConfigRecord",
             "EndTransactionRecord"
         ]

@@ -2,7 +2,7 @@
 
 use ottla_config::{BrokerConfig, GroupConfig};
 use ottla_coordinator::assignor::ServerAssignor;
-use ottla_coordinator::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings};
+use ottla_coordinator::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings};
 use ottla_metadata::image::{MetadataImage, ResourceType};
 use ottla_protocol::Str;
 
@@ -27,6 +27,7 @@ pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> Gr
         offset_metadata_max: usize::try_from(group.offset_metadata_max_bytes).unwrap_or(0),
         offsets_retention_ms: i64::from(group.offsets_retention_minutes) * 60_000,
         offsets_retention_check_interval_ms: group.offsets_retention_check_interval_ms,
+        streams: streams_settings(config, image),
         consumer_max_size: usize::try_from(group.consumer_max_size).unwrap_or(1),
         consumer_assignors: Some(named.collect::<Vec<_>>())
             .filter(|assignors| !assignors.is_empty())
@@ -47,5 +48,17 @@ pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> Gr
         },
         new_member_join_timeout_ms: defaults.new_member_join_timeout_ms,
         pending_members_max: defaults.pending_members_max,
+    }
+}
+
+fn streams_settings(config: &BrokerConfig, image: &MetadataImage) -> StreamsSettings {
+    let own = image.configs.iter().filter(|(of, _)| of.resource_type == ResourceType::Group);
+    let own = own.map(|(of, overrides)| {
+        (Str::copy_from(&of.name), config.group_config(overrides).streams_session_timeout_ms)
+    });
+    StreamsSettings {
+        max_size: usize::try_from(config.streams.max_size).unwrap_or(1),
+        session_timeout_ms: config.streams.session_timeout_ms,
+        own_session_timeouts_ms: own.collect(),
     }
 }

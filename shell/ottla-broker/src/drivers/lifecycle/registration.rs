@@ -159,7 +159,7 @@ impl<E: Env> LifecycleDriver<E> {
             cluster_id: Str::copy_from(&self.node.cluster_id),
             incarnation_id: self.node.incarnation_id,
             listeners: listeners.collect(),
-            features: features.chain(idle_features(&image)).collect(),
+            features: features.collect(),
             rack: config.node.broker_rack.as_deref().map(Str::copy_from),
             log_dirs,
             previous_broker_epoch: previous.map_or(NO_EPOCH, |run| run.broker_epoch),
@@ -179,29 +179,12 @@ impl<E: Env> LifecycleDriver<E> {
 }
 
 fn warn_of_features(image: &MetadataImage) {
-    for Feature { name, .. } in idle_features(image) {
-        tracing::warn!(
-            "the cluster has {name} on, but this node does not serve such groups; no client may use them"
-        );
-    }
     if (1..READS_OUR_OFFSETS).contains(&image.features.metadata_version()) {
         tracing::warn!(
             "the cluster's metadata.version is below 3.5, and Apache Kafka before 3.5 cannot read the group offsets \
              that this node commits; use Kafka 3.5 or later beside this node, and to go back"
         );
     }
-}
-
-/// Features that Kafka 4.2 and later turn on in every new cluster, and that Ottla lacks. The broker accepts their
-/// levels, because it could not start on Kafka's data otherwise.
-fn idle_features(image: &MetadataImage) -> impl Iterator<Item = Feature> {
-    let is_idle = |name: &str| name == "streams.version";
-    let idle = image.features.finalized().filter(move |(name, _)| is_idle(name));
-    idle.map(|(name, level)| Feature {
-        name: name.clone(),
-        max_supported_version: level,
-        ..Default::default()
-    })
 }
 
 /// Names the cluster's feature levels that this node does not support, and the command that lowers them. The

@@ -10,6 +10,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetFetchRequest,
+    StreamsGroupDescribeRequest,
 };
 
 use super::{ClusterSurvey, SurveyedGroup};
@@ -64,11 +65,14 @@ async fn sizes<E: Env>(
     listed: &[ListedGroup],
 ) -> Option<Vec<(Str, usize)>> {
     let (mut sizes, mut groups, mut group_ids) = (Vec::new(), Vec::new(), Vec::new());
+    let mut streams = Vec::new();
     for ListedGroup { group_id, group_state, group_type, .. } in listed {
         if group_state.as_str() == "Empty" {
             sizes.push((group_id.clone(), 0));
         } else if group_type.eq_ignore_ascii_case("consumer") {
             group_ids.push(group_id.clone());
+        } else if group_type.eq_ignore_ascii_case("streams") {
+            streams.push(group_id.clone());
         } else {
             groups.push(group_id.clone());
         }
@@ -82,6 +86,13 @@ async fn sizes<E: Env>(
     }
     if !group_ids.is_empty() {
         let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+        let found = connection.call(&request, Duration::ZERO).await.ok()?.groups.into_iter();
+        sizes.extend(
+            found.filter(|one| one.error_code == 0).map(|one| (one.group_id, one.members.len())),
+        );
+    }
+    if !streams.is_empty() {
+        let request = StreamsGroupDescribeRequest { group_ids: streams, ..Default::default() };
         let found = connection.call(&request, Duration::ZERO).await.ok()?.groups.into_iter();
         sizes.extend(
             found.filter(|one| one.error_code == 0).map(|one| (one.group_id, one.members.len())),

@@ -77,6 +77,7 @@ async fn prepare<E: Env>(Stage { admin, .. }: &mut Stage<E>) -> Value {
         "v3AndBelowTopics": [{"name": "orders", "partitions": [0]}],
     });
     admin.ask(ApiKey::AddPartitionsToTxn, 3, &add).await;
+    admin.ask(ApiKey::StreamsGroupHeartbeat, 1, &super::streams::join(&[])).await;
     let token = json!({"ownerPrincipalType": "User", "ownerPrincipalName": "carol"});
     admin.ask(ApiKey::CreateDelegationToken, 3, &token).await;
     topic_id

@@ -14,7 +14,7 @@ use crate::scripts::error::{ScriptOutcome, fail, usage};
 use crate::scripts::files;
 use crate::scripts::java;
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
-use crate::scripts::layout::{joined, row, shown, table};
+use crate::scripts::layout::{ColumnWidth, joined, row, shown, table};
 
 /// The place to move to.
 pub(crate) enum ResetGoal {
@@ -69,17 +69,21 @@ pub(super) async fn run(
 
 /// Each row has group, topic, partition and offset.
 pub(crate) fn print(call: &ScriptCall, rows: &[Vec<String>]) {
+    let columns = [
+        ("GROUP", AtLeast(15)),
+        ("TOPIC", AtLeast(15)),
+        ("PARTITION", Fixed(10)),
+        ("NEW-OFFSET", Fixed(0)),
+    ];
+    print_in(call, &columns, rows);
+}
+
+pub(crate) fn print_in(call: &ScriptCall, columns: &[(&str, ColumnWidth)], rows: &[Vec<String>]) {
     if call.flags.has("export") {
         let first = usize::from(call.flags.all("group").len() == 1);
         call.line(&joined(rows.iter().map(|cells| csv::line(&cells[first..])), ""));
     } else {
-        let columns = [
-            ("GROUP", AtLeast(15)),
-            ("TOPIC", AtLeast(15)),
-            ("PARTITION", Fixed(10)),
-            ("NEW-OFFSET", Fixed(0)),
-        ];
-        say!(call, "\n{}", table(&columns, rows));
+        say!(call, "\n{}", table(columns, rows));
     }
 }
 
@@ -129,6 +133,24 @@ pub(crate) async fn plan(
     goal: &ResetGoal,
     shared: Option<&BTreeMap<TopicPartition, ShareGroupOffset>>,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
+    let partitions = match (goal, call.flags.has("all-topics"), shared) {
+        (ResetGoal::File(_), ..) => Vec::new(),
+        (_, true, Some(shared)) => shared.keys().cloned().collect(),
+        (_, true, None) => admin.group_offsets(group).await?.into_keys().collect(),
+        (_, false, _) => super::named_partitions(&call.flags, admin, "topic").await?,
+    };
+    plan_for(call, admin, group, goal, partitions, shared).await
+}
+
+/// The new offsets of these partitions, or of those in the goal's file.
+pub(crate) async fn plan_for(
+    call: &ScriptCall,
+    admin: &OsAdmin,
+    group: &Str,
+    goal: &ResetGoal,
+    partitions: Vec<TopicPartition>,
+    shared: Option<&BTreeMap<TopicPartition, ShareGroupOffset>>,
+) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
     let goals: BTreeMap<TopicPartition, OffsetGoal> = match goal {
         ResetGoal::File(lines) => {
             let own = [None, Some(group.to_string())].map(|of| lines.get(&of));
@@ -137,14 +159,7 @@ pub(crate) async fn plan(
             }
             own.into_iter().flatten().flatten().cloned().collect()
         }
-        ResetGoal::Everywhere(goal) => {
-            let partitions = match (call.flags.has("all-topics"), shared) {
-                (true, Some(shared)) => shared.keys().cloned().collect(),
-                (true, None) => admin.group_offsets(group).await?.into_keys().collect(),
-                (false, _) => super::named_partitions(&call.flags, admin).await?,
-            };
-            partitions.into_iter().map(|one| (one, *goal)).collect()
-        }
+        ResetGoal::Everywhere(goal) => partitions.into_iter().map(|one| (one, *goal)).collect(),
     };
     let cluster = admin.client().cluster();
     if let Some(one) = goals.keys().find(|one| cluster.leader(&one.topic, one.partition).is_none())

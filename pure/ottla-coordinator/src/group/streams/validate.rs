@@ -1,0 +1,216 @@
+//! Checks of heartbeats, with Kafka's codes and texts.
+
+use std::collections::BTreeSet;
+
+use ottla_metadata::topic_name;
+use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
+use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::draft::refuse;
+use super::layout::TaskLayout;
+use super::member::{AWAY_EPOCH, TaskProgress};
+use super::task::ReportedTasks;
+use crate::group::consumer::GroupRefusal;
+
+/// Limits for a topology. Large applications have a few hundred of each.
+const SUBTOPOLOGIES_MAX: usize = 2_000;
+const TOPICS_MAX: usize = 20_000;
+
+/// Checks the request by itself.
+pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
+    if let Some(topology) = &request.topology {
+        check_names(topology)?;
+        if topology.subtopologies.iter().any(|part| !part.source_topic_regex.is_empty()) {
+            return invalid("Regular expressions for source topics are not supported yet.");
+        }
+    }
+    let names = [
+        ("MemberId", Some(&request.member_id)),
+        ("GroupId", Some(&request.group_id)),
+        ("InstanceId", request.instance_id.as_ref()),
+        ("RackId", request.rack_id.as_ref()),
+    ];
+    for (field, name) in names {
+        if name.is_some_and(|name| name.trim().is_empty()) {
+            return invalid(format!("{field} can't be empty."));
+        }
+    }
+    match request.member_epoch {
+        0 => return check_join(request),
+        AWAY_EPOCH if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
+        AWAY_EPOCH.. => {}
+        epoch => {
+            return invalid(format!(
+                "MemberEpoch is {epoch}, but must be greater than or equal to -2."
+            ));
+        }
+    }
+    let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    if lists.iter().any(|list| list.is_some() != request.active_tasks.is_some()) {
+        return invalid("If one task-type is non-null, all must be non-null.");
+    }
+    match request.topology {
+        Some(_) => invalid("Topology can only be provided when (re-)joining."),
+        None => Ok(()),
+    }
+}
+
+fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
+    if request.rebalance_timeout_ms == -1 {
+        return invalid("RebalanceTimeoutMs must be provided in first request.");
+    }
+    let lists = [
+        ("ActiveTasks", &request.active_tasks),
+        ("StandbyTasks", &request.standby_tasks),
+        ("WarmupTasks", &request.warmup_tasks),
+    ];
+    for (field, list) in lists {
+        if list.as_ref().is_none_or(|list| !list.is_empty()) {
+            return invalid(format!("{field} must be empty when (re-)joining."));
+        }
+    }
+    match &request.topology {
+        Some(topology) => check_topology(topology),
+        None => invalid("Topology must be non-null when (re-)joining."),
+    }
+}
+
+/// The topics that a client must be allowed to describe. `None` if the coordinator refuses one of the names anyway.
+pub fn usable_topics(topology: &Topology) -> Option<impl Iterator<Item = &Str>> {
+    check_names(topology).is_ok().then(|| topics(topology))
+}
+
+fn topics(topology: &Topology) -> impl Iterator<Item = &Str> {
+    topology.subtopologies.iter().flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        named.chain(internal.map(|topic| &topic.name))
+    })
+}
+
+fn check_names(topology: &Topology) -> Result<(), GroupRefusal> {
+    if topology.subtopologies.len() > SUBTOPOLOGIES_MAX || topics(topology).count() > TOPICS_MAX {
+        return unusable(format!(
+            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies, and name {TOPICS_MAX} topics. \
+             Split the application."
+        ));
+    }
+    let listed = |is_bad: fn(&str) -> bool| {
+        let mut seen = BTreeSet::new();
+        let bad = topics(topology).filter(|name| is_bad(name) && seen.insert(*name));
+        let bad: Vec<&str> = bad.map(Str::as_str).collect();
+        (!bad.is_empty()).then(|| bad.join(","))
+    };
+    if let Some(names) = listed(topic_name::is_internal) {
+        return unusable(format!(
+            "Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited."
+        ));
+    }
+    match listed(|name| topic_name::validate(name).is_err()) {
+        Some(names) => unusable(format!("Topic names {names} are not valid topic names.")),
+        None => Ok(()),
+    }
+}
+
+fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
+    if topology.epoch < 0 {
+        return unusable("Topology epoch must be non-negative.".to_owned());
+    }
+    let mut ids = BTreeSet::new();
+    for part in &topology.subtopologies {
+        if !ids.insert(&part.subtopology_id) {
+            return unusable(format!("Subtopology {} is listed twice.", part.subtopology_id));
+        }
+        check_subtopology(part)?;
+    }
+    Ok(())
+}
+
+fn check_subtopology(part: &Subtopology) -> Result<(), GroupRefusal> {
+    if let Some(topic) = part.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
+        return unusable(format!(
+            "Changelog topic {} must have an undefined partition count, but it is set to {}.",
+            topic.name, topic.partitions
+        ));
+    }
+    if let Some(topic) = part.repartition_source_topics.iter().find(|topic| topic.partitions < 0) {
+        return unusable(format!(
+            "Repartition topic {} has a negative partition count.",
+            topic.name
+        ));
+    }
+    let fit = |indexes: &[i16], count: usize| {
+        indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < count))
+    };
+    let all_fit = part.copartition_groups.iter().all(|group| {
+        fit(&group.source_topics, part.source_topics.len())
+            && fit(&group.repartition_source_topics, part.repartition_source_topics.len())
+    });
+    if !all_fit {
+        return unusable(format!(
+            "A copartition group of subtopology {} refers to a topic that the subtopology lacks.",
+            part.subtopology_id
+        ));
+    }
+    Ok(())
+}
+
+/// A member that is behind by one epoch may have missed an answer. It goes on if it has nothing that it does not own.
+pub(super) fn check_epoch(
+    progress: &TaskProgress,
+    asked: i32,
+    reported: Option<&ReportedTasks>,
+) -> Result<(), GroupRefusal> {
+    let known = progress.epoch;
+    // A task that became active with the missed answer was a standby until then.
+    let has_only_its_own = |tasks: &ReportedTasks| {
+        tasks
+            .iter()
+            .all(|(task, role)| progress.assigned.get(task).is_some_and(|h| h.role <= *role))
+    };
+    let has_missed_answer = || {
+        asked < known && asked == progress.previous_epoch && reported.is_some_and(has_only_its_own)
+    };
+    if asked == known || has_missed_answer() {
+        return Ok(());
+    }
+    let relation = if asked > known { "greater" } else { "smaller" };
+    refuse(
+        ErrorCode::FencedMemberEpoch,
+        format!(
+            "The streams group member has a {relation} member epoch ({asked}) than the one known by \
+             the group coordinator ({known}). The member must abandon all its partitions and rejoin."
+        ),
+    )
+}
+
+/// Checks that the tasks which a client reports exist. Those that it must give up need not: their topic may have been
+/// replaced by a smaller one.
+pub(super) fn check_tasks(
+    layout: &TaskLayout,
+    progress: &TaskProgress,
+    reported: &ReportedTasks,
+) -> Result<(), GroupRefusal> {
+    let foreign = reported.iter().filter(|(task, _)| progress.holdings(task).next().is_none());
+    for ((id, partition), _) in foreign {
+        let Some(count) = layout.tasks.get(id) else {
+            return invalid(format!("Subtopology {id} does not exist in the topology."));
+        };
+        if !(0..*count).contains(partition) {
+            return invalid(format!(
+                "Task {partition} for subtopology {id} is invalid. Number of tasks for this \
+                 subtopology: {count}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn invalid(message: impl Into<String>) -> Result<(), GroupRefusal> {
+    refuse(ErrorCode::InvalidRequest, message.into())
+}
+
+fn unusable(message: String) -> Result<(), GroupRefusal> {
+    refuse(ErrorCode::StreamsInvalidTopology, message)
+}
