@@ -5,7 +5,7 @@ use ottla_env::Env;
 
 use crate::client::Client;
 
-mod overlap;
+pub(crate) mod overlap;
 
 mod acls;
 mod cluster;

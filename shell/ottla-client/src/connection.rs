@@ -238,6 +238,11 @@ impl<E: Env> Connection<E> {
         self.versions.choose::<R>(&self.address)
     }
 
+    /// Like [`Connection::version_of`], for a request that has the ids of its topics.
+    pub(crate) fn version_by_id<R: Request>(&self) -> Result<i16> {
+        self.versions.choose_for::<R>(&self.address, true)
+    }
+
     /// Like [`Connection::version_of`], but no newer than `newest`.
     pub(crate) fn version_up_to<R: Request>(&self, newest: i16) -> Result<i16> {
         self.version_of::<R>().map(|version| version.min(newest))

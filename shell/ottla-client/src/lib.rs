@@ -24,6 +24,8 @@ pub mod assignor;
 pub mod consumer;
 pub mod share;
 pub mod admin;
+#[doc(hidden)]
+pub mod relay;
 
 pub use admin::{Admin, NewTopic};
 pub use bearer::BearerLogin;

@@ -23,7 +23,7 @@ use crate::partitioner;
 
 mod accumulator;
 mod leaders;
-mod link;
+pub(crate) mod link;
 mod outcome;
 mod sender;
 mod transactions;

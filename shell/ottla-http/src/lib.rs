@@ -64,4 +64,5 @@ mod server;
 mod probe;
 
 pub use probe::probe;
+pub use scrapes::MirrorPage;
 pub use server::HttpServer;

@@ -15,7 +15,7 @@ use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::HttpRoute;
 use crate::route::RouteRight::{Metrics, Open};
-use crate::scrapes::PageKind;
+use crate::scrapes::{MirrorSlot, PageKind};
 
 pub(crate) const PATHS: &str = "\
 /console/         the web console
@@ -64,6 +64,22 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
         )]),
     ];
     short.map(|route| route.answers(200, TEXT)).into_iter().chain(pages).collect()
+}
+
+/// The routes of `ottla mirror`.
+pub(crate) fn mirror_routes(mirror: &MirrorSlot) -> Vec<HttpRoute> {
+    let mirror = Arc::clone(mirror);
+    let metrics = move |call: HttpCall| {
+        let asked = options(call.head.uri.query().unwrap_or_default());
+        let lines = asked.map(|asked| mirror.get().map(|page| page(!asked.without_partitions)));
+        std::future::ready(lines.map(|lines| answer::whole(PAGE, lines.unwrap_or_default())))
+    };
+    vec![
+        HttpRoute::new((Method::GET, "/metrics"), Metrics, "Metrics of this mirror", metrics)
+            .answers(200, PAGE),
+        HttpRoute::new((Method::GET, "/healthz"), Open, "Succeeds while it runs", alive)
+            .answers(200, TEXT),
+    ]
 }
 
 fn line(text: &str) -> HttpResult<HttpResponse> {

@@ -1,7 +1,7 @@
 //! Writes pages of metrics on threads of their own, so that the network threads only pass the pieces on.
 
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -21,6 +21,11 @@ pub(crate) enum PageKind {
     Clients,
 }
 
+/// Writes the metrics of a mirror, with or without those of single partitions.
+pub type MirrorPage = Box<dyn Fn(bool) -> String + Send + Sync>;
+/// Empty in a process without a mirror.
+pub(crate) type MirrorSlot = Arc<OnceLock<MirrorPage>>;
+
 /// The flag asks for gzip.
 type ScrapeOrder = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
 
@@ -33,11 +38,11 @@ pub(crate) struct Scrapes {
 }
 
 impl Scrapes {
-    pub(crate) fn start(env: &OsEnv, monitor: Monitor<OsEnv>) -> Self {
+    pub(crate) fn start(env: &OsEnv, monitor: Monitor<OsEnv>, mirror: &MirrorSlot) -> Self {
         let monitor = Arc::new(monitor);
         let [own, cluster] = ["ottla-metrics", "ottla-survey"].map(|name| {
             let (orders, queue) = mpsc::channel(WAITING_MAX);
-            drop(env.spawn_dedicated(name, work(Arc::clone(&monitor), queue)));
+            drop(env.spawn_dedicated(name, work(Arc::clone(&monitor), Arc::clone(mirror), queue)));
             orders
         });
         Self { monitor, own, cluster }
@@ -56,7 +61,11 @@ impl Scrapes {
     }
 }
 
-async fn work(monitor: Arc<Monitor<OsEnv>>, mut queue: mpsc::Receiver<ScrapeOrder>) {
+async fn work(
+    monitor: Arc<Monitor<OsEnv>>,
+    mirror: MirrorSlot,
+    mut queue: mpsc::Receiver<ScrapeOrder>,
+) {
     while let Some((kind, options, gzip, pieces)) = queue.recv().await {
         let send = |piece: Vec<u8>| {
             if !piece.is_empty() {
@@ -73,7 +82,11 @@ async fn work(monitor: Arc<Monitor<OsEnv>>, mut queue: mpsc::Receiver<ScrapeOrde
         };
         match kind {
             _ if pieces.is_closed() => {}
-            PageKind::Node => monitor.node_page(options, sink).await,
+            PageKind::Node => {
+                let lines = mirror.get().map(|page| page(!options.without_partitions));
+                monitor.node_page(options, sink).await;
+                sink(lines.unwrap_or_default().into_bytes());
+            }
             PageKind::Cluster => monitor.cluster_page(options, sink).await,
             PageKind::Clients => monitor.clients_page(sink),
         }

@@ -18,6 +18,7 @@ use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
 use crate::lone::LoneRegistry;
 use crate::places::Strangers;
+use crate::scrapes::MirrorPage;
 use crate::sites::SiteRules;
 use crate::table::RouteTable;
 use crate::tls::HttpsKeys;
@@ -40,7 +41,7 @@ impl HttpServer {
     /// # Errors
     /// The reason why a configured address cannot be used.
     pub async fn start(env: &OsEnv, config: &BrokerConfig) -> Result<Option<Self>, String> {
-        Self::open(env, config, None).await
+        Self::open(env, config, RouteTable::new(None, config.ottla.console)).await
     }
 
     /// Serves only a schema registry, to everybody. `config` has the addresses, the keystore and the allowed sites.
@@ -52,13 +53,24 @@ impl HttpServer {
         config: &BrokerConfig,
         schemas: Arc<SchemaRegistry>,
     ) -> Result<Option<Self>, String> {
-        Self::open(env, config, Some(LoneRegistry::new(schemas))).await
+        Self::open(env, config, RouteTable::new(Some(LoneRegistry::new(schemas)), false)).await
+    }
+
+    /// Serves only the metrics of [`HttpServer::attach_mirror`].
+    ///
+    /// # Errors
+    /// See [`HttpServer::start`].
+    pub async fn start_lone_mirror(
+        env: &OsEnv,
+        config: &BrokerConfig,
+    ) -> Result<Option<Self>, String> {
+        Self::open(env, config, RouteTable::of_lone_mirror()).await
     }
 
     async fn open(
         env: &OsEnv,
         config: &BrokerConfig,
-        lone: Option<LoneRegistry>,
+        table: Arc<RouteTable>,
     ) -> Result<Option<Self>, String> {
         let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
         let listeners = match bind_all(env, config, &wanted).await {
@@ -85,10 +97,8 @@ impl HttpServer {
             keys.transpose().map_err(|fault| format!("{KEY} has https://: {fault}"))?.map(Arc::new);
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
-        let has_console = config.ottla.console && lone.is_none();
-        let console_url = listeners.first().filter(|_| has_console && config.is_broker());
+        let console_url = listeners.first().filter(|_| table.has_console && config.is_broker());
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
-        let table = RouteTable::new(lone, has_console);
         let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules });
         let strangers = Arc::new(Strangers::default());
         let mut tasks =
@@ -113,6 +123,11 @@ impl HttpServer {
     /// The address of the console for a browser on this machine, if the node has one.
     pub fn console_url(&self) -> Option<&str> {
         self.console_url.as_deref()
+    }
+
+    /// Adds the metrics of a mirror to `/metrics`. Only the first call has an effect.
+    pub fn attach_mirror(&self, page: MirrorPage) {
+        self.dispatcher.table.mirror.get_or_init(|| page);
     }
 
     /// Begins to serve the routes that need a node that has started.

@@ -13,7 +13,7 @@ use crate::error::{HttpError, HttpResult};
 use crate::idle::IdleTable;
 use crate::memory::HttpMemory;
 use crate::pulse::{ClusterPulse, PulseKeeper};
-use crate::scrapes::Scrapes;
+use crate::scrapes::{MirrorSlot, Scrapes};
 
 /// Most callers whose connections to the brokers stay open between their requests.
 const CLIENTS_MAX: usize = 256;
@@ -30,9 +30,9 @@ pub(crate) struct StartedNode {
 }
 
 impl StartedNode {
-    pub(crate) fn new(env: &OsEnv, broker: &Broker<OsEnv>) -> StartedNode {
+    pub(crate) fn new(env: &OsEnv, broker: &Broker<OsEnv>, mirror: &MirrorSlot) -> StartedNode {
         let gateway = broker.callers();
-        let scrapes = Scrapes::start(env, broker.monitor());
+        let scrapes = Scrapes::start(env, broker.monitor(), mirror);
         let has_console = gateway.config().ottla.console && scrapes.monitor.is_broker();
         StartedNode {
             env: env.clone(),

@@ -12,6 +12,7 @@ use crate::events::{self, TopicTails};
 use crate::lone::LoneRegistry;
 use crate::proxy::{self, ProxyState};
 use crate::route::{HttpRoute, RouteRight};
+use crate::scrapes::MirrorSlot;
 use crate::started::StartedNode;
 use crate::{console, monitoring, openapi, schemas};
 
@@ -23,6 +24,7 @@ pub(crate) struct RouteTable {
     /// Set in a process that is only a schema registry. No node starts there.
     pub(crate) lone: Option<LoneRegistry>,
     pub(crate) has_console: bool,
+    pub(crate) mirror: MirrorSlot,
     proxy: Arc<ProxyState>,
 }
 
@@ -41,13 +43,33 @@ impl RouteTable {
                 routes = schemas::routes(Some(&lone.schemas));
             }
             routes.push(document_route(table.clone()));
-            RouteTable { routes, started: OnceLock::new(), lone, has_console, proxy }
+            RouteTable {
+                routes,
+                started: OnceLock::new(),
+                lone,
+                has_console,
+                mirror: MirrorSlot::default(),
+                proxy,
+            }
+        })
+    }
+
+    /// The routes of a process that is only a mirror.
+    pub(crate) fn of_lone_mirror() -> Arc<RouteTable> {
+        let mirror = MirrorSlot::default();
+        Arc::new(RouteTable {
+            routes: monitoring::mirror_routes(&mirror),
+            started: OnceLock::new(),
+            lone: None,
+            has_console: false,
+            mirror,
+            proxy: ProxyState::new(),
         })
     }
 
     /// Opens the routes that need the node.
     pub(crate) fn attach(&self, env: &OsEnv, broker: &Broker<OsEnv>) {
-        self.started.get_or_init(|| Arc::new(StartedNode::new(env, broker)));
+        self.started.get_or_init(|| Arc::new(StartedNode::new(env, broker, &self.mirror)));
     }
 
     /// Drops all that callers have left behind.

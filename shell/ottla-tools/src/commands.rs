@@ -24,6 +24,7 @@ pub mod cluster;
 pub mod cert;
 pub mod config;
 pub mod consume;
+pub mod endpoint;
 pub mod group;
 pub mod names;
 pub mod perf;

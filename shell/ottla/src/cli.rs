@@ -49,6 +49,8 @@ pub(crate) enum Command {
     /// Use topics as work queues: run a command for each record, show share groups, send dead letters back.
     #[command(subcommand, alias = "queues")]
     Queue(QueueCommand),
+    /// Copy topics from one cluster to another, exactly once.
+    Mirror(MirrorFlags),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     Txn(TxnCommand),
@@ -135,6 +137,54 @@ pub(crate) struct ServerFlags {
     /// The node was started as `kafka-server-start`.
     #[arg(skip)]
     pub(crate) as_kafka: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MirrorFlags {
+    /// Topics to copy, as regular expressions for whole names. New topics that match are copied too.
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(crate) topics: Vec<String>,
+    /// The source: addresses of brokers, separated by commas, or the name of a profile.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) from: String,
+    /// The target: addresses of brokers, or the name of a profile.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) to: String,
+    /// File with TLS settings and the login for the source: a client.properties, as Kafka's tools take it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from_config: Option<PathBuf>,
+    /// The same for the target.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) to_config: Option<PathBuf>,
+    /// Topics to leave out; repeat the flag for more.
+    #[arg(long, value_name = "PATTERN")]
+    pub(crate) exclude: Vec<String>,
+    /// Groups whose offsets are translated to the target; repeat the flag for more.
+    #[arg(short, long, value_name = "PATTERN")]
+    pub(crate) group: Vec<String>,
+    /// Text before the name of each topic in the target.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) prefix: Option<String>,
+    /// The target keeps the position under this name, and a second instance with it replaces the first. By default the
+    /// id of the source cluster.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Most bytes a second, such as 500KB or 20MiB.
+    #[arg(long, value_name = "BYTES", value_parser = ottla_tools::units::bytes)]
+    pub(crate) rate: Option<u64>,
+    /// Replicas of new topics. By default three, or as many as in the source if that is more, but at most one on each
+    /// broker.
+    #[arg(short, long, value_name = "N")]
+    pub(crate) replicas: Option<i16>,
+    /// Stop at the current end of the topics instead of waiting for more records.
+    #[arg(short, long)]
+    pub(crate) exit: bool,
+    /// Serve /metrics and /healthz at this address.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) metrics: Option<String>,
+    /// Stop when the process with this id has ended.
+    #[arg(long, hide = true, value_name = "PID")]
+    pub(crate) with_parent: Option<u32>,
 }
 
 #[derive(Debug, Args)]

@@ -150,7 +150,10 @@ fn check(loaded: &Loaded) -> Exit {
     print(&text);
     loaded.mistakes.iter().for_each(|mistake| complain(mistake));
     let checked = ottla_env::os::run(Some(1), async |env| {
-        ottla_broker::check_security(&env, &BrokerConfig::build(loaded.layers.clone())?)
+        let texts = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let config = BrokerConfig::build(loaded.layers.clone()).map_err(texts)?;
+        ottla_broker::check_security(&env, &config).map_err(texts)?;
+        crate::node_mirror::NodeMirror::read(&env, &config).map(drop).map_err(|fault| vec![fault])
     });
     match checked {
         Err(error) => {
@@ -169,7 +172,7 @@ fn check(loaded: &Loaded) -> Exit {
             Exit::Done
         }
         Ok(Err(errors)) => {
-            errors.iter().for_each(|error| complain(&error.to_string()));
+            errors.iter().for_each(|error| complain(error));
             complain(&format!("a node would not start (errors: {})", errors.len()));
             Exit::Failed
         }

@@ -15,6 +15,8 @@ mod loading;
 mod logging;
 mod manuals;
 mod readiness;
+mod mirror;
+mod node_mirror;
 
 mod config_command;
 mod health;
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
         Some(Command::Topic(command)) => commands::topic::run(command),
         Some(Command::Produce(flags)) => commands::produce::run(flags),
         Some(Command::Consume(flags)) => commands::consume::run(flags),
+        Some(Command::Mirror(flags)) => mirror::run(&flags),
         Some(Command::Group(command)) => commands::group::run(command),
         Some(Command::Queue(command)) => commands::queue::run(&command),
         Some(Command::Schema(command)) => commands::schema::run(&command),

@@ -9,6 +9,8 @@ use ottla_broker::{Broker, Claim, LifecycleError, StartError};
 use ottla_config::{BrokerConfig, Remark, SettingOrigin, remarks};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
+use ottla_http::HttpServer;
+use ottla_mirror::Mirror;
 use ottla_tools::exit::Exit;
 use ottla_tools::output::announce;
 
@@ -19,7 +21,8 @@ use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
-use crate::readiness;
+use crate::node_mirror::{self, NodeMirror};
+use crate::{mirror, readiness};
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
@@ -150,13 +153,8 @@ async fn serve(
     if let Err(error) = watched {
         return Served::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
-    let http = match ottla_http::HttpServer::start(&env, &config).await {
-        Ok(http) => http,
-        // Containers on the host's network share its ports.
-        Err(error) if container::is_default(&config, "ottla.http.listen") => {
-            tracing::warn!("this node runs without metrics and health checks: {error}");
-            None
-        }
+    let (http, mirror) = match prepare(&env, &config).await {
+        Ok(prepared) => prepared,
         Err(error) => return Served::Ended(refuse(&[error])),
     };
     let claim = if joining == Joining::Now { Claim::FirstCome } else { Claim::Own };
@@ -175,7 +173,11 @@ async fn serve(
         Err(error) => return not_started(&error, &config, joining),
     };
     logging::attach(&broker);
-    http.iter().for_each(|http| http.attach(&broker));
+    let mut mirror = mirror.map(|mirror| mirror.start(&broker));
+    if let Some(http) = &http {
+        http.attach(&broker);
+        mirror.iter().for_each(|mirror| http.attach_mirror(mirror::page(&env, mirror)));
+    }
     if joining != Joining::Done
         && let Err(error) = join::keep(&config)
     {
@@ -200,13 +202,31 @@ async fn serve(
             tracing::error!(reason, "this node cannot go on and stops");
             true
         }
+        never = node_mirror::watch(&mut mirror) => match never {},
         never = give_back_memory(&env) => match never {},
         never = readiness::feed_watchdog(&env) => match never {},
     };
     readiness::stopping();
-    stop(broker, signals).await;
+    stop(broker, mirror.filter(|_| !failed), signals).await;
     tracing::info!("stopped");
     Served::Ended(if failed { Exit::Failed } else { Exit::Done })
+}
+
+/// The parts beside the broker whose settings can prevent its start.
+async fn prepare(
+    env: &OsEnv,
+    config: &BrokerConfig,
+) -> Result<(Option<HttpServer>, Option<NodeMirror>), String> {
+    let mirror = NodeMirror::read(env, config)?;
+    let http = match HttpServer::start(env, config).await {
+        // Containers on the host's network share its ports.
+        Err(error) if container::is_default(config, "ottla.http.listen") => {
+            tracing::warn!("this node runs without metrics and health checks: {error}");
+            None
+        }
+        http => http?,
+    };
+    Ok((http, mirror))
 }
 
 /// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.
@@ -252,10 +272,14 @@ async fn give_back_memory(env: &OsEnv) -> Infallible {
 }
 
 /// Stops in good order, or at once at a second signal.
-async fn stop(broker: Broker<OsEnv>, mut signals: ShutdownSignals) {
+async fn stop(broker: Broker<OsEnv>, mirror: Option<Mirror>, mut signals: ShutdownSignals) {
+    let stopping = async {
+        node_mirror::stop(mirror).await;
+        ottla_on_os::shutdown(broker).await;
+    };
     tokio::select! {
         biased;
-        () = ottla_on_os::shutdown(broker) => {}
+        () = stopping => {}
         (_, signal) = signals.next_named() => {
             tracing::warn!("{signal} again, stopping at once; the next start recovers");
             exit(Exit::Interrupted as i32);

@@ -100,6 +100,28 @@ keys! {
         console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium;
         /// Whether the console offers records as files.
         console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low;
+        /// Brokers of another cluster, to which this node copies topics as `ottla mirror` does. Set it on one node of a
+        /// cluster.
+        mirror_to: Option<String> = null, Check::NonEmpty, "ottla.mirror.to", ReadOnly, Medium;
+        /// Brokers of another cluster, from which this node copies topics. It excludes ottla.mirror.to.
+        mirror_from: Option<String> = null, Check::NonEmpty, "ottla.mirror.from", ReadOnly, Medium;
+        /// File with TLS settings and the login for the mirror's other cluster: a client.properties.
+        mirror_client_file: Option<String> = null, Check::NonEmpty, "ottla.mirror.command.config", ReadOnly, Low;
+        /// Topics that the mirror copies, as regular expressions for whole names.
+        mirror_topics: Vec<String> = "", Check::Any, "ottla.mirror.topics", ReadOnly, Medium;
+        /// Topics that the mirror leaves out, as regular expressions.
+        mirror_exclude: Vec<String> = "", Check::Any, "ottla.mirror.exclude", ReadOnly, Low;
+        /// Groups whose offsets the mirror translates, as regular expressions.
+        mirror_groups: Vec<String> = "", Check::Any, "ottla.mirror.groups", ReadOnly, Low;
+        /// Text before the name of each topic in the mirror's target.
+        mirror_prefix: Option<String> = null, Check::Any, "ottla.mirror.prefix", ReadOnly, Low;
+        /// Name under which the target keeps the mirror's position. By default the id of the source cluster.
+        mirror_name: Option<String> = null, Check::NonEmpty, "ottla.mirror.name", ReadOnly, Low;
+        /// Most bytes that the mirror copies in a second. With 0 there is no limit.
+        mirror_rate: i64 = "0", at_least(0), "ottla.mirror.bytes.per.second", ReadOnly, Low;
+        /// Replicas of the topics that the mirror creates. With -1 they get three, or as many as in the source if that is
+        /// more, but at most one on each broker.
+        mirror_replicas: i32 = "-1", Check::Between(-1, 32_767), "ottla.mirror.replication.factor", ReadOnly, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

@@ -5,11 +5,11 @@ use std::task::Poll;
 
 use crate::error::Result;
 
-/// Most calls that are under way together.
+/// Most calls that are under way together. A connection queues as many, so they are sent in order.
 const CALLS_MAX: usize = 64;
 
 /// The results of the calls in order, up to and including the first error. Going on could cost a timeout for each round.
-pub(super) async fn overlapped<T>(calls: Vec<impl Future<Output = Result<T>>>) -> Vec<Result<T>> {
+pub(crate) async fn overlapped<T>(calls: Vec<impl Future<Output = Result<T>>>) -> Vec<Result<T>> {
     let mut results = Vec::with_capacity(calls.len());
     let mut calls = calls.into_iter();
     while calls.len() > 0 {

@@ -26,6 +26,10 @@ impl ServedVersions {
 
     /// The newest version that both sides support.
     pub(super) fn choose<R: Request>(&self, address: &str) -> Result<i16> {
+        self.choose_for::<R>(address, self.topics_by_id)
+    }
+
+    pub(super) fn choose_for<R: Request>(&self, address: &str, topics_by_id: bool) -> Result<i16> {
         let unsupported = |reason: String| Error::Unsupported {
             api: R::NAME.to_owned(),
             address: address.to_owned(),
@@ -34,7 +38,7 @@ impl ServedVersions {
         let (lowest, highest) = *self.served.get(&R::KEY.code()).ok_or_else(|| {
             unsupported("its list of APIs does not contain this request".to_owned())
         })?;
-        let version = highest.min(ceiling(R::KEY, self.topics_by_id).unwrap_or(*R::VERSIONS.end()));
+        let version = highest.min(ceiling(R::KEY, topics_by_id).unwrap_or(*R::VERSIONS.end()));
         if version < lowest || version < *R::VERSIONS.start() {
             return Err(unsupported(format!("it supports versions {lowest} to {highest}")));
         }

@@ -35,10 +35,10 @@ const OLDER_END: i16 = 4;
 const NEWEST: i16 = i16::MAX;
 
 /// Producer id and epoch.
-pub(super) type ProducerIdentity = (i64, i16);
+pub(crate) type ProducerIdentity = (i64, i16);
 
 /// The way to the transaction coordinator.
-pub(super) struct TransactionLink<E: Env> {
+pub(crate) struct TransactionLink<E: Env> {
     client: Client<E>,
     lane: Lane,
     id: Str,
@@ -64,16 +64,16 @@ struct LinkState {
 struct FoundCoordinators(BTreeMap<(CoordinatorKind, Str), i32>);
 
 /// The error of a request that the coordinator has rejected or not answered.
-pub(super) struct LinkRefusal {
-    pub(super) error: Error,
+pub(crate) struct LinkRefusal {
+    pub(crate) error: Error,
     /// An earlier attempt may have succeeded, although its answer was lost.
-    pub(super) is_repeated: bool,
+    pub(crate) is_repeated: bool,
 }
 
 impl<E: Env> TransactionLink<E> {
     /// Gets a producer id and epoch. Fences the producer that used the transactional id before, and aborts its open
     /// transaction.
-    pub(super) async fn open(client: Client<E>, id: Str, timeout: Duration) -> Result<Self> {
+    pub(crate) async fn open(client: Client<E>, id: Str, timeout: Duration) -> Result<Self> {
         let state = LinkState {
             producer: (-1, -1),
             coordinator: FoundCoordinators::default(),
@@ -98,20 +98,20 @@ impl<E: Env> TransactionLink<E> {
         }
     }
 
-    pub(super) fn id(&self) -> &Str {
+    pub(crate) fn id(&self) -> &Str {
         &self.id
     }
 
-    pub(super) async fn producer(&self) -> ProducerIdentity {
+    pub(crate) async fn producer(&self) -> ProducerIdentity {
         self.known.lock().await.producer
     }
 
-    pub(super) fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::Relaxed)
     }
 
     /// Chooses the protocol of the next transaction. Returns whether that changes from the older to the newer one.
-    pub(super) async fn begin(&self) -> bool {
+    pub(crate) async fn begin(&self) -> bool {
         let was_newer = self.is_newer();
         let mut known = self.known.lock().await;
         known.partitions.clear();
@@ -128,12 +128,12 @@ impl<E: Env> TransactionLink<E> {
     }
 
     /// The version of Produce that belongs to the protocol of the open transaction.
-    pub(super) fn produce_version(&self, connection: &Connection<E>) -> Result<i16> {
+    pub(crate) fn produce_version(&self, connection: &Connection<E>) -> Result<i16> {
         connection.version_up_to::<ProduceRequest>(self.newest(OLDER_PRODUCE))
     }
 
     /// Must be called before records are sent to partitions. Asks once; the caller retries.
-    pub(super) async fn add(
+    pub(crate) async fn add(
         &self,
         partitions: impl Iterator<Item = &TopicPartition> + Send,
     ) -> Result<()> {
@@ -174,7 +174,7 @@ impl<E: Env> TransactionLink<E> {
     }
 
     /// Commits offsets of a group with the open transaction.
-    pub(super) async fn commit_offsets(&self, consumed: &ConsumedOffsets) -> Result<()> {
+    pub(crate) async fn commit_offsets(&self, consumed: &ConsumedOffsets) -> Result<()> {
         self.has_begun.store(true, Ordering::Relaxed);
         let mut known = self.known.lock().await;
         let (producer_id, producer_epoch) = known.producer;
@@ -233,7 +233,7 @@ impl<E: Env> TransactionLink<E> {
     }
 
     /// Commits or aborts the open transaction. Returns the producer's next id and epoch, if the protocol changes them.
-    pub(super) async fn end(&self, commit: bool) -> Result<Option<ProducerIdentity>, LinkRefusal> {
+    pub(crate) async fn end(&self, commit: bool) -> Result<Option<ProducerIdentity>, LinkRefusal> {
         let mut known = self.known.lock().await;
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
@@ -257,7 +257,7 @@ impl<E: Env> TransactionLink<E> {
     }
 
     /// Raises the producer's epoch, unless another producer has taken over the transactional id (KIP-360).
-    pub(super) async fn renew(&self) -> Result<ProducerIdentity, LinkRefusal> {
+    pub(crate) async fn renew(&self) -> Result<ProducerIdentity, LinkRefusal> {
         let mut known = self.known.lock().await;
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
@@ -277,7 +277,7 @@ impl<E: Env> TransactionLink<E> {
     }
 
     /// Closes the connections to the coordinators.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.client.close_lane(self.lane);
     }
 

@@ -52,7 +52,7 @@ impl Failure {
         self.exit()
     }
 
-    fn exit(&self) -> Exit {
+    pub(super) fn exit(&self) -> Exit {
         match self {
             Failure::Input(_) => Exit::Usage,
             Failure::NotFound(_) => Exit::NotFound,

@@ -1,0 +1,125 @@
+//! Translates offsets of a source partition to those of its copy. The result is never ahead of the truth.
+
+use serde::{Deserialize, Serialize};
+
+/// The runs of copied records, in order. The map is exact for recent records. It forgets older runs evenly by their
+/// distance from the end, so its error is a fraction of a group's lag.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OffsetMap(Vec<OffsetRun>);
+
+/// Records whose offsets follow one another on both sides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[i64; 3]", into = "[i64; 3]")]
+pub(crate) struct OffsetRun {
+    pub(crate) source: i64,
+    pub(crate) target: i64,
+    pub(crate) count: i64,
+}
+
+impl OffsetMap {
+    /// Adds a run. It replaces all that the map has from its source offset on.
+    pub(crate) fn push(&mut self, run: OffsetRun) {
+        self.truncate(run.source);
+        if self.0.last_mut().is_some_and(|last| last.absorb(run)) {
+            return;
+        }
+        self.0.push(run);
+        if self.0.len() > RUNS_MAX {
+            self.forget_one(run.source);
+        }
+    }
+
+    /// Forgets the source's offsets from `end` on.
+    pub(crate) fn truncate(&mut self, end: i64) {
+        self.0.truncate(self.0.partition_point(|run| run.source < end));
+        if let Some(last) = self.0.last_mut() {
+            last.count = last.count.min(end.saturating_sub(last.source));
+        }
+    }
+
+    pub(crate) fn last(&self) -> Option<OffsetRun> {
+        self.0.last().copied()
+    }
+
+    /// The offset in the target from which a reader misses no record at or above `source`. `None` before the first copy.
+    pub(crate) fn translate(&self, source: i64) -> Option<i64> {
+        // The first run is never forgotten, so no copy lies before it.
+        let at = self.0.partition_point(|run| run.source <= source).saturating_sub(1);
+        let run = self.0.get(at)?;
+        Some(run.target.saturating_add(source.saturating_sub(run.source).min(run.count).max(0)))
+    }
+
+    /// Forgets the run that leaves the smallest gap for its distance from `end`.
+    fn forget_one(&mut self, end: i64) {
+        let harm = |at: &usize| {
+            let (before, after) = (self.0[at - 1].source as f64, self.0[at + 1].source as f64);
+            (after - before) / (end as f64 - after + 1.0)
+        };
+        if let Some(at) = (1..self.0.len() - 1).min_by(|a, b| harm(a).total_cmp(&harm(b))) {
+            self.0.remove(at);
+        }
+    }
+}
+
+impl OffsetRun {
+    /// Extends this run by `next`, if that follows it on both sides.
+    pub(crate) fn absorb(&mut self, next: OffsetRun) -> bool {
+        let follows = self.source.saturating_add(self.count) == next.source
+            && self.target_end() == next.target;
+        self.count += if follows { next.count } else { 0 };
+        follows
+    }
+
+    pub(crate) fn target_end(self) -> i64 {
+        self.target.saturating_add(self.count)
+    }
+}
+
+impl From<[i64; 3]> for OffsetRun {
+    fn from([source, target, count]: [i64; 3]) -> OffsetRun {
+        OffsetRun { source, target, count }
+    }
+}
+
+impl From<OffsetRun> for [i64; 3] {
+    fn from(run: OffsetRun) -> [i64; 3] {
+        [run.source, run.target, run.count]
+    }
+}
+
+const RUNS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_translation_is_never_ahead_and_repeats_less_than_the_lag() {
+        let (mut map, mut copies) = (OffsetMap::default(), Vec::new());
+        let (mut source, mut target) = (5, 100);
+        for step in 0..5000 {
+            let count = 1 + step * 7 % 13;
+            map.push(OffsetRun { source, target, count });
+            copies.extend((0..count).map(|at| (source + at, target + at)));
+            (source, target) = (source + count + step % 3, target + count + 1);
+        }
+        assert_eq!(map.0.len(), RUNS_MAX);
+        for offset in 0..source + 3 {
+            let read = copies.partition_point(|(source, _)| *source < offset);
+            let translated = map.translate(offset).unwrap();
+            let skipped = copies.partition_point(|(_, target)| *target < translated);
+            assert!(skipped <= read, "{offset} is ahead");
+            assert!(read - skipped <= (copies.len() - read) / 2, "{offset} repeats too much");
+        }
+    }
+
+    #[test]
+    fn offsets_that_the_source_uses_again_get_their_new_place() {
+        let mut map = OffsetMap::default();
+        assert_eq!(map.translate(0), None);
+        map.push([0, 0, 10].into());
+        map.push([10, 11, 10].into());
+        map.push([5, 22, 10].into());
+        assert_eq!([4, 5, 12, 99].map(|at| map.translate(at).unwrap()), [4, 22, 29, 32]);
+    }
+}

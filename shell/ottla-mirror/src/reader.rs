@@ -1,0 +1,356 @@
+//! Fetches the partitions of one leader in the source. It is at most one fetch ahead of the session.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_client::{Admin, Error, Isolation, Lane, OffsetSpec, Result, Target};
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use tokio::sync::mpsc;
+
+use crate::context::{FETCH_BYTES_MIN, MirrorContext, offsets};
+use crate::progress::Obstacle;
+use crate::repack::{SourcePosition, repack};
+use crate::route::{CopyRoute, Parcel};
+
+pub(crate) struct LeaderReader<E: Env> {
+    pub(crate) context: Arc<MirrorContext<E>>,
+    pub(crate) leader: i32,
+    /// The number of readers. They share the bytes of a fetch.
+    pub(crate) readers: i32,
+    /// In the order of the next fetch.
+    pub(crate) cursors: Vec<SourceCursor>,
+}
+
+pub(crate) struct SourceCursor {
+    route: Arc<CopyRoute>,
+    position: SourcePosition,
+    /// The position is outside the log, or not known yet.
+    is_astray: bool,
+    /// The log was compared with the position's time, and cannot have been replaced since.
+    is_compared: bool,
+    /// An offset below the position whose record the mirror has not read.
+    unread: Option<i64>,
+    /// The leader has accepted the position, and the session knows that.
+    is_confirmed: bool,
+    has_got_records: bool,
+    /// After an error the partition is left out for a while, so that the others' fetches can wait for records.
+    rests_until: Option<MonoTime>,
+    /// Since when a leader with an epoch older than the position's has rejected the position.
+    doubted_since: Option<MonoTime>,
+}
+
+impl<E: Env> LeaderReader<E> {
+    /// Runs until the session has gone.
+    pub(crate) async fn run(mut self, session: mpsc::Sender<Vec<Parcel>>) {
+        let (mut bytes_max, mut pause) = (FETCH_BYTES_MIN, Duration::ZERO);
+        loop {
+            if !pause.is_zero() {
+                self.context.env.sleep(pause).await;
+            }
+            let share = self.context.fetch_bytes.load(Ordering::Relaxed) / self.readers;
+            bytes_max = bytes_max.min(share).max(FETCH_BYTES_MIN);
+            let began = self.context.now();
+            let (parcels, bytes) = match self.next_parcels(bytes_max).await {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    tracing::debug!(%error, leader = self.leader, "the mirror cannot fetch");
+                    self.context.outdated.notify_one();
+                    (bytes_max, pause) = (FETCH_BYTES_MIN, REST);
+                    self.cursors.iter_mut().for_each(|cursor| cursor.is_compared = false);
+                    continue;
+                }
+            };
+            pause = if bytes < TRICKLE_BYTES { TRICKLE_PAUSE } else { Duration::ZERO };
+            if pause.is_zero() {
+                bytes_max = next_size(bytes_max, self.context.now().since(began));
+            }
+            let answered_at = self.context.now();
+            if !parcels.is_empty() && session.send(parcels).await.is_err() {
+                return;
+            }
+            // Without a fetch on its way, the reader does not notice a restart of the leader.
+            if self.context.now().since(answered_at) > UNWATCHED_MAX {
+                self.cursors.iter_mut().for_each(|cursor| cursor.is_compared = false);
+            }
+        }
+    }
+
+    /// Also returns the number of fetched bytes.
+    async fn next_parcels(&mut self, bytes_max: i32) -> Result<(Vec<Parcel>, usize)> {
+        let now = self.context.now();
+        let is_awake = |cursor: &SourceCursor| cursor.rests_until.is_none_or(|at| at <= now);
+        let awake =
+            Vec::from_iter((0..self.cursors.len()).filter(|at| is_awake(&self.cursors[*at])));
+        let astray = Vec::from_iter(awake.iter().copied().filter(|at| self.cursors[*at].is_astray));
+        if awake.is_empty() {
+            return Ok((Vec::new(), 0));
+        }
+        self.compare_times(&awake).await?;
+        if !astray.is_empty() {
+            return Ok((self.find_places(&astray).await?, 0));
+        }
+        let request = |version| self.request(&awake, bytes_max, version);
+        let to = (Target::Broker(self.leader), FETCH_LANE);
+        let response = self.context.source.call_by_id(to, request, FETCH_WAIT).await?;
+        Error::check(response.error_code, || "fetch".to_owned(), None)?;
+        let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes =
+            answers.filter_map(|answer| answer.records.as_ref()).map(|records| records.len()).sum();
+        Ok((self.take(response), bytes))
+    }
+
+    fn request(&self, awake: &[usize], bytes_max: i32, version: i16) -> FetchRequest {
+        let mut topics = Vec::<FetchTopic>::new();
+        for SourceCursor { route, position, .. } in awake.iter().map(|at| &self.cursors[*at]) {
+            let partition = FetchPartition {
+                partition: route.source.partition,
+                current_leader_epoch: route.leader.map_or(-1, |(_, epoch)| epoch),
+                fetch_offset: position.offset,
+                last_fetched_epoch: if version >= EPOCH_VERSION { position.epoch } else { -1 },
+                partition_max_bytes: bytes_max,
+                ..Default::default()
+            };
+            match topics.last_mut().filter(|last| last.topic == route.source.topic) {
+                Some(last) => last.partitions.push(partition),
+                None => topics.push(FetchTopic {
+                    topic: route.source.topic.clone(),
+                    topic_id: route.source_id,
+                    partitions: vec![partition],
+                    ..Default::default()
+                }),
+            }
+        }
+        // The first look at a partition does not wait for records.
+        let is_new = awake.iter().any(|at| !self.cursors[*at].is_confirmed);
+        FetchRequest {
+            max_wait_ms: if is_new { 0 } else { FETCH_WAIT.as_millis() as i32 },
+            min_bytes: 1,
+            max_bytes: bytes_max,
+            isolation_level: READ_COMMITTED,
+            topics,
+            ..Default::default()
+        }
+    }
+
+    fn take(&mut self, response: FetchResponse) -> Vec<Parcel> {
+        let mut answers = BTreeMap::new();
+        for topic in &response.responses {
+            // An answer has either the name or the id.
+            let key = |index| (topic.topic.as_str(), topic.topic_id.as_u128(), index);
+            answers.extend(topic.partitions.iter().map(|one| (key(one.partition_index), one)));
+        }
+        let mut parcels = Vec::new();
+        for cursor in &mut self.cursors {
+            let (source, id) = (&cursor.route.source, cursor.route.source_id.as_u128());
+            let by_id = answers.get(&("", id, source.partition));
+            let answer =
+                by_id.or(answers.get(&(source.topic.as_str(), 0, source.partition))).copied();
+            cursor.has_got_records = false;
+            parcels.extend(answer.and_then(|answer| cursor.take(&self.context, answer)));
+        }
+        // The first partitions may fill an answer, and only the very first may exceed its size. So they take turns.
+        self.cursors.sort_by_key(|cursor| cursor.has_got_records);
+        parcels
+    }
+
+    /// A single node keeps its leader epoch even if it loses records. The times of the new records give it away.
+    async fn compare_times(&mut self, awake: &[usize]) -> Result<()> {
+        let mut wanted = Vec::new();
+        for cursor in awake.iter().map(|at| &self.cursors[*at]).filter(|one| !one.is_compared) {
+            let later = cursor.position.newest_ms.checked_add(1).filter(|ms| *ms > 0);
+            wanted.extend(later.map(|ms| (cursor.route.source.clone(), OffsetSpec::Timestamp(ms))));
+        }
+        let admin = Admin::new(self.context.source.clone());
+        let found = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?;
+        for at in awake {
+            let cursor = &mut self.cursors[*at];
+            if !std::mem::replace(&mut cursor.is_compared, true) {
+                let read = cursor.position.gaps_end..cursor.position.offset;
+                let first_later = found.get(&cursor.route.source).map(|one| one.offset);
+                cursor.unread = first_later.filter(|offset| read.contains(offset));
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves cursors that are outside their logs to the nearer end.
+    async fn find_places(&mut self, astray: &[usize]) -> Result<Vec<Parcel>> {
+        let context = &self.context;
+        let wanted = Vec::from_iter(astray.iter().map(|at| self.cursors[*at].route.source.clone()));
+        let isolation = Isolation::ReadUncommitted;
+        let starts = offsets(&context.source, &wanted, OffsetSpec::Earliest, isolation).await?;
+        let ends = offsets(&context.source, &wanted, OffsetSpec::Latest, isolation).await?;
+        let mut parcels = Vec::new();
+        for at in astray {
+            let cursor = &mut self.cursors[*at];
+            let source = &cursor.route.source;
+            match starts.get(source).zip(ends.get(source)) {
+                Some((start, end)) => parcels.extend(cursor.find_place(context, *start, *end)),
+                None => cursor.rest(context),
+            }
+        }
+        Ok(parcels)
+    }
+}
+
+impl SourceCursor {
+    pub(crate) fn new(route: Arc<CopyRoute>, position: SourcePosition) -> SourceCursor {
+        SourceCursor {
+            route,
+            position,
+            is_astray: position.offset < 0,
+            is_compared: false,
+            unread: None,
+            is_confirmed: false,
+            has_got_records: false,
+            rests_until: None,
+            doubted_since: None,
+        }
+    }
+
+    fn take<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        answer: &PartitionData,
+    ) -> Option<Parcel> {
+        let source = &self.route.source;
+        let fault = match Error::check(answer.error_code, || format!("read {source}"), None) {
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                self.is_astray = true;
+                return None;
+            }
+            Err(error) if is_passing(&error) => None,
+            Err(error) => Some(error.to_string()),
+            Ok(()) if answer.diverging_epoch.end_offset >= 0 => {
+                return self.step_back(context, self.last_common(&answer.diverging_epoch));
+            }
+            Ok(()) if self.unread.is_some() => {
+                return self.step_back(context, self.position.offset);
+            }
+            Ok(()) => match repack(answer, self.position, self.route.batch_bytes_max) {
+                Err(error) => Some(format!(
+                    "cannot read {source} at offset {}: {error}",
+                    self.position.offset
+                )),
+                Ok((_, next)) if next == self.position && self.is_confirmed => return None,
+                Ok((batches, next)) => {
+                    let mut progress = context.progress.lock();
+                    progress.note_end(&self.route, answer.last_stable_offset, context.now());
+                    progress.unblock(&Obstacle::Reading(source.clone()));
+                    self.has_got_records = next != self.position;
+                    (self.position, self.is_confirmed, self.doubted_since) = (next, true, None);
+                    return Some(Parcel { route: Arc::clone(&self.route), batches, next });
+                }
+            },
+        };
+        match fault {
+            Some(fault) => context.progress.lock().block(
+                Obstacle::Reading(source.clone()),
+                fault,
+                context.now(),
+            ),
+            None => context.outdated.notify_one(),
+        }
+        self.rest(context);
+        None
+    }
+
+    /// The end of the records that the leader's log and the copy have in common.
+    fn last_common(&self, leaders: &EpochEndOffset) -> i64 {
+        let SourcePosition { offset, epoch, epoch_start, .. } = self.position;
+        leaders.end_offset.min(if leaders.epoch < epoch { epoch_start } else { offset })
+    }
+
+    fn find_place<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        start: i64,
+        end: i64,
+    ) -> Option<Parcel> {
+        let offset = self.position.offset;
+        self.is_astray = false;
+        if offset < start {
+            if offset < 0 && start > 0 {
+                let source = &self.route.source;
+                tracing::warn!(
+                    "the copy of {source} begins at offset {start}: the source has removed all before"
+                );
+            }
+            context.progress.lock().note_loss(&self.route, offset, start);
+            return self.jump(start);
+        }
+        // The leader knows no epoch as late as the position's, so it has none of that epoch's records.
+        let lacks_epoch = self.is_ahead_of_leader();
+        if offset > end || lacks_epoch {
+            let common = if lacks_epoch { self.position.epoch_start.min(end) } else { end };
+            return self.step_back(context, common.max(start));
+        }
+        self.rest(context);
+        None
+    }
+
+    /// Goes back after the source's log was truncated.
+    fn step_back<E: Env>(&mut self, context: &MirrorContext<E>, end: i64) -> Option<Parcel> {
+        // A deposed leader has a short log too. Believing it would copy records twice.
+        if self.is_ahead_of_leader()
+            && context.now().since(*self.doubted_since.get_or_insert(context.now())) < DOUBT_MAX
+        {
+            context.outdated.notify_one();
+            self.rest(context);
+            return None;
+        }
+        let end = self.unread.map_or(end, |unread| unread.min(end));
+        if end < self.position.offset {
+            context.progress.lock().note_truncation(&self.route, self.position.offset, end);
+        }
+        self.jump(end)
+    }
+
+    fn is_ahead_of_leader(&self) -> bool {
+        self.route.leader.is_some_and(|(_, epoch)| (0..self.position.epoch).contains(&epoch))
+    }
+
+    fn jump(&mut self, offset: i64) -> Option<Parcel> {
+        (self.position, self.is_confirmed, self.unread) =
+            (self.position.moved_to(offset), false, None);
+        Some(Parcel { route: Arc::clone(&self.route), batches: Vec::new(), next: self.position })
+    }
+
+    fn rest<E: Env>(&mut self, context: &MirrorContext<E>) {
+        self.rests_until = Some(context.now() + REST);
+        (self.is_compared, self.is_confirmed) = (false, false);
+    }
+}
+
+/// Whether new metadata or a little time will end the error.
+fn is_passing(error: &Error) -> bool {
+    error.is_retriable() && error.code() != Some(ErrorCode::CorruptMessage)
+}
+
+/// The size of the next transfer: it should take about a second, far from any time limit.
+pub(crate) fn next_size(bytes: i32, took: Duration) -> i32 {
+    match took.as_secs() {
+        0 => bytes.saturating_mul(2),
+        1..4 => bytes,
+        _ => bytes / 2,
+    }
+}
+
+const FETCH_LANE: Lane = Lane(2);
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// The first version of Fetch with which the leader checks the epoch of the last batch.
+const EPOCH_VERSION: i16 = 12;
+const READ_COMMITTED: i8 = 1;
+const UNWATCHED_MAX: Duration = Duration::from_secs(1);
+const REST: Duration = Duration::from_millis(500);
+/// After so few bytes the reader pauses, so that a trickle does not cost a fetch for each record.
+const TRICKLE_BYTES: usize = 8 << 10;
+const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
+/// A deposed leader is fenced long before this time is over.
+const DOUBT_MAX: Duration = Duration::from_secs(60);

@@ -1,0 +1,226 @@
+//! Turns fetched bytes into batches that a producer may send. It leaves out markers and aborted transactions.
+//!
+//! A batch is passed on as it is, unless a broker would reject or change it, or it is too small to deserve a request.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::records::control::{ControlRecord, first_of};
+use ottla_protocol::records::{
+    BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, TimestampType, legacy,
+    records,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::offset_map::OffsetRun;
+
+/// A place in a source partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourcePosition {
+    /// The next offset to read; -1 before the mirror has looked at the partition.
+    pub(crate) offset: i64,
+    /// The leader epoch of the last batch, or -1. With it the leader can tell that its log was truncated.
+    pub(crate) epoch: i32,
+    /// The first offset that was read in that epoch.
+    pub(crate) epoch_start: i64,
+    /// The latest time of all records that were read, or -1. A later one below `offset` shows a truncation too.
+    pub(crate) newest_ms: i64,
+    /// The end of the last gap. Another replica may still have records there that compaction has removed from this one.
+    pub(crate) gaps_end: i64,
+}
+
+/// A batch for the target.
+#[derive(Debug)]
+pub(crate) struct OutgoingBatch {
+    pub(crate) bytes: Bytes,
+    pub(crate) records: u64,
+    /// Their target offsets count from the start of this batch.
+    pub(crate) runs: Vec<OffsetRun>,
+}
+
+impl SourcePosition {
+    pub(crate) const UNKNOWN: SourcePosition = SourcePosition::at(-1);
+
+    pub(crate) const fn at(offset: i64) -> SourcePosition {
+        SourcePosition { offset, epoch: -1, epoch_start: offset, newest_ms: -1, gaps_end: 0 }
+    }
+
+    /// The position after records were removed from the log.
+    pub(crate) fn moved_to(self, offset: i64) -> SourcePosition {
+        let gaps_end = self.gaps_end.min(offset);
+        SourcePosition { offset, epoch: -1, epoch_start: offset, gaps_end, ..self }
+    }
+
+    fn advance(&mut self, offset: i64, epoch: i32) {
+        if epoch != self.epoch {
+            (self.epoch, self.epoch_start) = (epoch, self.offset);
+        }
+        self.offset = offset;
+    }
+}
+
+/// The committed records from `from` on, and the position after them. Only a single record exceeds `bytes_max`.
+pub(crate) fn repack(
+    fetched: &PartitionData,
+    from: SourcePosition,
+    bytes_max: usize,
+) -> Result<(Vec<OutgoingBatch>, SourcePosition), BatchError> {
+    let aborted = fetched.aborted_transactions.iter().flatten();
+    let mut aborted: Vec<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
+    aborted.sort_unstable();
+    let mut packer = BatchPacker {
+        position: from,
+        bytes_max,
+        aborted: aborted.into(),
+        aborting: BTreeSet::new(),
+        open: None,
+        done: Vec::new(),
+    };
+    let mut rest = fetched.records.clone().unwrap_or_default();
+    while let Some(entry) = next_entry(&mut rest)? {
+        if legacy::is_legacy(&entry) {
+            packer.take_legacy(&entry)?;
+            continue;
+        }
+        let checked = BatchHeader::parse(&entry).and_then(|h| h.verify_crc(&entry).map(|()| h));
+        match checked {
+            Ok(header) => packer.take(&header, entry)?,
+            // The batches before a damaged one are copied. The next fetch begins with it.
+            Err(_) if packer.position != from => break,
+            Err(error) => return Err(error),
+        }
+    }
+    packer.close();
+    Ok((packer.done, packer.position))
+}
+
+/// Splits off one batch or one old message. Brokers cut an answer at its size limit, so the last may be incomplete.
+fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
+    let Some([.., a, b, c, d]) = rest.first_chunk::<LENGTH_END>() else { return Ok(None) };
+    let length = i32::from_be_bytes([*a, *b, *c, *d]);
+    let size = usize::try_from(length).map_err(|_| BatchError::InvalidLength(length.into()))?;
+    Ok((LENGTH_END + size <= rest.len()).then(|| rest.split_to(LENGTH_END + size)))
+}
+
+struct BatchPacker {
+    position: SourcePosition,
+    bytes_max: usize,
+    /// Aborted transactions that begin at a later offset: first offset and producer id.
+    aborted: VecDeque<(i64, i64)>,
+    /// The producers that have an aborted transaction at the position.
+    aborting: BTreeSet<i64>,
+    open: Option<(Compression, BatchBuilder, Vec<OffsetRun>)>,
+    done: Vec<OutgoingBatch>,
+}
+
+/// A record's offset, time, key and value, and its headers.
+type LooseRecord<'a> = (i64, i64, Option<&'a [u8]>, Option<&'a [u8]>);
+type LooseHeader<'a> = (&'a [u8], Option<&'a [u8]>);
+
+impl BatchPacker {
+    fn take(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), BatchError> {
+        if header.last_offset() < self.position.offset {
+            return Ok(());
+        }
+        while self.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
+            self.aborting.extend(self.aborted.pop_front().map(|(_, producer)| producer));
+        }
+        if header.is_control() {
+            if matches!(first_of(header, &batch)?, Some(ControlRecord::Abort(_))) {
+                self.aborting.remove(&header.producer_id);
+            }
+        } else if !(header.is_transactional() && self.aborting.contains(&header.producer_id)) {
+            self.copy(header, batch)?;
+        }
+        if i64::from(header.records_count) != header.next_offset() - self.position.offset {
+            self.position.gaps_end = header.next_offset();
+        }
+        self.position.newest_ms = self.position.newest_ms.max(header.max_timestamp);
+        self.position.advance(header.next_offset(), header.partition_leader_epoch);
+        Ok(())
+    }
+
+    fn copy(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), BatchError> {
+        let (codec, count) = (header.compression()?, i64::from(header.records_count));
+        let least = if codec == Compression::None { PLAIN_BYTES_MIN } else { PACKED_BYTES_MIN };
+        let is_whole = header.base_offset >= self.position.offset
+            && count == i64::from(header.last_offset_delta) + 1;
+        // In other batches, the times of the records depend on bits of the header that only brokers may set.
+        let has_own_times = header.timestamp_type() == TimestampType::CreateTime
+            && header.delete_horizon_ms().is_none();
+        if is_whole && has_own_times && (least..=self.bytes_max).contains(&batch.len()) {
+            self.close();
+            let runs = vec![OffsetRun { source: header.base_offset, target: 0, count }];
+            self.done.push(OutgoingBatch { bytes: batch, records: count.unsigned_abs(), runs });
+            return Ok(());
+        }
+        let mut records = records(header, &batch, UNPACKED_BYTES_MAX)?;
+        while let Some(record) = records.next_ref() {
+            let record = record?;
+            let headers: Vec<_> = record.headers().collect();
+            self.push(codec, (record.offset, record.timestamp, record.key, record.value), &headers);
+        }
+        Ok(())
+    }
+
+    fn take_legacy(&mut self, entry: &Bytes) -> Result<(), BatchError> {
+        for one in legacy::messages(entry, UNPACKED_BYTES_MAX)? {
+            let record = (one.offset, one.timestamp, one.key.as_deref(), one.value.as_deref());
+            self.push(one.compression, record, &[]);
+            self.position.advance(self.position.offset.max(one.offset.saturating_add(1)), -1);
+            self.position.gaps_end = self.position.offset;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, codec: Compression, record: LooseRecord<'_>, headers: &[LooseHeader<'_>]) {
+        let (offset, timestamp, key, value) = record;
+        if offset < self.position.offset {
+            return;
+        }
+        let length = |bytes: Option<&[u8]>| FIELD_OVERHEAD + bytes.map_or(0, <[u8]>::len);
+        let pairs = headers.iter().map(|(key, value)| length(Some(key)) + length(*value));
+        let size = RECORD_OVERHEAD + length(key) + length(value) + pairs.sum::<usize>();
+        // A codec may add a little to bytes that it cannot compress.
+        let limit = (self.bytes_max - self.bytes_max / 8).min(BUILT_BYTES_MAX);
+        if self.open.as_ref().is_some_and(|(open_codec, builder, _)| {
+            *open_codec != codec || builder.estimated_size() + size > limit
+        }) {
+            self.close();
+        }
+        let (_, builder, runs) = self.open.get_or_insert_with(|| {
+            let options = BatchOptions { compression: codec, ..BatchOptions::default() };
+            (codec, BatchBuilder::new(options), Vec::new())
+        });
+        let run = OffsetRun { source: offset, target: builder.last_offset() + 1, count: 1 };
+        builder.push_at(run.target, timestamp, key, value, headers.iter().copied());
+        if !runs.last_mut().is_some_and(|last| last.absorb(run)) {
+            runs.truncate(BATCH_RUNS_MAX - 1);
+            runs.push(run);
+        }
+    }
+
+    fn close(&mut self) {
+        if let Some((_, builder, runs)) = self.open.take() {
+            let records = builder.len() as u64;
+            self.done.push(OutgoingBatch { bytes: builder.build(), records, runs });
+        }
+    }
+}
+
+/// A batch begins with its offset and its length.
+const LENGTH_END: usize = 12;
+/// Smaller batches are joined: that costs less than a request for each.
+const PLAIN_BYTES_MIN: usize = 8 << 10;
+const PACKED_BYTES_MIN: usize = 512;
+const BUILT_BYTES_MAX: usize = 256 << 10;
+/// Upper bounds for the numbers in a record, and for the length of a key or value.
+const RECORD_OVERHEAD: usize = 26;
+const FIELD_OVERHEAD: usize = 5;
+pub(crate) const UNPACKED_BYTES_MAX: usize = 512 << 20;
+/// A compacted batch may have a run for each record. Its first ones and its last one are kept.
+const BATCH_RUNS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests;

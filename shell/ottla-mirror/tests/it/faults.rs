@@ -1,0 +1,135 @@
+//! Kills, cuts and second instances.
+
+use std::time::Duration;
+
+use ottla_client::{TopicPartition, TransactionOptions, TransactionWriter};
+use ottla_env::Env;
+use ottla_mirror::{MirrorError, MirrorOptions};
+
+use crate::site::{Site, all_topics, catch_up, mirror, record, run, until};
+
+#[test]
+fn each_committed_record_arrives_once_whatever_fails() {
+    let seeds = std::env::var("OTTLA_MIRROR_SEEDS").map_or(2, |text| text.parse().unwrap());
+    for seed in 0..seeds {
+        run(seed, 3, async |sim, source, target| {
+            if seed % 2 == 1 {
+                target.use_older_transactions().await;
+            }
+            source.create("t", 3, &[]).await;
+            let mut running = mirror(&sim.node("m"), (source, target), all_topics());
+            for round in 0..12 {
+                transaction(source, round * 40, round % 3 != 1).await;
+                source.write("t", 10_000 + round * 20..10_020 + round * 20).await;
+                sim.sleep(Duration::from_millis(sim.random_below(150))).await;
+                let node = sim.random_below(3) as usize;
+                match round % 6 {
+                    0 => sim.sleep(Duration::from_secs(6)).await,
+                    1 | 2 => {
+                        let site = if round % 6 == 1 { source } else { target };
+                        sim.power_cut(&site.machine(node));
+                        sim.sleep(Duration::from_millis(sim.random_below(4000))).await;
+                        site.restart(node).await;
+                    }
+                    3 => {
+                        sim.cut_one_way(&target.machine(node), "m");
+                        sim.sleep(Duration::from_millis(500)).await;
+                        sim.reset_connections(&target.machine(node), "m");
+                        sim.heal(&target.machine(node), "m");
+                    }
+                    _ => {
+                        sim.kill("m");
+                        running = mirror(&sim.restart("m"), (source, target), all_topics());
+                    }
+                }
+            }
+            drop(running);
+            let expected = source.kept("t").await;
+            catch_up((source, target), all_topics()).await;
+            assert_eq!(expected.values().flatten().count(), 8 * 40 + 12 * 20);
+            assert!(target.kept("t").await == expected, "seed {seed}");
+        });
+    }
+}
+
+async fn transaction(source: &Site<'_>, first: i64, commits: bool) {
+    let opened = TransactionWriter::open(source.client(), TransactionOptions::new("shop")).await;
+    let mut writer = opened.unwrap();
+    let transaction = writer.begin().await.unwrap();
+    let mut deliveries = Vec::new();
+    for number in first..first + 40 {
+        deliveries.push(transaction.send(record("t", number)).await.unwrap());
+    }
+    for delivery in deliveries {
+        delivery.await.unwrap();
+    }
+    match commits {
+        true => transaction.commit().await.unwrap(),
+        false => transaction.abort().await.unwrap(),
+    }
+}
+
+#[test]
+fn an_instance_that_was_cut_off_yields_to_its_successor() {
+    run(1, 1, async |sim, source, target| {
+        source.create("t", 1, &[]).await;
+        source.write("t", 0..10).await;
+        let mut first = mirror(&sim.node("m1"), (source, target), all_topics());
+        until(&source.env, &first, |all| all.records == 10).await;
+        sim.cut("m1", "t0");
+        source.write("t", 10..20).await;
+        let second = mirror(&sim.node("m2"), (source, target), all_topics());
+        until(&source.env, &second, |all| all.records == 10).await;
+        sim.heal("m1", "t0");
+        assert!(matches!(first.ended().await, Err(MirrorError::Replaced(_))));
+        source.write("t", 20..30).await;
+        until(&source.env, &second, |all| all.records == 20).await;
+        assert_eq!(target.numbers("t").await, Vec::from_iter(0..30));
+    });
+}
+
+#[test]
+fn the_lag_and_the_losses_are_known_while_the_target_is_gone() {
+    run(2, 1, async |sim, source, target| {
+        source.create("t", 1, &[]).await;
+        source.write("t", 0..10).await;
+        let (env, partition) = (&source.env, TopicPartition::new("t", 0));
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(env, &running, |all| all.records == 10).await;
+        sim.kill("t0");
+        source.write("t", 10..100).await;
+        until(env, &running, |all| !all.is_target_up && all.lag == Some(90)).await;
+        source.admin().delete_records(&partition, 40).await.unwrap();
+        until(env, &running, |all| all.lost == 30 && all.lag == Some(60)).await;
+        sim.sleep(Duration::from_secs(300)).await;
+        assert!(running.progress().summary(env.now()).behind >= Duration::from_secs(300));
+        target.restart(0).await;
+        until(env, &running, |all| all.records == 70 && all.lag == Some(0) && all.lost == 30).await;
+        assert_eq!(target.numbers("t").await, Vec::from_iter((0..10).chain(40..100)));
+
+        // A loss while no mirror runs.
+        drop(running);
+        source.write("t", 100..110).await;
+        source.admin().delete_records(&partition, 105).await.unwrap();
+        let options = MirrorOptions { until_caught_up: true, ..all_topics() };
+        let mut later = mirror(env, (source, target), options);
+        assert!(matches!(later.ended().await, Err(MirrorError::Incomplete(_))));
+        let all = later.progress().summary(env.now());
+        assert_eq!((all.lost, all.records), (5, 5));
+    });
+}
+
+#[test]
+fn the_rate_limit_holds() {
+    run(3, 1, async |sim, source, target| {
+        source.create("t", 2, &[]).await;
+        source.write("t", 0..800).await;
+        let began = sim.now();
+        let all =
+            catch_up((source, target), MirrorOptions { bytes_per_second: 50_000, ..all_topics() })
+                .await;
+        let rate = all.bytes as f64 / sim.now().since(began).as_secs_f64();
+        assert!((40_000.0..55_000.0).contains(&rate), "{rate}");
+        assert_eq!(all.records, 800);
+    });
+}

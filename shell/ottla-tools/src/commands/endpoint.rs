@@ -1,0 +1,52 @@
+//! A connection for work with two clusters. No variable and no current profile counts, so that the login of one
+//! cluster never goes to the other.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_client::{Client, ClientOptions, Error};
+use ottla_env::os::OsEnv;
+
+use super::profiles::ProfileFile;
+use super::{Failure, login};
+use crate::exit::Exit;
+
+/// The addresses and the file with the login. A `place` without a colon is the name of a profile.
+///
+/// # Errors
+/// If there is no such profile.
+pub fn resolve(place: &str, file: Option<&Path>) -> Result<(String, Option<PathBuf>), String> {
+    let file = file.map(Path::to_owned);
+    if place.contains(':') {
+        return Ok((place.to_owned(), file));
+    }
+    let profile = ProfileFile::read().and_then(|all| all.chosen(Some(&place.to_owned())));
+    let profile = profile.map_err(|fault| format!("{}; an address is HOST:PORT", fault.text()))?;
+    Ok((profile.bootstrap, file.or(profile.command_config)))
+}
+
+/// A client that has not connected yet.
+///
+/// # Errors
+/// If the file cannot be read, or has a wrong setting.
+pub fn client(
+    env: &OsEnv,
+    client_id: &str,
+    (bootstrap, file): (&str, Option<&Path>),
+) -> Result<Client<OsEnv>, String> {
+    let security = file.map(login::read).transpose().map_err(|fault| fault.text())?;
+    let options = ClientOptions {
+        client_id: client_id.to_owned(),
+        api_timeout: RETRIES_MAX,
+        ..ClientOptions::new(bootstrap)
+    };
+    Ok(Client::with_security(env.clone(), options, security.unwrap_or_default()))
+}
+
+/// The exit code that all commands have for this error.
+pub fn exit_of(error: &Error) -> Exit {
+    Failure::Client(error.clone()).exit()
+}
+
+/// Long enough for a change of leader. After it the caller reports the outage, and tries again.
+const RETRIES_MAX: Duration = Duration::from_secs(10);

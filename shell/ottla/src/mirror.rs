@@ -1,0 +1,183 @@
+//! `ottla mirror`: reads the flags, runs a mirror, and shows its progress.
+
+use std::convert::Infallible;
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ottla_client::Client;
+use ottla_config::{BrokerConfig, Layers, Setting};
+use ottla_env::Env;
+use ottla_env::os::{self, OsEnv};
+use ottla_http::{HttpServer, MirrorPage};
+use ottla_mirror::{Mirror, MirrorError, MirrorOptions, MirrorProgress, MirrorSummary, NameChoice};
+use ottla_tools::commands::endpoint;
+use ottla_tools::exit::Exit;
+use ottla_tools::output;
+
+use crate::cli::MirrorFlags;
+use crate::logging;
+
+/// The client id of a mirror's connections, for quotas.
+pub(crate) const CLIENT_ID: &str = "ottla-mirror";
+
+pub(crate) fn run(flags: &MirrorFlags) -> Exit {
+    logging::start();
+    if flags.with_parent.is_some_and(|parent| !os::end_with_parent(parent).unwrap_or(false)) {
+        return fail(Exit::Failed, "the process of --with-parent cannot be watched");
+    }
+    os::raise_file_limit();
+    match os::run(Some(WORKERS), async |env| copy(&env, flags).await) {
+        Ok(Ok(())) => Exit::Done,
+        Ok(Err((exit, reason))) => fail(exit, &reason),
+        Err(error) => fail(Exit::Failed, &format!("cannot start threads: {error}")),
+    }
+}
+
+/// The metrics of a mirror, for the HTTP server.
+pub(crate) fn page(env: &OsEnv, mirror: &Mirror) -> MirrorPage {
+    let (env, progress) = (env.clone(), mirror.progress().clone());
+    Box::new(move |with_partitions| progress.metrics(env.now(), with_partitions))
+}
+
+async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
+    let (usage, failed) = (|reason| (Exit::Usage, reason), |reason| (Exit::Failed, reason));
+    let options = flags.options().map_err(usage)?;
+    let client = |place: &str, file: &Option<PathBuf>| {
+        let (bootstrap, file) = endpoint::resolve(place, file.as_deref())?;
+        endpoint::client(env, CLIENT_ID, (&bootstrap, file.as_deref()))
+    };
+    let source = client(&flags.from, &flags.from_config).map_err(usage)?;
+    let target = client(&flags.to, &flags.to_config).map_err(usage)?;
+    let http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
+        Some(config) => HttpServer::start_lone_mirror(env, &config).await.map_err(|fault| {
+            failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
+        })?,
+        None => None,
+    };
+    let (from, to) = tokio::join!(knock(&source), knock(&target));
+    from.map_err(MirrorError::Source).and(to.map_err(MirrorError::Target)).map_err(ending)?;
+    let mut signals = os::shutdown_signal()
+        .map_err(|error| failed(format!("cannot listen for signals: {error}")))?;
+    let mut mirror = Mirror::start(source, target, options);
+    http.iter().for_each(|http| http.attach_mirror(page(env, &mirror)));
+    let progress = mirror.progress().clone();
+    let ended = tokio::select! {
+        biased;
+        ended = mirror.ended() => Some(ended),
+        _ = signals.next() => None,
+        never = show(env, &progress) => match never {},
+    };
+    let is_interrupted = ended.is_none() && flags.exit;
+    mirror.stop();
+    let ended = match ended {
+        Some(ended) => ended,
+        None => mirror.ended().await,
+    };
+    if std::io::stderr().is_terminal() {
+        output::log(CLEAR_LINE);
+    }
+    let all = progress.summary(env.now());
+    output::print(&format!("copied {} records, {}\n", all.records, size(all.bytes)));
+    ended.map_err(ending)?;
+    match is_interrupted {
+        true => Err((
+            Exit::Interrupted,
+            "stopped before the end; the next start goes on from here".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+impl MirrorFlags {
+    fn options(&self) -> Result<MirrorOptions, String> {
+        let options = MirrorOptions {
+            name: self.name.clone(),
+            topics: NameChoice::new(&self.topics, &self.exclude)?,
+            groups: NameChoice::new(&self.group, &[])?,
+            prefix: self.prefix.clone().unwrap_or_default(),
+            bytes_per_second: self.rate.unwrap_or(0),
+            replication_factor: self.replicas,
+            until_caught_up: self.exit,
+            never_gives_up: false,
+        };
+        options.check().map(|()| options)
+    }
+}
+
+/// Finds a missing or wrong login at once. A cluster that does not answer is no error: the mirror waits for it.
+async fn knock(client: &Client<OsEnv>) -> ottla_client::Result<()> {
+    let (env, options) = (client.env(), client.options().clone());
+    let connecting = Client::connect_with(env.clone(), options, client.security().clone());
+    match env.timeout(KNOCK_MAX, connecting).await {
+        Ok(Err(error)) if !error.is_retriable() => Err(error),
+        Ok(Err(error)) => Ok(tracing::warn!("the mirror waits: {error}")),
+        _ => Ok(()),
+    }
+}
+
+fn http_config(address: &str) -> Result<BrokerConfig, String> {
+    BrokerConfig::build(Layers::new([Setting::flag(HTTP_KEY, address)]))
+        .map_err(|_| format!("--metrics takes HOST:PORT, not {address:?}"))
+}
+
+fn ending(error: MirrorError) -> (Exit, String) {
+    let exit = match &error {
+        MirrorError::Source(cause) | MirrorError::Target(cause) => endpoint::exit_of(cause),
+        MirrorError::Replaced(_) | MirrorError::Incomplete(_) => Exit::Failed,
+    };
+    (exit, error.to_string())
+}
+
+fn fail(exit: Exit, reason: &str) -> Exit {
+    output::complain(&format!("error: {reason}"));
+    exit
+}
+
+/// Rewrites one line of a terminal each second. A log gets a line each minute in which something has changed.
+async fn show(env: &OsEnv, progress: &MirrorProgress) -> Infallible {
+    let is_terminal = std::io::stderr().is_terminal();
+    let seconds = if is_terminal { 1 } else { 60 };
+    let mut last = MirrorSummary::default();
+    loop {
+        env.sleep(Duration::from_secs(seconds)).await;
+        let now = progress.summary(env.now());
+        let text = line(&now, (now.bytes - last.bytes) / seconds);
+        if is_terminal {
+            // The cursor goes back to the start, so that a line of the log replaces this one. Nothing wraps meanwhile.
+            output::log(&format!("{CLEAR_LINE}\x1b[?7l{text}\x1b[?7h\r"));
+        } else if now != last {
+            tracing::info!("{text}");
+        }
+        last = now;
+    }
+}
+
+fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {
+    let mut parts = vec![
+        format!("copied {} records, {}", all.records, size(all.bytes)),
+        format!("{}/s", size(bytes_per_second)),
+    ];
+    parts.extend(all.lag.map(|lag| match lag {
+        0 => "up to date".to_owned(),
+        _ => format!("{lag} behind ({} s)", all.behind.as_secs()),
+    }));
+    parts.extend((!all.is_source_up).then(|| "no source".to_owned()));
+    parts.extend((!all.is_target_up).then(|| "no target".to_owned()));
+    parts.extend((all.blocked > 0).then(|| format!("{} BLOCKED", all.blocked)));
+    parts.extend((all.lost > 0).then(|| format!("{} LOST", all.lost)));
+    parts.join(" | ")
+}
+
+fn size(bytes: u64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "KB")];
+    match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
+        None => format!("{bytes} B"),
+    }
+}
+
+const WORKERS: usize = 2;
+const HTTP_KEY: &str = "ottla.http.listen";
+const KNOCK_MAX: Duration = Duration::from_secs(2);
+const CLEAR_LINE: &str = "\r\x1b[K";

@@ -1,0 +1,86 @@
+//! The mirror inside a node, by the keys `ottla.mirror.*`. The node's own side needs no login, and no ACL limits it.
+
+use std::convert::Infallible;
+use std::path::Path;
+
+use ottla_broker::Broker;
+use ottla_broker::callers::HttpCaller;
+use ottla_client::Client;
+use ottla_config::BrokerConfig;
+use ottla_env::os::OsEnv;
+use ottla_mirror::{Mirror, MirrorOptions, NameChoice};
+use ottla_tools::commands::endpoint;
+
+use crate::mirror::CLIENT_ID;
+
+/// A mirror whose settings have been checked.
+pub(crate) struct NodeMirror {
+    other: Client<OsEnv>,
+    is_outgoing: bool,
+    options: MirrorOptions,
+}
+
+impl NodeMirror {
+    /// `None` if the node has no mirror.
+    pub(crate) fn read(env: &OsEnv, config: &BrokerConfig) -> Result<Option<NodeMirror>, String> {
+        let keys = &config.ottla;
+        let address = match (&keys.mirror_to, &keys.mirror_from) {
+            (None, None) if keys.mirror_topics.is_empty() => return Ok(None),
+            (Some(address), None) | (None, Some(address)) => address,
+            _ => {
+                return Err("a mirror needs either ottla.mirror.to or ottla.mirror.from".to_owned());
+            }
+        };
+        if keys.mirror_topics.is_empty() {
+            return Err("a mirror needs ottla.mirror.topics; .* stands for all".to_owned());
+        }
+        if !config.is_broker() {
+            return Err("ottla.mirror.*: this node is only a controller; set the keys on a broker"
+                .to_owned());
+        }
+        let named = |fault| format!("ottla.mirror.*: {fault}");
+        let options = MirrorOptions {
+            name: keys.mirror_name.clone(),
+            topics: NameChoice::new(&keys.mirror_topics, &keys.mirror_exclude).map_err(named)?,
+            groups: NameChoice::new(&keys.mirror_groups, &[]).map_err(named)?,
+            prefix: keys.mirror_prefix.clone().unwrap_or_default(),
+            bytes_per_second: keys.mirror_rate.unsigned_abs(),
+            replication_factor: i16::try_from(keys.mirror_replicas)
+                .ok()
+                .filter(|count| *count >= 0),
+            until_caught_up: false,
+            never_gives_up: true,
+        };
+        options.check().map_err(named)?;
+        let file = keys.mirror_client_file.as_deref().map(Path::new);
+        let other = endpoint::client(env, CLIENT_ID, (address, file)).map_err(named)?;
+        Ok(Some(NodeMirror { other, is_outgoing: keys.mirror_to.is_some(), options }))
+    }
+
+    pub(crate) fn start(self, broker: &Broker<OsEnv>) -> Mirror {
+        let own = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
+        match self.is_outgoing {
+            true => Mirror::start(own, self.other, self.options),
+            false => Mirror::start(self.other, own, self.options),
+        }
+    }
+}
+
+/// Logs the end of a mirror. The node goes on without it.
+pub(crate) async fn watch(mirror: &mut Option<Mirror>) -> Infallible {
+    if let Some(running) = mirror {
+        if let Err(error) = running.ended().await {
+            tracing::error!("this node's mirror has ended, until the node's next start: {error}");
+        }
+        *mirror = None;
+    }
+    std::future::pending().await
+}
+
+/// Lets the mirror commit, so that readers of the target need not wait for its transaction's time-out.
+pub(crate) async fn stop(mirror: Option<Mirror>) {
+    if let Some(mut mirror) = mirror {
+        mirror.stop();
+        let _next_start_goes_on = mirror.ended().await;
+    }
+}
