@@ -85,10 +85,10 @@ export class Claim {
 /**
  * Shares the partitions of `topics` among the instances of a service, and calls `work` for each batch with the claim
  * of its partition. After a failure `work` gets the same batch with a new claim, and must skip records that are done.
- * @param {import('./consumer.js').Reading & { service: string, target?: import('kafkajs').Kafka, autoCommit?: boolean }} options
+ * @param {import('./consumer.js').Reading & { service: string }} options
  * @param {(batch: import('kafkajs').Batch, claim: Claim) => Promise<void>} work
  */
-export function shareWork({ service, target, ...reading }, work) {
+export function shareWork({ service, ...reading }, work) {
   /** @type {Map<number, Claim>} */
   const claims = new Map()
   /** Batches of several topics take turns on a partition's claim. @type {Map<number, Promise<unknown>>} */
@@ -116,7 +116,7 @@ export function shareWork({ service, target, ...reading }, work) {
       try {
         let claim = claims.get(batch.partition)
         if (!claim) {
-          claims.set(batch.partition, (claim = new Claim(target ?? reading.kafka, service, batch.partition)))
+          claims.set(batch.partition, (claim = new Claim(reading.kafka, service, batch.partition)))
           await claim.open()
         }
         return await work(batch, claim)

@@ -9,13 +9,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 /** @typedef {{ tlsDir: string, username: string, password: string }} Security */
 
-const OTTLA = process.env.OTTLA ?? 'ottla'
+export const OTTLA = process.env.OTTLA ?? 'ottla'
 const READY_WITHIN_MS = 120_000
 /** Ports that were handed out. Their nodes may not listen yet. */
 const given = new Set()
 
-/** @param {string} dir @param {number} count @param {Security} [security] */
-export async function startCluster(dir, count, security) {
+/**
+ * @param {string} dir @param {number} count @param {Security} [security]
+ * @param {boolean} [withUplink] Adds a listener whose clients are sent to the switch of `sensors/uplink.js`.
+ */
+export async function startCluster(dir, count, security, withUplink) {
   mkdirSync(dir, { recursive: true })
   const ports = []
   for (let id = 1; id <= count; id++)
@@ -25,15 +28,21 @@ export async function startCluster(dir, count, security) {
       controller: await freePort(),
       health: await freePort(),
       https: await freePort(),
+      uplink: await freePort(),
+      switched: await freePort(),
     })
   const voters = ports.map(({ id, controller }) => `${id}@127.0.0.1:${controller}`).join()
-  const nodes = ports.map(({ id, kafka, controller, health, https }) => {
+  const protocol = security ? 'SASL_SSL' : 'PLAINTEXT'
+  const nodes = ports.map(({ id, kafka, controller, health, https, uplink, switched }) => {
+    /** @param {number} port */
+    const listeners = port => `CLIENTS://127.0.0.1:${kafka}` + (withUplink ? `,UPLINK://127.0.0.1:${port}` : '')
     const config = {
       'node.id': id,
       'process.roles': 'broker,controller',
       'log.dirs': join(dir, `data-${id}`),
-      listeners: `CLIENTS://127.0.0.1:${kafka},CONTROLLER://127.0.0.1:${controller}`,
-      'listener.security.protocol.map': 'CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT',
+      listeners: `${listeners(uplink)},CONTROLLER://127.0.0.1:${controller}`,
+      'advertised.listeners': listeners(switched),
+      'listener.security.protocol.map': `CLIENTS:${protocol},UPLINK:${protocol},CONTROLLER:${protocol}`,
       'inter.broker.listener.name': 'CLIENTS',
       'controller.listener.names': 'CONTROLLER',
       'controller.quorum.voters': voters,
@@ -59,6 +68,7 @@ export async function startCluster(dir, count, security) {
   return {
     nodes: await Promise.all(nodes),
     brokers: ports.map(({ kafka }) => `127.0.0.1:${kafka}`).join(),
+    uplinks: ports.map(({ switched, uplink }) => `${switched}:${uplink}`).join(),
     registries: ports
       .map(({ health, https }) => (security ? `https://127.0.0.1:${https}` : `http://127.0.0.1:${health}`))
       .join(),
@@ -74,7 +84,6 @@ export function makeCertificates(dir) {
 /** TLS and a login with SCRAM, for clients and between the nodes. @param {Security} security */
 function secured({ tlsDir, username, password }) {
   return {
-    'listener.security.protocol.map': 'CLIENTS:SASL_SSL,CONTROLLER:SASL_SSL',
     'ssl.keystore.type': 'PEM',
     'ssl.keystore.location': join(tlsDir, 'server.pem'),
     'ssl.truststore.type': 'PEM',

@@ -15,10 +15,10 @@ import { settings } from './settings.js'
 
 /**
  * Reads topics as a member of a group, or alone if there is no `groupId`. A new consumer replaces one that fails.
- * @param {Reading & { groupId?: string, autoCommit?: boolean, prepare?: (consumer: Consumer) => void,
+ * @param {Reading & { groupId?: string, prepare?: (consumer: Consumer) => void,
  *   eachBatch: import('kafkajs').EachBatchHandler }} options
  */
-export function consume({ kafka, topics, partition, lingerMs = 100, groupId, autoCommit = false, prepare, eachBatch }) {
+export function consume({ kafka, topics, partition, lingerMs = 100, groupId, prepare, eachBatch }) {
   const { sessionMs, partitions } = settings()
   /** @type {Consumer | undefined} */
   let current
@@ -42,7 +42,7 @@ export function consume({ kafka, topics, partition, lingerMs = 100, groupId, aut
       await consumer.connect()
       await consumer.subscribe({ topics, fromBeginning: true })
       if (closed) return
-      await consumer.run({ autoCommit, partitionsConsumedConcurrently: partitions, eachBatch })
+      await consumer.run({ autoCommit: false, partitionsConsumedConcurrently: partitions, eachBatch })
       throw await crash
     } finally {
       await consumer.disconnect()

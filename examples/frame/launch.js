@@ -6,7 +6,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { client } from './client.js'
-import { makeCertificates, startCluster } from './cluster.js'
+import { freePort, makeCertificates, startCluster } from './cluster.js'
 import { settings } from './settings.js'
 import { createTopics, deadLetterTopic, loadSchemas, Topic } from './topics.js'
 
@@ -14,7 +14,7 @@ import { createTopics, deadLetterTopic, loadSchemas, Topic } from './topics.js'
 export const SERVICES = {
   shop: ['stock', 'payment', 'fraud', 'shipping'],
   trading: ['risk', 'matching', 'signals'],
-  sensors: ['forwarder', 'alerts', 'trends'],
+  sensors: ['mirror', 'alerts', 'trends'],
   logs: ['syslog', 'files', 'parser', 'detector'],
   game: ['engine', 'leaderboard', 'statistics'],
 }
@@ -36,14 +36,17 @@ export async function prepare(app, { nodes = 1, secure = false }) {
       KAFKA_PASSWORD: security.password,
     })
   }
-  const cluster = env.KAFKA_BROKERS ? undefined : await startCluster(join(dir, 'cluster'), nodes, security)
+  const declared = await import(`../${app}/topics.js`)
+  const hasEdge = Boolean(declared.AT_THE_EDGE)
+  const cluster = env.KAFKA_BROKERS ? undefined : await startCluster(join(dir, 'cluster'), nodes, security, hasEdge)
   if (cluster) Object.assign(env, { KAFKA_BROKERS: cluster.brokers, SCHEMA_REGISTRY_URL: cluster.registries })
   if (app === 'logs') mkdirSync((env.LOG_DIR ??= join(dir, 'log')), { recursive: true })
 
-  const declared = await import(`../${app}/topics.js`)
   const topics = Object.values(declared).filter(value => value instanceof Topic)
   await createTopics(client(), [...topics, deadLetterTopic(app)])
-  if (declared.AT_THE_EDGE) {
+  if (hasEdge) {
+    env.MIRROR_PORT ??= String(await freePort())
+    if (cluster) env.UPLINK_PORTS = cluster.uplinks
     env.EDGE_BROKERS ??= (await startCluster(join(dir, 'edge'), 1, security)).brokers
     await createTopics(client({ brokers: settings().edgeBrokers }), declared.AT_THE_EDGE)
   }

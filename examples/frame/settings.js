@@ -13,6 +13,8 @@ export function settings() {
     sessionMs: whole('SESSION_MS', 10_000, 6000),
     port: whole('PORT', 3000),
     metricsPort: whole('METRICS_PORT', 0),
+    mirrorPort: whole('MIRROR_PORT', 9405),
+    uplinkPorts: env.UPLINK_PORTS?.split(',').map(pair => pair.split(':').map(Number)) ?? [],
     rate: whole('RATE', 500),
     seed: whole('SEED', 1),
     syslogHost: env.SYSLOG_HOST ?? '127.0.0.1',

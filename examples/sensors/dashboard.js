@@ -1,7 +1,7 @@
 // The fleet as the centre sees it, the backlog at the edge, and the switch of the uplink.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { client, withAdmin } from '../frame/client.js'
+import { client } from '../frame/client.js'
 import { follow } from '../frame/consumer.js'
 import { from, runDashboard } from '../frame/dashboard.js'
 import { persist } from '../frame/lifetime.js'
@@ -63,15 +63,13 @@ function view(query) {
   }
 }
 
-/** The backlog is the lag of the forwarder's group. @param {import('kafkajs').Admin} admin */
-async function watchBacklog(admin) {
+/** The backlog is the lag in the mirror's metrics. The last value stays while the mirror restarts. */
+async function watchBacklog() {
+  const page = `http://127.0.0.1:${settings().mirrorPort}/metrics`
   for (; ; await sleep(500)) {
-    const [{ partitions }] = await admin.fetchOffsets({ groupId: 'sensors.forwarder', topics: [readings.name] })
-    const ends = await admin.fetchTopicOffsets(readings.name)
-    totals.backlog = ends.reduce((sum, { partition, low, high }) => {
-      const next = partitions.find(committed => committed.partition === partition)?.offset
-      return sum + Number(high) - Math.max(Number(low), Number(next ?? 0))
-    }, 0)
+    const text = await (await fetch(page, { signal: AbortSignal.timeout(5000) })).text()
+    const lags = text.split('\n').filter(line => line.includes(`_lag_records{topic="${readings.name}"`))
+    if (lags.length > 0) totals.backlog = lags.reduce((sum, line) => sum + Number(line.split(' ')[1]), 0)
   }
 }
 
@@ -81,7 +79,7 @@ follow(
   { kafka: edge, topics: [uplink.name], lingerMs: 0 },
   async (_, message) => (totals.up = (await uplink.read(message)).up),
 )
-persist('read the backlog', () => withAdmin(edge, watchBacklog))
+persist('read the backlog', watchBacklog)
 await runDashboard({
   app: 'sensors',
   sources,

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { client } from '../frame/client.js'
 import { groupBy, openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
@@ -17,15 +18,21 @@ appTest('sensors', 'after a cut each reading is there once and in order, and no 
     return send(records)
   }
   await send([{ topic: readings.name, key: 'truck-01', value: '{"celsius":' }])
-  await rig.underFaults(['alerts', 'forwarder'], () => measure(150))
+  await rig.underFaults(['alerts'], () => measure(150))
+  const doomed = rig.processes.get('mirror')
+  await measure(150)
+  process.kill(Number(doomed.log.match(/is process (\d+)/)[1]), 'SIGKILL')
+  await once(doomed, 'exit')
+  const mirror = rig.run('mirror')
+  await measure(150)
+  await until('a new mirror has caught up', () => rig.of(readings).length >= sent.length)
 
-  const forwarder = rig.processes.get('forwarder')
-  forwarder.log = ''
+  mirror.log = ''
   await send([EDGE_ONLY.uplink.record({ up: false })])
-  await until('the uplink is cut', async () => (await measure(50), forwarder.log.includes('the uplink is cut')))
+  await until('the uplink is cut', async () => (await measure(50), mirror.log.includes('the uplink is cut')))
   const beforeCut = sent.length
   await measure(3000)
-  await until('the forwarder fails', () => /starts over/.test(forwarder.log))
+  if (rig.nodes.length > 0) await until('the mirror waits', () => /waits for its target/.test(mirror.log))
   assert.ok(rig.of(readings).length <= beforeCut)
   await send([EDGE_ONLY.uplink.record({ up: true })])
   await measure(1000, true)
