@@ -89,6 +89,7 @@ function secured({ tlsDir, username, password }) {
     'ssl.truststore.type': 'PEM',
     'ssl.truststore.location': join(tlsDir, 'ca.pem'),
     'sasl.enabled.mechanisms': 'SCRAM-SHA-512',
+    'ottla.scram.first.users': `user_${username}="${password}"`,
     'sasl.mechanism.inter.broker.protocol': 'SCRAM-SHA-512',
     'sasl.mechanism.controller.protocol': 'SCRAM-SHA-512',
     'sasl.jaas.config': `org.apache.kafka.common.security.scram.ScramLoginModule required username="${username}" password="${password}";`,
