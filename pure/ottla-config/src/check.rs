@@ -202,9 +202,8 @@ fn throttled_replicas(key: &str, text: &str) -> Result<(), Invalid> {
 }
 
 fn is_offset_reset(text: &str) -> bool {
-    let lower = text.to_ascii_lowercase();
-    let by_duration = || lower.strip_prefix("by_duration:").is_some_and(is_iso_duration);
-    matches!(lower.as_str(), "latest" | "earliest") || by_duration()
+    let duration = text.strip_prefix("by_duration:").map(str::to_ascii_lowercase);
+    matches!(text, "latest" | "earliest") || duration.as_deref().is_some_and(is_iso_duration)
 }
 
 /// Whether the text is an ISO 8601 duration in days, hours, minutes and seconds. It cannot be negative.

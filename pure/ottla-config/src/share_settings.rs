@@ -95,9 +95,9 @@ mod tests {
     use crate::snapshot::BrokerConfig;
 
     #[test]
-    fn the_offset_reset_is_read_in_any_case() {
+    fn the_offset_reset_is_read() {
         let cases = [
-            ("EARLIEST", Earliest),
+            ("earliest", Earliest),
             ("latest", Latest),
             ("by_duration:P1DT2H3M4.5S", ByDuration { ms: 93_784_500 }),
             ("by_duration:PT0S", ByDuration { ms: 0 }),
@@ -116,6 +116,7 @@ mod tests {
             ("share.record.lock.duration.ms", "15000", true),
             ("share.record.lock.duration.ms", "14999", false),
             ("share.delivery.count.limit", "11", false),
+            ("share.auto.offset.reset", "EARLIEST", false),
             ("share.partition.max.record.locks", "4001", false),
             ("errors.deadletterqueue.topic.name", "missing", true),
             ("errors.deadletterqueue.topic.name", "__dead", false),

@@ -27,7 +27,7 @@ fn checks_accept_values_up_to_their_limits() {
             Check::AutoOffsetReset,
             &[
                 "latest",
-                "EARLIEST",
+                "earliest",
                 "by_duration:PT1H",
                 "by_duration:P1DT2H3M4.5S",
                 "by_duration:P2D",

@@ -233,6 +233,7 @@ fn wrong_members_and_other_kinds_of_group_are_refused() {
         ("b", 3, ErrorCode::UnknownMemberId),
         ("b", -1, ErrorCode::UnknownMemberId),
         ("a", -2, ErrorCode::InvalidRequest),
+        ("a-member-id-that-is-longer-than-a-uuid", 0, ErrorCode::InvalidRequest),
         ("", 0, ErrorCode::InvalidRequest),
     ];
     for (member, epoch, code) in cases {

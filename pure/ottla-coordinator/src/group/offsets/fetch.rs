@@ -30,8 +30,7 @@ pub(crate) fn fetch(
     let checked = match hard.groups().get(group) {
         Some(StoredGroup::Streams(known)) => known.check_fetch(request),
         Some(StoredGroup::Consumer(known)) => known.check_fetch(request),
-        Some(StoredGroup::Share(_)) => Err(ErrorCode::GroupIdNotFound),
-        Some(StoredGroup::Classic(_)) | None => Ok(()),
+        Some(StoredGroup::Classic(_) | StoredGroup::Share(_)) | None => Ok(()),
     };
     if let Err(error) = checked {
         let (group_id, error_code) = (group.clone(), error.code());

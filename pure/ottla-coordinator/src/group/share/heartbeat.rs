@@ -21,6 +21,8 @@ use crate::machine::RequestToken;
 use crate::timers::Timer;
 
 const LEAVE_EPOCH: i32 = -1;
+/// Clients use a UUID.
+const MEMBER_ID_CHARS_MAX: usize = 36;
 /// Shortest heartbeat interval of a member that waits for the state of its partitions.
 const HURRY_MS: i64 = 5;
 
@@ -162,6 +164,10 @@ fn check_request(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     let has_topics = request.subscribed_topic_names.as_ref().is_some_and(|names| !names.is_empty());
     let faults = [
         (is_blank(&request.member_id), "The member id must not be empty."),
+        (
+            request.member_id.chars().count() > MEMBER_ID_CHARS_MAX,
+            "The member id may have at most 36 characters.",
+        ),
         (is_blank(&request.group_id), "The group id must not be empty."),
         (request.rack_id.as_ref().is_some_and(is_blank), "The rack id must not be empty."),
         (request.member_epoch == 0 && !has_topics, "A member that joins must name its topics."),
