@@ -24,7 +24,7 @@ pub enum RemovalReason {
     LeaderTruncation,
     /// The leader's log starts after these records.
     LeaderLogStart,
-    /// A durable snapshot replaces this part of the metadata log.
+    /// A durable snapshot replaces this part of the metadata log, or of `__share_group_state`.
     Snapshot,
     /// Later records have the same keys.
     Compacted,

@@ -120,6 +120,14 @@ fn groups_and_settings(any: &dyn Any) -> Option<ChangesOf> {
             change("GROUP", &request.group_id, format!("{}-{}", topic.name, one.partition_index), one.error_code)
         })
     }));
+    audit!(any as AlterShareGroupOffsetsRequest, |request, response| response.responses.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|one| {
+            change("GROUP", &request.group_id, format!("{}-{}", topic.topic_name, one.partition_index), one.error_code)
+        })
+    }));
+    audit!(any as DeleteShareGroupOffsetsRequest, |request, response| response.responses.iter().map(|topic| {
+        change("GROUP", &request.group_id, &topic.topic_name, topic.error_code)
+    }));
     None
 }
 

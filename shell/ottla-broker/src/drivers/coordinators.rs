@@ -18,6 +18,9 @@ use super::transactions::markers::MarkerDriver;
 use super::transactions::membership::TransactionMembership;
 use crate::partition::registry::PartitionRegistry;
 
+/// Each acknowledgement of a share consumer waits for a commit. With Kafka's 50 shards, each has its own connection.
+const SHARE_LANES: i64 = 64;
+
 /// The coordinators of a node. They do nothing before they are started.
 pub(crate) struct Coordinators<E: Env> {
     pub(crate) groups: Arc<GroupCoordinator<E>>,
@@ -77,7 +80,13 @@ impl<E: Env> Coordinators<E> {
             peers(),
         );
         let share_pruner = ShareStatePruner::new(Arc::clone(&shares), prunes);
-        let share_state = ShareStateLink::new(identity.node_id, Arc::clone(&shares), peers());
+        let lanes = BrokerConnections::with_lanes(
+            env.clone(),
+            config.clone(),
+            Arc::clone(metadata),
+            SHARE_LANES,
+        );
+        let share_state = ShareStateLink::new(identity.node_id, Arc::clone(&shares), lanes);
         let share_groups = ShareGroupDriver::new(Arc::clone(&groups), Arc::clone(&share_state));
         Coordinators {
             groups,

@@ -27,20 +27,31 @@ pub(crate) struct BrokerConnections<E: Env> {
     env: E,
     config: ConfigCell,
     metadata: Arc<MetadataDriver<E>>,
+    lanes: i64,
     /// By address and lane. There are no more addresses than present and former ones of brokers.
     connections: Mutex<ByLane<E>>,
 }
 
 impl<E: Env> BrokerConnections<E> {
     pub(crate) fn new(env: E, config: ConfigCell, metadata: Arc<MetadataDriver<E>>) -> Arc<Self> {
-        Arc::new(Self { env, config, metadata, connections: Mutex::default() })
+        Self::with_lanes(env, config, metadata, LANES)
+    }
+
+    /// With up to `lanes` connections to each broker. Each is opened on first use.
+    pub(crate) fn with_lanes(
+        env: E,
+        config: ConfigCell,
+        metadata: Arc<MetadataDriver<E>>,
+        lanes: i64,
+    ) -> Arc<Self> {
+        Arc::new(Self { env, config, metadata, lanes, connections: Mutex::default() })
     }
 
     /// Returns a connection to a live broker. Requests with the same `lane` share it. `None` if the broker cannot be
     /// reached.
     pub(crate) async fn connection(&self, broker: i32, lane: i64) -> Option<Arc<Connection<E>>> {
         let address = self.address_of(broker)?;
-        let key = (address.clone(), lane.rem_euclid(LANES));
+        let key = (address.clone(), lane.rem_euclid(self.lanes));
         let kept = self.connections.lock().get(&key).cloned();
         if let Some(connection) = kept.filter(|connection| !connection.is_spent()) {
             return Some(connection);

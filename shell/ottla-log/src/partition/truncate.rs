@@ -147,6 +147,7 @@ impl<E: Env> PartitionLog<E> {
         let why = match self.state.lock().role.source {
             _ if self.id.topic_id == Uuid::ONE => RemovalReason::Snapshot,
             AppendSource::Following(_) => RemovalReason::LeaderLogStart,
+            _ if &*self.id.topic == "__share_group_state" => RemovalReason::Snapshot,
             _ => RemovalReason::DeleteRecords,
         };
         let _files = self.files.lock();

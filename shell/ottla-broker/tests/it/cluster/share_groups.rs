@@ -2,17 +2,22 @@
 
 use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_coordinator::{ShareProgress, ShareStateKey, StateAnswer, StateOperation};
+use ottla_env::sim::{Call, DiskFault, Errno};
 use ottla_protocol::Uuid;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteTopicsRequest,
-    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListOffsetsRequest,
-    ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, WriteShareGroupStateRequest,
+    AlterPartitionReassignmentsRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
+    DeleteTopicsRequest, DescribeShareGroupOffsetsRequest, ElectLeadersRequest,
+    FindCoordinatorRequest, ListOffsetsRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    WriteShareGroupStateRequest,
 };
 
 use super::*;
@@ -153,6 +158,35 @@ impl<'a> Workplace<'a> {
         records
     }
 
+    /// Makes a node the leader of all shards, once it is in sync.
+    async fn move_shards(&self, to: usize) {
+        let replicas: Vec<i32> = (to..to + 3).map(|at| at as i32 % 3 + 1).collect();
+        let shard = |partition_index| ReassignablePartition {
+            partition_index,
+            replicas: Some(replicas.clone()),
+            ..Default::default()
+        };
+        let topics = vec![ReassignableTopic {
+            name: STATE.into(),
+            partitions: (0..3).map(shard).collect(),
+            ..Default::default()
+        }];
+        let mut client = self.cluster.connect(&self.nodes[to]).await;
+        client.call(0, &AlterPartitionReassignmentsRequest { topics, ..Default::default() }).await;
+        let deadline = self.cluster.client.now() + FORMING_MAX;
+        while metadata(&mut client, &[STATE]).await.topics[0]
+            .partitions
+            .iter()
+            .any(|one| one.leader_id != replicas[0])
+        {
+            assert!(self.cluster.client.now() < deadline, "the shards do not move");
+            client
+                .call(2, &ElectLeadersRequest { topic_partitions: None, ..Default::default() })
+                .await;
+            self.cluster.client.sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     async fn until_records(&self, most: i64) {
         let deadline = self.cluster.client.now() + FORMING_MAX;
         while self.records().await > most {
@@ -236,5 +270,32 @@ fn a_pruned_state_survives_its_coordinator_and_goes_with_its_topic() {
         place.coordinator().await.call(5, &delete).await;
         place.until_records(0).await;
         assert_eq!(place.offsets().await, []);
+    });
+}
+
+/// In Kafka 4.4.0 the end of an old load activated a shard during a newer load, and its groups stalled.
+#[test]
+fn a_slow_load_belongs_to_its_leader_epoch() {
+    Cluster::combined(3).run(async |cluster| {
+        let mut place = Workplace::start(cluster).await;
+        place.join().await;
+        place.write(0, 5).await.unwrap();
+        // After a restart the records come from the disk, and a read that fails is repeated.
+        place.nodes.pop().unwrap().broker.shutdown().await;
+        place
+            .nodes
+            .push(cluster.try_start(2, &SETTINGS).await.unwrap_or_else(|error| panic!("{error}")));
+        place.move_shards(0).await;
+        let disk = cluster.sim.disk(cluster.seats[2].name);
+        disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Read]).at(STATE).times(u64::MAX));
+        place.move_shards(2).await;
+        place.move_shards(0).await;
+        place.write(0, 9).await.unwrap();
+        place.move_shards(2).await;
+        assert!(disk.struck_calls() > 0, "no load was held up");
+        disk.clear_faults();
+        place.write(1, 7).await.unwrap();
+        let starts: Vec<i64> = place.offsets().await.into_iter().map(|(start, _)| start).collect();
+        assert_eq!(starts, [9, 7, -1, -1, -1, -1]);
     });
 }
