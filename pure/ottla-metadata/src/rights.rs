@@ -24,6 +24,7 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
             whole(ClusterAction, Cluster).only(FromBroker).answers(ErrorCode::TopicAuthorizationFailed),
             whole(ClusterAction, Cluster).only(OnController)
         ],
+        K::ShareFetch | K::ShareAcknowledge => row![whole(Read, Group), each(Read, Topic)],
         K::ListOffsets => row![each(Describe, Topic)],
         K::OffsetForLeaderEpoch => row![each(Describe, Topic).or_cluster(ClusterAction)],
         K::DescribeProducers => row![each(Read, Topic)],
@@ -88,7 +89,6 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::Vote | K::BeginQuorumEpoch | K::EndQuorumEpoch | K::FetchSnapshot | K::UpdateRaftVoter | K::Envelope
         | K::BrokerRegistration | K::BrokerHeartbeat | K::ControllerRegistration | K::AlterPartition
         | K::AllocateProducerIds | K::AssignReplicasToDirs => row![whole(ClusterAction, Cluster)],
-        _ => None,
     }
 }
 

@@ -314,4 +314,36 @@ plants! {
     AbortedRecordsKept: "Redpanda 16295: aborted records were visible",
     /// A cleaned segment replaces the old ones without a sync.
     CleanedNotSynced: "Redpanda 28730: a half-cleaned file was taken for complete",
+    /// A share group's start offset moves over records that a worker holds.
+    ShareStartPassesHeld: "KAFKA-19859: the start offset moved wrongly",
+    /// A new leader takes offsets without a stored state for finished.
+    ShareGapsFinished: "KAFKA-18494: gaps after a failover",
+    /// A share group's first start offset is not stored, so the next leader picks a later one.
+    ShareStartNotStored: "KAFKA-20742: a share group began at the latest offset",
+    /// A lock on records does not expire.
+    ShareLockNeverEnds: "KAFKA-18084: a lock without a timer",
+    /// A released record counts as finished.
+    ShareReleaseArchives: "KIP-932: a release is not an acknowledgement",
+    /// A record is archived although its dead letter was not written.
+    ShareDeadLetterDropped: "KIP-1191: Kafka drops a dead letter after five tries",
+    /// A new leader does not write the dead letters that the last one left.
+    ShareArchivingNotResumed: "KAFKA-20672: archiving did not resume after a restart",
+    /// An acknowledgement is answered before it is stored.
+    ShareAcceptAnsweredEarly: "answered at local append",
+    /// An acknowledgement counts although the share coordinator has not stored it.
+    ShareWriteErrorIgnored: "KAFKA-19476: a failed write of share state",
+    /// A new leader offers the finished records behind the start offset again.
+    ShareFinishedNotRestored: "KAFKA-19954: offsets acquired twice",
+    /// A lock on records ends before its time.
+    ShareLockEndsEarly: "KAFKA-19954: offsets acquired twice",
+    /// A worker may acknowledge records that another one holds.
+    ShareStrangerAcknowledges: "KAFKA-19953: a release met a foreign record",
+    /// A renewed lock ends at its old time.
+    ShareRenewIgnored: "KIP-1222: a renewal starts the lock again",
+    /// A new leader does not read the times and keys of records between the stored ranges.
+    ShareDueTimeIgnored: "state kept only in memory",
+    /// A record whose lock has expired is delivered again without its back-off.
+    ShareBackoffSkipped: "KIP-1277: a retry before its time",
+    /// The next record of a key is delivered when the one before it is released.
+    ShareKeyFreedByRelease: "Pulsar PIP-379: a key out of order after a redelivery",
 }

@@ -154,7 +154,7 @@ impl<E: Env> Broker<E> {
             }
         }
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
-        tasks.drivers.push(node.moves.start());
+        tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         tasks.drivers.extend(cleaner::start(&node.handles()));
         // The metadata may name other stores than the settings of the start.
         node.config.refresh_keyring(&env).await;

@@ -20,6 +20,7 @@ mod cluster;
 mod groups;
 mod partitions;
 mod process;
+mod queues;
 mod quorum;
 mod requests;
 mod survey;
@@ -109,6 +110,7 @@ impl<E: Env> Monitor<E> {
         requests::write(self, &mut page);
         if self.is_broker() {
             groups::write(&self.node, &mut page).await;
+            queues::write(&self.node, &mut page);
             partitions::write(self, &mut page);
         }
         page.finish();

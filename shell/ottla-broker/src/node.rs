@@ -14,6 +14,7 @@ use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
+use crate::drivers::queues::QueueDriver;
 use crate::drivers::raft::RaftDriver;
 use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
@@ -61,6 +62,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) lifecycle: Arc<LifecycleDriver<E>>,
     pub(crate) producer_ids: Arc<ProducerIds<E>>,
     pub(crate) coordinators: Coordinators<E>,
+    /// The partitions that this node leads, as share groups see them.
+    pub(crate) queues: Arc<QueueDriver<E>>,
 }
 
 /// The parts that allow, limit and record the requests of clients.

@@ -91,6 +91,30 @@ keys! {
         streams_task_offset_interval_ms: i32 = "60000", at_least(1),
             "streams.task.offset.interval.ms", ClusterWide, Medium internal,
             from &[Synonym { name: "group.streams.task.offset.interval.ms", factor: 1 }];
+        /// Pause before the second delivery of a record; 0 means none.
+        retry_backoff_ms: i64 = "0", at_least(0), "ottla.share.retry.backoff.ms",
+            ClusterWide, Medium internal;
+        /// Factor by which the pause grows with each further delivery.
+        retry_backoff_multiplier: f64 = "2.0", Check::DoubleBetween(1.0, 1000.0),
+            "ottla.share.retry.backoff.multiplier", ClusterWide, Medium internal;
+        /// Longest pause between two deliveries.
+        retry_backoff_max_ms: i64 = "900000", at_least(1), "ottla.share.retry.backoff.max.ms",
+            ClusterWide, Medium internal;
+        /// Time from a record's timestamp to its first delivery; 0 means none.
+        delay_ms: i64 = "0", at_least(0), "ottla.share.delay.ms", ClusterWide, Medium internal;
+        /// Name of a header with the time of a record's first delivery, in milliseconds since 1970.
+        delay_header: String = "", Check::Any, "ottla.share.delay.header",
+            ClusterWide, Medium internal;
+        /// Whether a record is delivered only after the earlier records of its key are finished.
+        order_by_key: bool = "false", Check::Any, "ottla.share.order.by.key",
+            ClusterWide, Medium internal;
+        /// Time after which a record that is due goes to the dead letters; 0 means never.
+        ttl_ms: i64 = "0", at_least(0), "ottla.share.ttl.ms", ClusterWide, Medium internal;
+        /// Name of a header with the time at which a record goes to the dead letters, in milliseconds since 1970.
+        ttl_header: String = "", Check::Any, "ottla.share.ttl.header", ClusterWide, Medium internal;
+        /// Whether a dead letter has the key, the value and the headers of its record.
+        dead_letters_keep_headers: bool = "false", Check::Any,
+            "ottla.share.dead.letters.keep.headers", ClusterWide, Medium internal;
     }
     shared {
     }

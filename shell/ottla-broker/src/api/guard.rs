@@ -1,8 +1,8 @@
 //! Enforces the table of rights around the handlers. A handler gets only the part of a request that its client is
 //! allowed; the guard answers the rest, and removes from the answer all that the client may not see.
 //!
-//! Produce, Fetch, Metadata, DescribeTopicPartitions, OffsetFetch, Envelope and the APIs of delegation tokens check
-//! rights in their handlers.
+//! Produce, Fetch, ShareFetch, ShareAcknowledge, Metadata, DescribeTopicPartitions, OffsetFetch, Envelope and the APIs
+//! of delegation tokens check rights in their handlers.
 
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Request};

@@ -46,6 +46,8 @@ pub(super) mod end_quorum_epoch;
 pub(super) mod end_txn;
 pub(super) mod envelope;
 pub(crate) mod fetch;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
 pub(super) mod fetch_snapshot;
 pub(super) mod find_coordinator;
 pub(super) mod get_telemetry_subscriptions;

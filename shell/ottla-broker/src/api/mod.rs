@@ -26,6 +26,8 @@ mod transaction;
 
 mod streams;
 
+mod share_call;
+
 mod security_changes;
 
 pub(crate) mod handlers;

@@ -51,6 +51,8 @@ pub(crate) enum Route<E: Env> {
     Produce,
     /// `api/handlers/fetch.rs`, in the connection's task. The answer may wait for records.
     Fetch,
+    /// ShareFetch and ShareAcknowledge, in the connection's task. A share session ends with its connection.
+    Share,
     /// The node that receives the request answers it.
     Plain(PlainCall<E>),
     /// The active controller answers. Other nodes forward the request to it: see `api/forward.rs`.
@@ -169,6 +171,18 @@ impl<E: Env> Table<E> {
             route: Route::Plain(|node, context, body| {
                 Box::pin(async move { super::handlers::api_versions::serve(node, context, body) })
             }),
+        },
+        ApiRow {
+            key: ApiKey::ShareFetch,
+            versions: 1..=2,
+            served_on: On::Brokers,
+            route: Route::Share,
+        },
+        ApiRow {
+            key: ApiKey::ShareAcknowledge,
+            versions: 1..=2,
+            served_on: On::Brokers,
+            route: Route::Share,
         },
         plain!(ListOffsetsRequest, 0..=11, list_offsets),
         plain!(DeleteRecordsRequest, 0..=2, delete_records),

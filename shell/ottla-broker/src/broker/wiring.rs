@@ -21,6 +21,7 @@ use crate::drivers::lifecycle::LifecycleDriver;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
+use crate::drivers::queues::QueueDriver;
 use crate::drivers::raft::RaftDriver;
 use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
@@ -72,6 +73,7 @@ pub(super) async fn create_parts<E: Env>(
         LifecycleDriver::new(&handles, bound, Arc::clone(&metadata), Arc::clone(&channel));
     let producer_ids = ProducerIds::new(Arc::clone(&channel), Arc::clone(&lifecycle));
     let coordinators = Coordinators::new(&handles, &partitions, &metadata, &channel);
+    let queues = QueueDriver::new(&handles, &partitions, &metadata, &channel, &coordinators);
     let NodeHandles { env, identity, config, data_dirs, meters } = handles;
     Ok(Arc::new(Node {
         security: NodeSecurity {
@@ -100,6 +102,7 @@ pub(super) async fn create_parts<E: Env>(
         lifecycle,
         producer_ids,
         coordinators,
+        queues,
     }))
 }
 

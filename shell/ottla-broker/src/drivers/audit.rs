@@ -5,22 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_config::{BrokerConfig, ConfigError};
 use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task};
 use ottla_metadata::controller::NewInternalTopic;
-use ottla_protocol::messages::ProduceRequest;
-use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::Str;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
-use ottla_protocol::{ErrorCode, Str};
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
-use super::peers::BrokerConnections;
+use super::producer::NodeProducer;
 use super::warning_pause::WarningPause;
-use crate::log::AppendOptions;
-use crate::partition::registry::{HostedPartition, PartitionRegistry};
+use crate::partition::registry::PartitionRegistry;
 use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 
 /// Pause between two writes. It gathers lines, so that a busy log costs few syncs.
@@ -28,7 +24,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Failed writes in a row before a warning. A topic has no leader while a cluster starts.
 const QUIET_FAILURES: u32 = 10;
-const PRODUCE_MAX_MS: i32 = 5000;
 /// A write ends with the first line that passes this size. That is far below the default `max.message.bytes`.
 const WRITE_BYTES: usize = 128 << 10;
 /// Replicas of the topic, if the cluster has so many brokers.
@@ -79,14 +74,13 @@ pub(crate) fn start<E: Env>(
     channel: &Arc<ControllerChannel<E>>,
     registry: &Arc<PartitionRegistry<E>>,
 ) -> Vec<Task> {
-    let NodeHandles { env, config, .. } = handles;
+    let env = &handles.env;
     let start = |queue: &Arc<AuditQueue>| {
         let writer = AuditWriter {
             env: env.clone(),
             metadata: Arc::clone(metadata),
             channel: Arc::clone(channel),
-            registry: Arc::clone(registry),
-            brokers: BrokerConnections::new(env.clone(), config.clone(), Arc::clone(metadata)),
+            producer: NodeProducer::new(handles, registry, metadata),
             warnings: WarningPause::new(),
         };
         env.spawn_lasting("audit", writer.run(Arc::clone(queue)))
@@ -98,8 +92,7 @@ struct AuditWriter<E: Env> {
     env: E,
     metadata: Arc<MetadataDriver<E>>,
     channel: Arc<ControllerChannel<E>>,
-    registry: Arc<PartitionRegistry<E>>,
-    brokers: Arc<BrokerConnections<E>>,
+    producer: NodeProducer<E>,
     warnings: WarningPause,
 }
 
@@ -161,55 +154,7 @@ impl<E: Env> AuditWriter<E> {
         for line in lines.lines() {
             batch.push(now_ms, None, Some(line.as_bytes()), &[]);
         }
-        if let Some(own) = self.registry.partition(&name, 0).filter(|own| own.is_leader()) {
-            return self
-                .append_here(&own, batch.build())
-                .await
-                .map_err(|error| error.name().to_owned());
-        }
-        let image = self.metadata.image();
-        let partition = image.topics.get(&name).and_then(|topic| topic.partitions.get(&0));
-        let leader = partition.ok_or("the topic does not exist")?.leader;
-        let connection = self.brokers.connection(leader, 0).await;
-        let connection =
-            connection.ok_or("the leader's inter-broker listener cannot be reached")?;
-        let records = PartitionProduceData { records: Some(batch.build()), ..Default::default() };
-        let topic = TopicProduceData { name, partition_data: vec![records], ..Default::default() };
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks: -1,
-            timeout_ms: PRODUCE_MAX_MS,
-            topic_data: vec![topic],
-            ..Default::default()
-        };
-        let patience = Duration::from_millis(PRODUCE_MAX_MS.unsigned_abs().into());
-        let response =
-            connection.call(&request, patience).await.map_err(|error| error.to_string())?;
-        let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        match ErrorCode::from_code_or_unknown(answers.next().map_or(-1, |answer| answer.error_code))
-        {
-            ErrorCode::None => Ok(()),
-            error => Err(error.name().to_owned()),
-        }
-    }
-
-    /// A single node has no login of its own and is no super user, so it could not write through its listener.
-    async fn append_here(
-        &self,
-        partition: &HostedPartition<E>,
-        batch: Bytes,
-    ) -> Result<(), ErrorCode> {
-        let epoch = partition.term()?.epoch;
-        if !partition.has_enough_in_sync() {
-            return Err(ErrorCode::NotEnoughReplicas);
-        }
-        partition.watchers().appending(batch.len());
-        let appended =
-            partition.log.append(batch, &AppendOptions::client(epoch, self.env.wall_ms()));
-        let committed =
-            partition.committed(epoch, appended.map_err(|error| error.kafka_code())?.last_offset);
-        let patience = Duration::from_millis(PRODUCE_MAX_MS.unsigned_abs().into());
-        self.env.timeout(patience, committed).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+        self.producer.produce(name, 0, batch.build()).await
     }
 }
 

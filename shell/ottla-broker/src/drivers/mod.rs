@@ -45,6 +45,8 @@ pub(crate) mod producer_ids;
 
 pub(crate) mod peers;
 
+mod producer;
+
 pub(crate) mod coordinator;
 
 pub(crate) mod groups;
@@ -56,6 +58,8 @@ pub(crate) mod share_state;
 pub(crate) mod share_groups;
 
 pub(crate) mod coordinators;
+
+pub(crate) mod queues;
 
 pub(crate) mod audit;
 

@@ -340,6 +340,26 @@ catalogue! {
         /// Stand-in: _sum and _count are always 0, because there is no garbage collector.
         JVM_COLLECTIONS: Summary[gc] = "jvm_gc_collection_seconds";
     }
+    "Queues" {
+        /// Share sessions on this node.
+        SHARE_SESSIONS: Gauge[] = "kafka_server_sharesessioncache_sharesessionscount";
+        /// Partitions of share groups that this node has loaded.
+        SHARE_PARTITIONS: Gauge[] = "ottla_queue_partitions";
+        /// Records that are held, delayed, backing_off, blocked by their key, or dead with an unwritten letter.
+        QUEUE_RECORDS: Gauge[group, topic, state] = "ottla_queue_records";
+        /// Unfinished records with a failed delivery.
+        QUEUE_RETRIED: Gauge[group, topic] = "ottla_queue_retried_records";
+        /// Records that were delivered, accepted, released, rejected, renewed, timed_out, or given up as dead.
+        QUEUE_EVENTS: Counter[event] = "ottla_queue_events_total";
+        /// Unfinished records that retention or DeleteRecords has removed.
+        QUEUE_REMOVED: Counter[] = "ottla_queue_removed_records_total";
+        /// Headers with a time that was no number.
+        QUEUE_UNREADABLE: Counter[] = "ottla_queue_unreadable_headers_total";
+        /// Delays that were shortened to fit the topic's retention.
+        QUEUE_SHORTENED: Counter[] = "ottla_queue_shortened_delays_total";
+        /// Failed writes of dead letters. Each is tried again.
+        DEAD_LETTER_FAILURES: Counter[] = "ottla_queue_dead_letter_failures_total";
+    }
     "The whole cluster, at /metrics/cluster" {
         /// 0 if a broker did not give all offsets and groups. Some series are then missing.
         ANSWERED: Gauge[id] = "ottla_cluster_broker_answered";

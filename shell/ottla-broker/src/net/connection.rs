@@ -29,6 +29,7 @@ use crate::api::handlers::produce::{self, AppendStep, Unacknowledged};
 use crate::api::table::{CallFuture, Route};
 use crate::api::throttle::RequestThrottle;
 use crate::api::{delegate, dispatch, forward};
+use crate::drivers::queues::ShareConnection;
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
@@ -36,6 +37,7 @@ use crate::security::sasl::SaslSession;
 mod limited;
 mod login;
 mod metered;
+mod share;
 mod stranger;
 mod waiting;
 
@@ -118,6 +120,8 @@ pub(crate) struct ClientConnection<E: Env> {
     uncommitted: bool,
     /// The broker that sends its heartbeats through this connection, and its epoch.
     heartbeat_of: Option<(i32, i64)>,
+    /// Ends the share sessions that this connection has opened, when it is dropped.
+    shares: Option<Box<ShareConnection<E>>>,
     active_at: MonoTime,
     /// `None` on a listener without SASL.
     login: Option<Box<ConnectionLogin>>,
@@ -161,6 +165,7 @@ impl<E: Env> ClientConnection<E> {
             replicated: Arc::new(Notify::new()),
             uncommitted: false,
             heartbeat_of: None,
+            shares: None,
             active_at: now,
             login,
             quotas: None,
@@ -279,6 +284,9 @@ impl<E: Env> ClientConnection<E> {
                 socket.outgoing.push_parts(answer.parts, answer.length);
                 self.active_at = self.node.env.now();
                 return Ok(());
+            }
+            Route::Share => {
+                Box::pin(self.serve_share(row.key, body, throttle.as_deref_mut())).await?
             }
             Route::Plain(call) => {
                 let body = self.take_turn(body).await?;

@@ -26,6 +26,7 @@ mod metadata;
 mod missing;
 mod produce;
 mod producers;
+mod queues;
 mod quorum;
 mod replication;
 mod rights;

@@ -1,7 +1,11 @@
 //! DescribeGroups (key 15): v0-6. Returns state, members and assignment of classic groups. v3+ can include the
 //! authorized operations (KIP-430). A group that does not exist is an error in v6 (KIP-1043), and has the state Dead in
 //! v0-5.
+//!
+//! A request with the tagged field of `QueueCounts` asks for something else: the counts of the partitions that this node
+//! leads for these share groups.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::{GroupReply, ShardCommand};
@@ -9,6 +13,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_queue::QueueCounts;
 
 use crate::api::context::RequestContext;
 use crate::api::operations;
@@ -20,6 +25,13 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
+    if QueueCounts::among(&request.unknown_tagged_fields).is_some() {
+        let asked: BTreeSet<&str> = request.groups.iter().map(Str::as_str).collect();
+        let mut counts = node.queues.counts();
+        counts.retain(|one| asked.contains(one.group.as_str()));
+        let unknown_tagged_fields = vec![QueueCounts::field(&counts)];
+        return DescribeGroupsResponse { unknown_tagged_fields, ..Default::default() };
+    }
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut names = RepeatedNames::default();
     for group in request.groups {

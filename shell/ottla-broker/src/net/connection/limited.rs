@@ -51,7 +51,7 @@ impl<E: Env> ClientConnection<E> {
             (ApiKey::Produce, Some(bytes)) => {
                 wait_ms = wait_ms.max(bytes.spend(env.now(), length as f64))
             }
-            (ApiKey::Fetch, _) => throttle.fetch.clone_from(&quotas.fetch),
+            (ApiKey::Fetch | ApiKey::ShareFetch, _) => throttle.fetch.clone_from(&quotas.fetch),
             _ => {}
         }
         throttle.wait_ms = throttle_time(wait_ms);

@@ -6,6 +6,7 @@
 //! - `from`, `to`: the versions, if not all. `controller`: only for controller listeners, or only for the others.
 //! - `cases`: the cases of the table that apply. `login`: the client has logged in.
 //! - `errorsFrom`: the first version whose answer can report the denial. Earlier answers must be empty.
+//! - `session`: a ShareFetch that opens the request's share session.
 //! - `creates`: the topic `$new` exists, and `$id` is its id. Otherwise `$new` is unused, and `$id` belongs to `orders`.
 
 use std::collections::BTreeSet;
@@ -140,6 +141,9 @@ impl<E: Env> Matrix<E> {
     }
 
     async fn body(&mut self, sample: &Value) -> Value {
+        if sample["session"].is_object() {
+            self.stage.admin.ask(ApiKey::ShareFetch, 1, &sample["session"]).await;
+        }
         self.topics += 1;
         let new = format!("orders-{}", self.topics);
         let id = match sample["creates"] == true {

@@ -1,0 +1,42 @@
+//! The unfinished records of each key, for groups that keep keys in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// Keys are known by a hash. Two keys with the same hash wait for each other, and both stay in order.
+#[derive(Debug, Default)]
+pub(crate) struct KeyOrder {
+    by_offset: BTreeMap<i64, u64>,
+    by_key: BTreeSet<(u64, i64)>,
+}
+
+impl KeyOrder {
+    pub(crate) fn len(&self) -> usize {
+        self.by_offset.len()
+    }
+
+    pub(crate) fn add(&mut self, offset: i64, key: u64) {
+        self.by_offset.insert(offset, key);
+        self.by_key.insert((key, offset));
+    }
+
+    /// The offsets among these that wait for an older record.
+    pub(crate) fn blocked(&self, offsets: Range<i64>) -> Vec<i64> {
+        let keyed = self.by_offset.range(offsets);
+        let blocked = keyed.filter(|(offset, key)| self.oldest(**key) != Some(**offset));
+        blocked.map(|(offset, _)| *offset).collect()
+    }
+
+    /// Forgets these offsets. Returns the oldest remaining record of each of their keys.
+    pub(crate) fn remove(&mut self, offsets: Range<i64>) -> Vec<i64> {
+        let removed: Vec<(i64, u64)> = self.by_offset.extract_if(offsets, |_, _| true).collect();
+        for (offset, key) in &removed {
+            self.by_key.remove(&(*key, *offset));
+        }
+        removed.iter().filter_map(|(_, key)| self.oldest(*key)).collect()
+    }
+
+    fn oldest(&self, key: u64) -> Option<i64> {
+        self.by_key.range((key, i64::MIN)..=(key, i64::MAX)).next().map(|(_, offset)| *offset)
+    }
+}

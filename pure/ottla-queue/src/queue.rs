@@ -1,0 +1,149 @@
+//! `SharedQueue`: one partition as one share group sees it, on the partition's leader.
+//!
+//! Locks and waits live only here. The share coordinator stores the start offset, and for ranges behind it the state and
+//! the number of deliveries. An acknowledgement counts once it is stored.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_plant::{Plant, planted};
+
+use crate::counts::{QueueCounts, QueueTotals};
+use crate::dead_letters::DeadRange;
+use crate::order::KeyOrder;
+use crate::rules::QueueRules;
+use crate::spans::{SpanMap, SpanState};
+
+mod acknowledge;
+mod acquire;
+mod archive;
+mod restore;
+mod scan;
+mod timers;
+mod write;
+
+pub use acknowledge::AckRange;
+pub use acquire::{AcquireTerms, QueueStep};
+pub use restore::RetryPause;
+use write::StateChange;
+
+/// Call [`SharedQueue::advance`] before any other method, so that it sees the present.
+#[derive(Debug)]
+pub struct SharedQueue {
+    rules: QueueRules,
+    now: QueueTime,
+    spans: SpanMap,
+    /// First offset and end of the ranges in which records were first acquired. Kafka delivers them again in these
+    /// ranges. Empty if the group reorders.
+    lots: BTreeMap<i64, i64>,
+    /// If the group scans, only offsets below this one are offered.
+    scanned: i64,
+    is_scan_paused: bool,
+    order: KeyOrder,
+    /// Changes for the next write, and those of the write under way.
+    unwritten: Vec<StateChange>,
+    writing: Option<Vec<StateChange>>,
+    /// By first offset. They outlast the log start: a letter is due even if its record is gone.
+    dead: BTreeMap<i64, DeadRange>,
+    given_up: u64,
+    totals: QueueTotals,
+}
+
+/// The two clocks, in milliseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueTime {
+    /// For locks and back-off.
+    pub monotonic_ms: i64,
+    /// For the times in records.
+    pub wall_ms: i64,
+}
+
+impl SharedQueue {
+    pub fn rules(&self) -> &QueueRules {
+        &self.rules
+    }
+
+    /// The counts, without the names of the group and the partition.
+    pub fn counts(&self) -> QueueCounts {
+        let sums = self.spans.sums();
+        QueueCounts {
+            start_offset: self.spans.start(),
+            held: (sums.held + sums.settling).unsigned_abs(),
+            delayed: sums.delayed.unsigned_abs(),
+            backing_off: sums.resting.unsigned_abs(),
+            blocked: sums.blocked.unsigned_abs(),
+            retried: sums.retried.unsigned_abs(),
+            dead: self.given_up,
+            dead_unwritten: self.dead.values().map(|range| length(&range.offsets)).sum(),
+            ..QueueCounts::default()
+        }
+    }
+
+    /// The events since the last call.
+    pub fn take_totals(&mut self) -> QueueTotals {
+        std::mem::take(&mut self.totals)
+    }
+
+    /// Offers records again after a delivery has failed.
+    fn reopen(&mut self, offsets: Range<i64>, count: i16) {
+        if planted(Plant::ShareKeyFreedByRelease) {
+            self.free_keys(offsets.clone());
+        }
+        match self.rules.backoff.filter(|_| count > 0) {
+            Some(backoff) => {
+                let until_ms = self.now.monotonic_ms.saturating_add(backoff.after(count));
+                self.spans.set(offsets, count, SpanState::Resting { until_ms });
+            }
+            None => self.offer(offsets, count),
+        }
+    }
+
+    /// Makes records available, unless they wait for their key.
+    fn offer(&mut self, offsets: Range<i64>, count: i16) {
+        self.spans.set(offsets.clone(), count, SpanState::Available);
+        for offset in self.order.blocked(offsets) {
+            self.spans.set(offset..offset + 1, count, SpanState::Blocked);
+        }
+    }
+
+    fn finish(&mut self, offsets: Range<i64>) {
+        self.spans.set(offsets.clone(), 0, SpanState::Finished);
+        self.free_keys(offsets);
+        self.move_start(self.spans.start());
+    }
+
+    fn free_keys(&mut self, offsets: Range<i64>) {
+        for next in self.order.remove(offsets) {
+            if let Some(span) = self.spans.at(next).filter(|span| span.state == SpanState::Blocked)
+            {
+                self.spans.set(next..next + 1, span.count, SpanState::Available);
+            }
+        }
+    }
+
+    /// Moves the start to the first unfinished offset from `least` on.
+    fn move_start(&mut self, least: i64) {
+        let mut start = least;
+        while let Some(span) = self.spans.at(start)
+            && (span.state == SpanState::Finished
+                || planted(Plant::ShareStartPassesHeld)
+                    && matches!(span.state, SpanState::Held { .. }))
+        {
+            start = span.offsets.end;
+        }
+        let passed = self.spans.start()..start;
+        self.spans.cut_below(start);
+        self.free_keys(passed);
+        self.scanned = self.scanned.max(start);
+        while let Some(lot) = self.lots.first_entry().filter(|lot| *lot.get() <= start) {
+            lot.remove();
+        }
+    }
+}
+
+fn length(offsets: &Range<i64>) -> u64 {
+    u64::try_from(offsets.end - offsets.start).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests;

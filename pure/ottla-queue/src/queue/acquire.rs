@@ -1,0 +1,289 @@
+//! Gives records to a worker, the lowest offsets first. The queue names the offsets, the caller reads them, and the queue
+//! locks only those that were read.
+
+use std::ops::Range;
+
+use ottla_plant::{Plant, planted};
+use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
+
+use super::{SharedQueue, length};
+use crate::reading::LogReading;
+use crate::spans::{LockHolder, OffsetSpan, SpanState};
+
+/// The share coordinator stores 40,000 ranges of a partition. Near the first number, only the first window and records
+/// whose ranges will join are served. Near the second, only the first window.
+const STORED_RANGES_HIGH: i64 = 38_000;
+const STORED_RANGES_MAX: i64 = 39_000;
+/// Limit of the ranges that a fetch passes over in its search for those that will join.
+const PASSED_OVER_MAX: usize = 1000;
+
+/// The part of a ShareFetch that concerns one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AcquireTerms {
+    pub max_records: i64,
+    /// New records are listed in ranges of about this size.
+    pub batch_size: i64,
+    /// `max_records` is not rounded up to the end of a batch (KIP-1206).
+    pub is_exact: bool,
+    /// The end of the records that the group may see.
+    pub upper: i64,
+}
+
+/// The read that a fetch needs next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum QueueStep {
+    /// Read some of these offsets, examine them, and call [`SharedQueue::scan`].
+    Scan(Range<i64>),
+    /// Read these offsets, examine them if the group has a time to live, and call [`SharedQueue::acquire`].
+    Acquire { wanted: Vec<Range<i64>>, examines: bool },
+}
+
+/// The offsets that a fetch would get if all of them were read.
+#[derive(Default)]
+struct OffsetChoice {
+    /// Offsets below the end of the ranges.
+    known: Vec<OffsetSpan>,
+    /// Offsets from there on, before they are rounded up.
+    fresh: Range<i64>,
+}
+
+impl OffsetChoice {
+    fn wanted(&self) -> Vec<Range<i64>> {
+        let known = self.known.iter().map(|span| span.offsets.clone());
+        known.chain([self.fresh.clone()]).filter(|offsets| !offsets.is_empty()).collect()
+    }
+}
+
+impl SharedQueue {
+    /// Whether a fetch has something to read below `upper`.
+    pub fn has_work(&self, upper: i64) -> bool {
+        let terms = AcquireTerms { max_records: 1, batch_size: 1, is_exact: true, upper };
+        self.next_step(&terms, false).is_some()
+    }
+
+    /// `None` if the fetch has to wait. With `fills`, a scan comes first unless the answer would be full.
+    pub fn next_step(&self, terms: &AcquireTerms, fills: bool) -> Option<QueueStep> {
+        let wanted = self.choose(terms).wanted();
+        let (most, _) = self.allowance(terms);
+        let enough = if fills { most } else { most.min(1) };
+        if (wanted.iter().map(length).sum::<u64>() as i64) < enough
+            && let Some(offsets) = self.unscanned(terms.upper)
+        {
+            return Some(QueueStep::Scan(offsets));
+        }
+        let examines = self.rules.time_to_live.is_on();
+        (!wanted.is_empty()).then_some(QueueStep::Acquire { wanted, examines })
+    }
+
+    /// Locks records of `reading` for a worker. May return none: they were aborted, or have expired.
+    pub fn acquire(
+        &mut self,
+        holder: LockHolder,
+        terms: &AcquireTerms,
+        reading: &LogReading,
+    ) -> Vec<AcquiredRecords> {
+        for void in &reading.voids {
+            self.skip(void.clone());
+        }
+        let mut terms = *terms;
+        if !reading.facts.is_empty() {
+            // One large batch must not add more ranges than a window.
+            let first = self.choose(&terms).wanted().first().map_or(0, |first| first.start);
+            let later = reading.facts.iter().filter(|record| record.offset >= first);
+            let beyond = later.map(|record| record.offset).nth(self.rules.locks_max as usize);
+            terms.upper = terms.upper.min(beyond.unwrap_or(i64::MAX));
+            self.give_up_expired(reading, self.allowance(&terms).1);
+        }
+        let (choice, terms) = (self.choose(&terms), &terms);
+        let mut acquired: Vec<AcquiredRecords> = Vec::new();
+        let covered = covered(reading);
+        for span in choice.known {
+            let count = span.count.saturating_add(1);
+            let first = covered.partition_point(|read| read.end <= span.offsets.start);
+            for read in covered[first..].iter().take_while(|read| read.start < span.offsets.end) {
+                let offsets = span.offsets.start.max(read.start)..span.offsets.end.min(read.end);
+                let begins_lot = self.lots.contains_key(&offsets.start);
+                let follows = |last: &&mut AcquiredRecords| {
+                    (last.last_offset + 1, last.delivery_count) == (offsets.start, count)
+                        && !begins_lot
+                };
+                match acquired.last_mut().filter(follows) {
+                    Some(last) => last.last_offset = offsets.end - 1,
+                    None => acquired.push(listed(&offsets, count)),
+                }
+            }
+        }
+        if let Some(read) = covered.iter().find(|read| read.contains(&choice.fresh.start)) {
+            let fresh = choice.fresh.start..choice.fresh.end.min(read.end);
+            acquired.extend(self.cut_fresh(fresh, terms, reading).iter().map(|one| listed(one, 1)));
+        }
+        for range in &acquired {
+            let offsets = range.first_offset..range.last_offset + 1;
+            self.totals.delivered += length(&offsets);
+            if range.delivery_count == 1 {
+                self.totals.unreadable += reading.unreadable_expiries(&offsets);
+            }
+            self.lock(offsets, range.delivery_count, holder);
+        }
+        acquired
+    }
+
+    pub(super) fn lock(&mut self, offsets: Range<i64>, count: i16, holder: LockHolder) {
+        let lock_ms = match () {
+            () if planted(Plant::ShareLockEndsEarly) => self.rules.lock_ms / 8,
+            () if planted(Plant::ShareLockNeverEnds) => i64::from(i32::MAX),
+            () => self.rules.lock_ms,
+        };
+        let until_ms = self.now.monotonic_ms + lock_ms;
+        self.spans.set(offsets, count, SpanState::Held { holder, until_ms });
+    }
+
+    /// The most records for this fetch, and the end of the offsets that it may get.
+    fn allowance(&self, terms: &AcquireTerms) -> (i64, i64) {
+        let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
+        let (start, end) = (self.spans.start(), self.spans.end());
+        let mut upper = terms.upper.min(self.end_within(STORED_RANGES_MAX - 2 * locks_max));
+        if self.rules.scans() {
+            upper = upper.min(self.scanned);
+        }
+        let used = match self.rules.reorders() {
+            true => sums.held + sums.settling + sums.archiving,
+            false => end - start,
+        };
+        match locks_max - used {
+            room @ 1.. => (terms.max_records.min(room), upper),
+            _ if self.rules.reorders() => (0, upper),
+            // Records within a full window are still delivered again.
+            _ => (terms.max_records, upper.min(end)),
+        }
+    }
+
+    /// The end of the offsets that may get a stored range of their own.
+    pub(super) fn storable_end(&self) -> i64 {
+        self.end_within(STORED_RANGES_HIGH - 3 * self.rules.locks_max)
+    }
+
+    /// No end while there are at most so many stored ranges, and else that of the first window.
+    fn end_within(&self, stored_ranges: i64) -> i64 {
+        match self.spans.sums().stored_ranges > stored_ranges {
+            true => self.spans.start().saturating_add(self.rules.locks_max),
+            false => i64::MAX,
+        }
+    }
+
+    /// The available ranges below `upper` that the share coordinator has room for.
+    fn servable(&self, upper: i64) -> impl Iterator<Item = OffsetSpan> {
+        let (storable_end, mut passed_over) = (self.storable_end(), 0);
+        let below = self.spans.available().take_while(move |span| span.offsets.start < upper);
+        let judged = below.map_while(move |mut span| {
+            span.offsets.end = span.offsets.end.min(upper);
+            let joins = |before: OffsetSpan| before.state == SpanState::Finished;
+            if span.offsets.end > storable_end
+                && span.count == 0
+                && !self.spans.at(span.offsets.start - 1).is_some_and(joins)
+            {
+                span.offsets.end = storable_end;
+                passed_over += 1;
+            }
+            (passed_over <= PASSED_OVER_MAX).then_some(span)
+        });
+        judged.filter(|span| !span.offsets.is_empty())
+    }
+
+    fn choose(&self, terms: &AcquireTerms) -> OffsetChoice {
+        let (mut left, upper) = self.allowance(terms);
+        let mut choice = OffsetChoice::default();
+        // Without `is_exact`, a lot is taken to its end.
+        let mut open_until = i64::MIN;
+        for mut span in self.servable(upper) {
+            while !span.offsets.is_empty() {
+                let first = span.offsets.start;
+                if left <= 0 && first >= open_until {
+                    return choice;
+                }
+                let lot = self.lot_of(first);
+                let piece = self.piece_size(span.count, lot.as_ref(), terms);
+                if piece.is_some() && !choice.known.is_empty() {
+                    return choice;
+                }
+                let mut end = span.offsets.end.min(lot.as_ref().map_or(i64::MAX, |lot| lot.end));
+                match lot.filter(|_| !terms.is_exact) {
+                    Some(lot) => open_until = lot.end,
+                    None => end = end.min(first.saturating_add(left)),
+                }
+                end = end.min(first.saturating_add(piece.unwrap_or(i64::MAX)));
+                choice.known.push(OffsetSpan { offsets: first..end, ..span });
+                if piece.is_some() {
+                    return choice;
+                }
+                (span.offsets.start, left) = (end, left - (end - first));
+            }
+        }
+        let (first, upper) = (self.spans.end(), upper.min(self.storable_end()));
+        choice.fresh = first..upper.min(first.saturating_add(left)).max(first);
+        choice
+    }
+
+    fn lot_of(&self, offset: i64) -> Option<Range<i64>> {
+        let (first, end) = self.lots.range(..=offset).next_back()?;
+        (offset < *end).then_some(*first..*end)
+    }
+
+    /// Records that have failed often come in shrinking pieces, and at last alone, so that one bad record does not take
+    /// its neighbours to the limit.
+    fn piece_size(
+        &self,
+        count: i16,
+        lot: Option<&Range<i64>>,
+        terms: &AcquireTerms,
+    ) -> Option<i64> {
+        let limit = self.rules.delivery_limit;
+        let halvings = u32::try_from(count - (limit - limit / 2).max(2)).ok()? + 1;
+        let whole = lot.map_or(terms.max_records, |lot| lot.end - lot.start);
+        Some(if count + 1 >= limit { 1 } else { whole.checked_shr(halvings).unwrap_or(0).max(1) })
+    }
+
+    /// Rounds new offsets up to the end of their batch and cuts them at borders of batches, as Kafka does.
+    fn cut_fresh(
+        &mut self,
+        fresh: Range<i64>,
+        terms: &AcquireTerms,
+        reading: &LogReading,
+    ) -> Vec<Range<i64>> {
+        if fresh.is_empty() || self.rules.reorders() {
+            return [fresh].into_iter().filter(|fresh| !fresh.is_empty()).collect();
+        }
+        let (mut lots, mut lot) = (Vec::new(), fresh.clone());
+        for batch in reading.batches.iter().map(|batch| batch.offsets()) {
+            if batch.start >= fresh.end {
+                break;
+            }
+            if !terms.is_exact && batch.start - lot.start >= terms.batch_size.max(1) {
+                lots.push(lot.start..batch.start);
+                lot.start = batch.start;
+            }
+            lot.end = batch.end;
+        }
+        self.spans.extend_to(lot.end);
+        lots.push(lot);
+        self.lots.extend(lots.iter().map(|lot| (lot.start, lot.end)));
+        if terms.is_exact { vec![fresh] } else { lots }
+    }
+}
+
+/// The offsets of the batches, with neighbours joined.
+fn covered(reading: &LogReading) -> Vec<Range<i64>> {
+    let mut covered: Vec<Range<i64>> = Vec::new();
+    for offsets in reading.batches.iter().map(|batch| batch.offsets()) {
+        match covered.last_mut().filter(|last| last.end == offsets.start) {
+            Some(last) => last.end = offsets.end,
+            None => covered.push(offsets),
+        }
+    }
+    covered
+}
+
+fn listed(offsets: &Range<i64>, delivery_count: i16) -> AcquiredRecords {
+    let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
+    AcquiredRecords { first_offset, last_offset, delivery_count, ..Default::default() }
+}

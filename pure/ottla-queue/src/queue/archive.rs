@@ -1,0 +1,91 @@
+//! Records that no worker will accept: those that are given up, and offsets without a record.
+
+use std::ops::Range;
+
+use super::write::{ARCHIVED, ARCHIVING, IfUnwritten, StateChange};
+use super::{SharedQueue, length};
+use crate::dead_letters::{DeadRange, DeathCause};
+use crate::reading::{LogReading, RecordFacts};
+use crate::spans::SpanState;
+
+/// Limit of the ranges for one batch of dead letters.
+const DEAD_RANGES_MAX: usize = 1000;
+
+impl SharedQueue {
+    pub fn has_dead_letters(&self) -> bool {
+        !self.dead.is_empty()
+    }
+
+    /// The first offsets that wait for their dead letters, in order. Their state is stored, so that a new leader goes on
+    /// with them.
+    pub fn dead_letters(&self) -> Vec<DeadRange> {
+        self.dead.values().take(DEAD_RANGES_MAX).cloned().collect()
+    }
+
+    /// Archives the first `letters` offsets of `dead`, which [`SharedQueue::dead_letters`] has returned.
+    pub fn buried(&mut self, dead: &[DeadRange], mut letters: u64) {
+        for range in dead {
+            let written = letters.min(length(&range.offsets));
+            if written == 0 {
+                return;
+            }
+            letters -= written;
+            let Range { start, end } = range.offsets;
+            let rest = start.saturating_add_unsigned(written);
+            self.dead.remove(&start);
+            if rest < end {
+                self.dead.insert(rest, DeadRange { offsets: rest..end, ..*range });
+            }
+            self.unwritten.push(StateChange {
+                offsets: start..rest,
+                count: range.deliveries,
+                state: ARCHIVED,
+                cause: None,
+                if_unwritten: IfUnwritten::Repeat,
+            });
+        }
+    }
+
+    pub(super) fn give_up(
+        &mut self,
+        offsets: Range<i64>,
+        count: i16,
+        cause: DeathCause,
+        if_unwritten: IfUnwritten,
+    ) {
+        let state = if self.rules.has_dead_letters { ARCHIVING } else { ARCHIVED };
+        self.settle(StateChange { offsets, count, state, cause: Some(cause), if_unwritten });
+    }
+
+    /// Finishes offsets that have no record for workers. Held ones stay with their workers.
+    pub(super) fn skip(&mut self, offsets: Range<i64>) {
+        use SpanState::*;
+        self.spans.extend_to(offsets.end);
+        for span in self.spans.within(offsets) {
+            if matches!(span.state, Available | Resting { .. } | Delayed { .. } | Blocked) {
+                self.note(span.offsets.clone(), span.count, ARCHIVED);
+                self.finish(span.offsets);
+            }
+        }
+    }
+
+    /// Gives up the available records of `reading` below `upper` that have outlived their time to live.
+    pub(super) fn give_up_expired(&mut self, reading: &LogReading, upper: i64) {
+        let is_expired = |record: &&RecordFacts| {
+            let offered =
+                self.spans.at(record.offset).is_none_or(|span| span.state == SpanState::Available);
+            (self.spans.start()..upper).contains(&record.offset)
+                && record.expires_ms.is_some_and(|at| at <= self.now.wall_ms)
+                && offered
+        };
+        let expired: Vec<i64> =
+            reading.facts.iter().filter(is_expired).map(|record| record.offset).collect();
+        for run in expired.chunk_by(|one, next| one + 1 == *next) {
+            let offsets = run[0]..run[0] + run.len() as i64;
+            self.spans.extend_to(offsets.end);
+            for span in self.spans.within(offsets) {
+                self.give_up(span.offsets, span.count, DeathCause::TimeToLive, IfUnwritten::Repeat);
+            }
+        }
+    }
+}

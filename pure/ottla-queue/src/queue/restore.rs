@@ -1,0 +1,143 @@
+//! Builds a queue from the stored state, and follows changes of the group's settings.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_plant::{Plant, planted};
+use ottla_protocol::messages::read_share_group_state_response::StateBatch;
+
+use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
+use super::{QueueTime, SharedQueue};
+use crate::counts::QueueTotals;
+use crate::dead_letters::{DeadRange, DeathCause};
+use crate::order::KeyOrder;
+use crate::rules::QueueRules;
+use crate::spans::{SpanMap, SpanState};
+
+/// The end of the back-off of some records. It is not stored, and has a meaning only on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetryPause {
+    offsets: Range<i64>,
+    count: i16,
+    until_ms: i64,
+}
+
+impl SharedQueue {
+    /// Offsets in no stored range are available, and were never delivered. The ranges may overlap.
+    pub fn restore(rules: QueueRules, now: QueueTime, start: i64, stored: &[StateBatch]) -> Self {
+        let mut queue = SharedQueue {
+            rules,
+            now,
+            spans: SpanMap::new(start),
+            lots: BTreeMap::new(),
+            scanned: start,
+            is_scan_paused: false,
+            order: KeyOrder::default(),
+            unwritten: Vec::new(),
+            writing: None,
+            dead: BTreeMap::new(),
+            given_up: 0,
+            totals: QueueTotals::default(),
+        };
+        // As in the share coordinator, the higher count and state wins an overlap.
+        let mut stored: Vec<&StateBatch> = stored.iter().collect();
+        stored.sort_by_key(|range| (range.delivery_count, range.delivery_state));
+        for range in stored {
+            let state = match range.delivery_state {
+                ACKNOWLEDGED | ARCHIVED if planted(Plant::ShareFinishedNotRestored) => {
+                    SpanState::Available
+                }
+                ACKNOWLEDGED | ARCHIVED => SpanState::Finished,
+                ARCHIVING if planted(Plant::ShareArchivingNotResumed) => SpanState::Finished,
+                ARCHIVING => SpanState::Archiving,
+                _ => SpanState::Available,
+            };
+            let offsets = range.first_offset..range.last_offset.saturating_add(1);
+            queue.spans.set(offsets, range.delivery_count.max(0), state);
+        }
+        queue.resume();
+        queue
+    }
+
+    fn resume(&mut self) {
+        for span in self.spans.within(self.spans.start()..self.spans.end()) {
+            let (offsets, count) = (span.offsets, span.count);
+            match span.state {
+                SpanState::Available if count > 0 => {
+                    if !self.rules.reorders() {
+                        self.lots.insert(offsets.start, offsets.end);
+                    }
+                    self.reopen(offsets, count);
+                }
+                SpanState::Available if planted(Plant::ShareGapsFinished) => self.finish(offsets),
+                SpanState::Archiving => {
+                    // The cause is not stored.
+                    let cause = match count {
+                        0 => DeathCause::TimeToLive,
+                        _ if count >= self.rules.delivery_limit => DeathCause::DeliveryLimit,
+                        _ => DeathCause::Rejected,
+                    };
+                    self.dead
+                        .insert(offsets.start, DeadRange { offsets, deliveries: count, cause });
+                }
+                _ => {}
+            }
+        }
+        if planted(Plant::ShareDueTimeIgnored) {
+            self.scanned = self.spans.end();
+        }
+        self.move_start(self.spans.start());
+    }
+
+    /// The pauses of records that have failed, including those that are over.
+    pub fn pauses(&self) -> Vec<RetryPause> {
+        let end = if self.rules.backoff.is_some() { self.spans.end() } else { 0 };
+        let spans = self.spans.within(self.spans.start()..end).into_iter();
+        let pauses = spans.filter(|span| span.count > 0).filter_map(|span| {
+            let until_ms = match span.state {
+                SpanState::Resting { until_ms } => until_ms,
+                SpanState::Available | SpanState::Blocked => self.now.monotonic_ms,
+                _ => return None,
+            };
+            Some(RetryPause { offsets: span.offsets, count: span.count, until_ms })
+        });
+        pauses.collect()
+    }
+
+    /// Takes over the pauses from before an unload, for records that were not delivered since. If they began again, a
+    /// worker that lives shorter than a pause would never get its record.
+    pub fn resume_pauses(&mut self, pauses: &[RetryPause]) {
+        for &RetryPause { ref offsets, count, until_ms } in pauses {
+            for span in self.spans.within(offsets.clone()) {
+                if span.count == count && matches!(span.state, SpanState::Resting { .. }) {
+                    self.spans.set(span.offsets, count, SpanState::Resting { until_ms });
+                }
+            }
+        }
+    }
+
+    /// Applies new settings. Locks keep their time. Waits that the settings have caused are worked out again.
+    pub fn configure(&mut self, rules: &QueueRules) {
+        let old = std::mem::replace(&mut self.rules, rules.clone());
+        if rules.reorders() {
+            self.lots.clear();
+        }
+        let rescans = (&old.delay, old.orders_by_key) != (&rules.delay, rules.orders_by_key);
+        if rescans {
+            (self.scanned, self.order) = (self.spans.start(), KeyOrder::default());
+        } else if old.backoff == rules.backoff {
+            return;
+        }
+        for span in self.spans.within(self.spans.start()..self.spans.end()) {
+            match span.state {
+                SpanState::Delayed { .. } | SpanState::Blocked if rescans => {
+                    self.offer(span.offsets, span.count);
+                }
+                SpanState::Resting { .. } if old.backoff != rules.backoff => {
+                    self.reopen(span.offsets, span.count);
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Back-off, delays, order by key, time to live and the form of dead letters.
+
+use ottla_protocol::records::{Compression, Record, records};
+
+use super::*;
+use crate::dead_letters::{DeadLetterBatch, DeathCause};
+use crate::rules::{RetryBackoff, TimeRule};
+
+fn by_header() -> TimeRule {
+    TimeRule { header: Some("at".into()), after_ms: None }
+}
+
+fn at(ms: i64) -> TestRecord<'static> {
+    (None, Some(ms.to_string()))
+}
+
+#[test]
+fn the_pause_grows_to_its_limit_and_holds_up_no_other_record() {
+    let backoff = Some(RetryBackoff { first_ms: 100, multiplier: 3.0, max_ms: 500 });
+    let mut bench =
+        QueueBench::of(QueueRules { backoff, locks_max: 100, ..Default::default() }, &[301]);
+    bench.fetch(ANN, 1);
+    bench.ack(ANN, 0, 0, RELEASE);
+    for first in [1, 101, 201] {
+        assert_eq!(bench.fetch(BOB, 500), [(first, first + 99, 1)]);
+        bench.ack(BOB, first, first + 99, ACCEPT);
+    }
+    for (pause, count) in [(100, 2), (300, 3), (500, 4)] {
+        bench.pass(pause - 1);
+        assert_eq!((bench.fetch(ANN, 1), bench.queue.counts().backing_off), (vec![], 1));
+        bench.pass(1);
+        assert_eq!(bench.fetch(ANN, 1), [(0, 0, count)]);
+        bench.ack(ANN, 0, 0, RELEASE);
+    }
+    bench.queue.configure(&QueueRules::default());
+    assert_eq!(bench.fetch(ANN, 1), [(0, 0, 5)], "without the setting the wait is over");
+}
+
+#[test]
+fn a_million_waiting_records_hold_up_no_other() {
+    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    bench.produce(&vec![at(5000); 1000]);
+    let (header, batch) = bench.log[0].clone();
+    for base_offset in (1000..1_000_000).step_by(1000) {
+        let mut batch = batch.to_vec();
+        ottla_protocol::records::set_base_offset(&mut batch, base_offset);
+        bench.log.push((BatchHeader { base_offset, ..header }, batch.into()));
+    }
+    bench.log_end = 1_000_000;
+    bench.produce(&[(None, None)]);
+    assert_eq!(bench.fetch(ANN, 10), [(1_000_000, 1_000_000, 1)]);
+    assert_eq!((bench.queue.counts().delayed, bench.queue.spans.len()), (1_000_000, 2));
+    bench.pass(5000);
+    assert_eq!(bench.fetch(ANN, 10), [(0, 9, 1)]);
+}
+
+#[test]
+fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
+    let delay = TimeRule { after_ms: Some(200), ..by_header() };
+    let mut bench = QueueBench::new(QueueRules { delay, ..Default::default() });
+    bench.delay_max_ms = Some(900);
+    let packed = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+    bench.produce_as(packed, &[at(i64::MAX), (None, Some("soon".into())), at(100), at(i64::MIN)]);
+    for (pause, offset) in [(0, 3), (100, 2), (100, 1), (700, 0)] {
+        bench.pass(pause);
+        assert_eq!(bench.fetch(ANN, 9), [(offset, offset, 1)]);
+    }
+    let totals = bench.queue.take_totals();
+    assert_eq!((totals.unreadable, totals.shortened), (1, 1));
+}
+
+#[test]
+fn near_the_limit_of_stored_ranges_only_records_whose_ranges_join_are_served() {
+    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    bench.produce(&[at(i64::MAX)]);
+    for _ in 0..72 {
+        bench.produce(&vec![[at(5000), at(0)]; 500].concat());
+    }
+    let accept_all = |bench: &mut QueueBench| {
+        let mut accepted = 0;
+        while let got @ [_, ..] = &bench.fetch(ANN, 2000)[..] {
+            for (first, last, _) in got {
+                bench.begin_ack(ANN, *first, *last, ACCEPT).unwrap();
+                accepted += last + 1 - first;
+            }
+            bench.store();
+        }
+        accepted
+    };
+    let early = accept_all(&mut bench);
+    assert!((32_000..=34_000).contains(&early), "{early}");
+    bench.pass(5000);
+    assert_eq!(early + accept_all(&mut bench), 72_000);
+}
+
+#[test]
+fn pauses_go_on_when_the_same_leader_loads_the_queue_again() {
+    let backoff = Some(RetryBackoff { first_ms: 100, multiplier: 1.0, max_ms: 100 });
+    let mut bench = QueueBench::of(QueueRules { backoff, ..Default::default() }, &[3]);
+    bench.fetch(ANN, 3);
+    bench.ack(ANN, 0, 0, RELEASE);
+    bench.pass(60);
+    bench.ack(ANN, 1, 2, RELEASE);
+    bench.pass(60);
+    let pauses = bench.queue.pauses();
+    bench.restart(0, &[(0, 1, 0, 1), (2, 2, 0, 2)]);
+    bench.queue.resume_pauses(&pauses);
+    for (pause, got) in [(0, (0, 0, 2)), (40, (1, 1, 2)), (60, (2, 2, 3))] {
+        bench.pass(pause);
+        assert_eq!(bench.fetch(ANN, 3), [got]);
+    }
+}
+
+#[test]
+fn a_full_node_pauses_the_scan() {
+    let mut bench = QueueBench::new(QueueRules { delay: by_header(), ..Default::default() });
+    for _ in 0..20 {
+        bench.produce(&vec![[at(100), at(200)]; 250].concat());
+    }
+    bench.produce(&[(None, None)]);
+    bench.queue.pause_scan(true);
+    assert_eq!(bench.fetch(ANN, 1), []);
+    bench.queue.pause_scan(false);
+    assert_eq!(bench.fetch(ANN, 1), [(10_000, 10_000, 1)]);
+}
+
+#[test]
+fn a_key_has_one_record_out_until_that_is_stored_as_finished() {
+    let mut bench = QueueBench::new(QueueRules { orders_by_key: true, ..Default::default() });
+    bench.produce(&[Some("a"), Some("a"), Some("b"), None, None].map(|key| (key, None)));
+    assert_eq!(bench.fetch(ANN, 9), [(0, 0, 1), (2, 4, 1)]);
+    bench.ack(ANN, 0, 0, RELEASE);
+    assert_eq!(bench.fetch(BOB, 9), [(0, 0, 2)]);
+    bench.begin_ack(BOB, 0, 0, ACCEPT).unwrap();
+    assert_eq!((bench.fetch(BOB, 9), bench.queue.counts().blocked), (vec![], 1));
+    bench.store();
+    assert_eq!(bench.fetch(BOB, 9), [(1, 1, 1)]);
+}
+
+#[test]
+fn a_record_past_its_time_to_live_is_given_up_undelivered() {
+    let time_to_live = TimeRule { after_ms: Some(1000), ..by_header() };
+    let rules = QueueRules { time_to_live, has_dead_letters: true, ..Default::default() };
+    let mut bench = QueueBench::new(rules);
+    bench.produce(&[(None, None), at(1001), at(1000), (None, Some("never".into()))]);
+    bench.pass(1000);
+    assert_eq!(bench.fetch(ANN, 9), [(1, 1, 1)]);
+    assert_eq!(bench.store().2, [(0, 0, 3, 0), (2, 3, 3, 0)]);
+    assert_eq!(bench.queue.dead_letters()[0].cause, DeathCause::TimeToLive);
+}
+
+fn letters(
+    form: &DeadLetterBatch,
+    offsets: Range<i64>,
+    originals: Option<&LogReading>,
+) -> Vec<Record> {
+    let dead = [DeadRange { offsets, deliveries: 5, cause: DeathCause::DeliveryLimit }];
+    let (batch, count) = form.build(&dead, originals).unwrap();
+    assert!(batch.len() <= form.max_bytes.max(1000));
+    let letters = records(&BatchHeader::parse(&batch).unwrap(), &batch, 1 << 20).unwrap();
+    let letters: Vec<Record> = letters.map(Result::unwrap).collect();
+    assert_eq!(letters.len(), count);
+    letters
+}
+
+/// 20771, 20723.
+#[test]
+fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
+    let mut bench = QueueBench::new(QueueRules::default());
+    bench.produce(&vec![(Some("k"), Some("7".into())); 2000]);
+    let originals = bench.read(std::iter::once(3..2000).collect(), 1);
+    let mut form = DeadLetterBatch {
+        group: "g".into(),
+        topic: "t".into(),
+        partition: 2,
+        timestamp: 99,
+        keeps_headers: true,
+        max_bytes: 1000,
+    };
+    let text = |(name, value): &(ottla_protocol::Str, Option<Bytes>)| {
+        format!("{name}={}", String::from_utf8_lossy(value.as_deref().unwrap()))
+    };
+    let copied = letters(&form, 3..2000, Some(&originals));
+    let expected = [
+        "at=7",
+        "__dlq.errors.topic=t",
+        "__dlq.errors.partition=2",
+        "__dlq.errors.offset=3",
+        "__dlq.errors.group=g",
+        "__dlq.errors.delivery.count=5",
+        "__dlq.errors.message=Offset delivery count exceeded the threshold.",
+    ];
+    assert_eq!(copied[0].headers.iter().map(text).collect::<Vec<_>>(), expected);
+    let Record { timestamp, key, value, .. } = copied[0].clone();
+    assert_eq!(
+        (copied.len(), timestamp, key, value),
+        (4, 99, Some("k".into()), Some("work".into()))
+    );
+    (form.keeps_headers, form.max_bytes) = (false, 1);
+    assert_eq!(letters(&form, 3..2000, Some(&originals))[0].headers.len(), 6);
+    assert_eq!(letters(&form, 3..2000, None)[0].value, None);
+    let large = "k".repeat(100_000);
+    bench.produce(&[(Some(&large), None)]);
+    let originals = bench.read(std::iter::once(2000..2001).collect(), 1);
+    form.max_bytes = 1000;
+    assert_eq!(letters(&form, 2000..2001, Some(&originals))[0].key, Some(large.into()));
+}

@@ -1,0 +1,81 @@
+//! Changes that no request asks for: time passes, the log start moves, or a session ends.
+
+use ottla_plant::{Plant, planted};
+
+use super::write::{AVAILABLE, IfUnwritten};
+use super::{QueueTime, SharedQueue, length};
+use crate::dead_letters::DeathCause;
+use crate::spans::{LockHolder, OffsetSpan, SpanState, SpanTimer};
+
+/// The wall clock may jump, so a delayed record is looked at again after this time.
+const WALL_CHECK_MS: i64 = 1000;
+
+impl SharedQueue {
+    /// Ends the locks and waits that are over, and forgets the records below `log_start`.
+    pub fn advance(&mut self, now: QueueTime, log_start: i64) {
+        self.now = now;
+        if log_start > self.spans.start() {
+            let passed = self.spans.start()..log_start;
+            let spans = self.spans.within(passed.clone());
+            let finished = spans.iter().filter(|span| span.state == SpanState::Finished);
+            self.totals.removed +=
+                length(&passed) - finished.map(|span| length(&span.offsets)).sum::<u64>();
+            self.move_start(log_start);
+        }
+        while let Some(span) = self.first_due(SpanTimer::Lock, now.monotonic_ms) {
+            self.totals.timed_out += length(&span.offsets);
+            self.take_back(span);
+        }
+        for (timer, now_ms) in
+            [(SpanTimer::Rest, now.monotonic_ms), (SpanTimer::Delay, now.wall_ms)]
+        {
+            while let Some(span) = self.first_due(timer, now_ms) {
+                self.offer(span.offsets, span.count);
+            }
+        }
+    }
+
+    /// The monotonic time at which [`SharedQueue::advance`] has something to do.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        let delay = self.spans.next_time(SpanTimer::Delay).map(|due_ms| {
+            self.now.monotonic_ms + due_ms.saturating_sub(self.now.wall_ms).min(WALL_CHECK_MS)
+        });
+        let others = [SpanTimer::Lock, SpanTimer::Rest].map(|timer| self.spans.next_time(timer));
+        others.into_iter().chain([delay]).flatten().min()
+    }
+
+    /// Takes back the records of a session that has ended. Their delivery counts, so that a record that kills its
+    /// workers reaches the limit.
+    pub fn release_all(&mut self, ended: LockHolder) {
+        let locked = self.spans.timed(SpanTimer::Lock).map(|(_, span)| span);
+        let is_own = |span: &OffsetSpan| matches!(span.state, SpanState::Held { holder, .. } if holder == ended);
+        for span in locked.filter(is_own).collect::<Vec<_>>() {
+            self.totals.released += length(&span.offsets);
+            self.take_back(span);
+        }
+        for change in self.unwritten.iter_mut().chain(self.writing.iter_mut().flatten()) {
+            if let IfUnwritten::HoldAgain { holder, until_ms } = &mut change.if_unwritten
+                && *holder == ended
+            {
+                *until_ms = self.now.monotonic_ms;
+            }
+        }
+    }
+
+    fn first_due(&self, timer: SpanTimer, now_ms: i64) -> Option<OffsetSpan> {
+        self.spans.next_time(timer).filter(|at| *at <= now_ms)?;
+        self.spans.timed(timer).next().map(|(_, span)| span)
+    }
+
+    /// Ends a lock. The records are free at once: a count that is lost only allows one more delivery.
+    fn take_back(&mut self, OffsetSpan { offsets, count, .. }: OffsetSpan) {
+        if count >= self.rules.delivery_limit {
+            return self.give_up(offsets, count, DeathCause::DeliveryLimit, IfUnwritten::Repeat);
+        }
+        self.note(offsets.clone(), count, AVAILABLE);
+        match planted(Plant::ShareBackoffSkipped) {
+            true => self.offer(offsets, count),
+            false => self.reopen(offsets, count),
+        }
+    }
+}

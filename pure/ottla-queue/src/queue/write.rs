@@ -1,0 +1,142 @@
+//! Writes to the share coordinator. One is under way at a time, and the next takes all changes that came meanwhile.
+
+use std::ops::Range;
+
+use ottla_plant::{Plant, planted};
+use ottla_protocol::messages::write_share_group_state_request::{PartitionData, StateBatch};
+
+use super::{SharedQueue, length};
+use crate::dead_letters::{DeadRange, DeathCause};
+use crate::spans::{LockHolder, SpanState};
+
+/// Kafka's numbers for the stored states.
+pub(super) const AVAILABLE: i8 = 0;
+pub(super) const ACKNOWLEDGED: i8 = 2;
+pub(super) const ARCHIVING: i8 = 3;
+pub(super) const ARCHIVED: i8 = 4;
+
+/// A group that reorders stores all finished records with this count, so that neighbours join. It is above every
+/// delivery limit, and so wins over the earlier states of these records.
+const FINISHED_COUNT: i16 = 100;
+
+/// A new state of some offsets, on its way to the share coordinator.
+#[derive(Debug)]
+pub(super) struct StateChange {
+    pub(super) offsets: Range<i64>,
+    pub(super) count: i16,
+    pub(super) state: i8,
+    /// Set if the records are given up.
+    pub(super) cause: Option<DeathCause>,
+    pub(super) if_unwritten: IfUnwritten,
+}
+
+/// The fate of a change whose write fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfUnwritten {
+    /// The worker gets an error and keeps its lock.
+    HoldAgain { holder: LockHolder, until_ms: i64 },
+    /// The next write has it again.
+    Repeat,
+    /// The same, for a change that is in force already.
+    RepeatNote,
+}
+
+impl SharedQueue {
+    /// Whether [`SharedQueue::begin_write`] would return a write.
+    pub fn wants_write(&self) -> bool {
+        self.writing.is_none() && !self.unwritten.is_empty()
+    }
+
+    /// The next write, without its partition and its epochs. [`SharedQueue::end_write`] must follow. As in Kafka, it has
+    /// the start offset from before its changes.
+    pub fn begin_write(&mut self) -> Option<PartitionData> {
+        if !self.wants_write() {
+            return None;
+        }
+        let mut changes = std::mem::take(&mut self.unwritten);
+        changes.sort_by_key(|change| change.offsets.start);
+        let start_offset = self.spans.start();
+        let mut complete = self.spans.sums().finished.unsigned_abs();
+        let mut state_batches: Vec<StateBatch> = Vec::new();
+        for change in changes.iter().filter(|change| change.offsets.end > start_offset) {
+            let offsets = change.offsets.start.max(start_offset)..change.offsets.end;
+            let is_final = matches!(change.state, ACKNOWLEDGED | ARCHIVED);
+            if is_final && change.if_unwritten != IfUnwritten::RepeatNote {
+                complete += length(&offsets);
+            }
+            let (delivery_state, delivery_count) = match is_final && self.rules.reorders() {
+                true => (ARCHIVED, FINISHED_COUNT),
+                false => (change.state, change.count),
+            };
+            let follows = |last: &&mut StateBatch| {
+                (last.last_offset + 1, last.delivery_state, last.delivery_count)
+                    == (offsets.start, delivery_state, delivery_count)
+            };
+            match state_batches.last_mut().filter(follows) {
+                Some(last) => last.last_offset = offsets.end - 1,
+                None => state_batches.push(StateBatch {
+                    first_offset: offsets.start,
+                    last_offset: offsets.end - 1,
+                    delivery_state,
+                    delivery_count,
+                    ..StateBatch::default()
+                }),
+            }
+        }
+        self.writing = Some(changes);
+        let delivery_complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
+        Some(PartitionData {
+            start_offset,
+            delivery_complete_count,
+            state_batches,
+            ..Default::default()
+        })
+    }
+
+    /// Puts the changes of the write under way into force, or undoes them.
+    pub fn end_write(&mut self, is_stored: bool) {
+        for change in self.writing.take().unwrap_or_default() {
+            match (is_stored, change.if_unwritten) {
+                (true, IfUnwritten::RepeatNote) => {}
+                (true, _) => self.apply(change),
+                (false, IfUnwritten::HoldAgain { holder, until_ms }) => {
+                    self.spans.set(
+                        change.offsets,
+                        change.count,
+                        SpanState::Held { holder, until_ms },
+                    );
+                }
+                (false, _) => self.unwritten.push(change),
+            }
+        }
+        // A lock that was given back may be over.
+        self.advance(self.now, self.spans.start());
+    }
+
+    fn apply(&mut self, StateChange { offsets, count, state, cause, .. }: StateChange) {
+        if cause.is_some() {
+            self.given_up += length(&offsets);
+            self.totals.dead += length(&offsets);
+        }
+        match (state, cause) {
+            (AVAILABLE, _) if !planted(Plant::ShareReleaseArchives) => self.reopen(offsets, count),
+            (ARCHIVING, Some(cause)) => {
+                self.spans.set(offsets.clone(), count, SpanState::Archiving);
+                self.dead.insert(offsets.start, DeadRange { offsets, deliveries: count, cause });
+            }
+            _ => self.finish(offsets),
+        }
+    }
+
+    /// Keeps the records from workers until their new state is stored.
+    pub(super) fn settle(&mut self, change: StateChange) {
+        self.spans.set(change.offsets.clone(), change.count, SpanState::Settling);
+        self.unwritten.push(change);
+    }
+
+    /// Has a state stored that is in force already.
+    pub(super) fn note(&mut self, offsets: Range<i64>, count: i16, state: i8) {
+        let if_unwritten = IfUnwritten::RepeatNote;
+        self.unwritten.push(StateChange { offsets, count, state, cause: None, if_unwritten });
+    }
+}

@@ -1,0 +1,244 @@
+//! The batches that a queue has asked for, collected from one or more reads of the log.
+
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
+use ottla_protocol::records::{BatchError, BatchHeader, Compression, RecordRef, batches, records};
+
+use crate::rules::{QueueRules, TimeRule};
+
+/// Limit for a decompressed batch. The records of a larger one count as having no key and no headers.
+pub(crate) const UNPACKED_BYTES_MAX: usize = 256 << 20;
+/// Wanted ranges with fewer offsets between them are read in one go.
+const NEAR_OFFSETS: i64 = 64;
+/// A reading ends after so many aborted batches and gaps, which count for no bytes.
+const VOIDS_MAX: usize = 1000;
+/// Batches up to this size are examined in less time than a change of thread takes.
+const LIGHT_BYTES: usize = 32 << 10;
+
+/// The caller reads the log at [`LogReading::next_read`] and passes the result to [`LogReading::absorb`], until nothing
+/// is left to read.
+#[derive(Debug)]
+pub struct LogReading {
+    wanted: VecDeque<Range<i64>>,
+    max_bytes: usize,
+    /// The first batch is kept even if it is larger than `max_bytes`.
+    keeps_first: bool,
+    /// The sums of `batches`.
+    bytes: usize,
+    offsets: usize,
+    /// In order.
+    pub(crate) batches: Vec<ReadBatch>,
+    /// Offsets without a record for workers: compaction has removed them, or their transaction was aborted.
+    pub(crate) voids: Vec<Range<i64>>,
+    /// The end of the offsets that were read.
+    pub(crate) end: i64,
+    /// In order. Empty before [`LogReading::examine`].
+    pub(crate) facts: Vec<RecordFacts>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ReadBatch {
+    pub(crate) header: BatchHeader,
+    pub(crate) bytes: Bytes,
+}
+
+impl ReadBatch {
+    pub(crate) fn offsets(&self) -> Range<i64> {
+        self.header.base_offset..self.header.next_offset()
+    }
+}
+
+/// The properties of a record that decide when it is delivered. Times are those of the wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RecordFacts {
+    pub(crate) offset: i64,
+    pub(crate) key: Option<u64>,
+    pub(crate) due_ms: Option<i64>,
+    pub(crate) expires_ms: Option<i64>,
+    pub(crate) is_due_unreadable: bool,
+    pub(crate) is_expiry_unreadable: bool,
+    pub(crate) is_shortened: bool,
+}
+
+impl LogReading {
+    /// `wanted` is in order.
+    pub fn new(wanted: Vec<Range<i64>>, max_bytes: usize, keeps_first: bool) -> LogReading {
+        LogReading {
+            wanted: wanted.into(),
+            max_bytes,
+            keeps_first,
+            bytes: 0,
+            offsets: 0,
+            batches: Vec::new(),
+            voids: Vec::new(),
+            end: 0,
+            facts: Vec::new(),
+        }
+    }
+
+    /// The offsets to read next, and the most bytes that are of use. The read must return at least one batch.
+    pub fn next_read(&self) -> Option<(Range<i64>, usize)> {
+        let mut offsets = self.wanted.front()?.clone();
+        for next in self.wanted.iter().skip(1) {
+            if next.start - offsets.end > NEAR_OFFSETS {
+                break;
+            }
+            offsets.end = next.end;
+        }
+        Some((offsets, self.max_bytes.saturating_sub(self.bytes)))
+    }
+
+    /// Takes the whole batches of one read. `aborted` has the producer and the offsets of each aborted transaction that
+    /// the group must not see.
+    ///
+    /// # Errors
+    /// If the bytes are no batches.
+    pub fn absorb(
+        &mut self,
+        chunks: &[Bytes],
+        aborted: &[(i64, Range<i64>)],
+    ) -> Result<(), BatchError> {
+        if chunks.is_empty() {
+            self.wanted.clear();
+        }
+        for batch in chunks.iter().flat_map(batches) {
+            let (header, bytes) = batch?;
+            let batch = ReadBatch { header, bytes };
+            let offsets = batch.offsets();
+            let removed = self.take_wanted_below(offsets.start);
+            self.voids.extend(removed.map(|first| first.max(self.end)..offsets.start));
+            self.end = self.end.max(offsets.start);
+            let Some(next) = self.wanted.front() else { break };
+            if next.start < offsets.end {
+                let is_aborted = |(producer, range): &(i64, Range<i64>)| {
+                    *producer == header.producer_id && range.contains(&offsets.start)
+                };
+                if header.is_transactional()
+                    && !header.is_control()
+                    && aborted.iter().any(is_aborted)
+                {
+                    self.voids.push(offsets.clone());
+                } else if !self.keep(batch) {
+                    self.wanted.clear();
+                    break;
+                }
+                self.take_wanted_below(offsets.end);
+            }
+            self.end = offsets.end;
+            if self.voids.len() >= VOIDS_MAX {
+                self.wanted.clear();
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first of the wanted offsets below `end`, if there is one.
+    fn take_wanted_below(&mut self, end: i64) -> Option<i64> {
+        let first = self.wanted.front().map(|first| first.start).filter(|first| *first < end)?;
+        while self.wanted.pop_front_if(|range| range.end <= end).is_some() {}
+        if let Some(range) = self.wanted.front_mut() {
+            range.start = range.start.max(end);
+        }
+        Some(first)
+    }
+
+    fn keep(&mut self, batch: ReadBatch) -> bool {
+        let fits = self.bytes + batch.bytes.len() <= self.max_bytes
+            || self.keeps_first && self.batches.is_empty();
+        if fits {
+            self.bytes += batch.bytes.len();
+            self.offsets += batch.offsets().count();
+            self.batches.push(batch);
+        }
+        fits
+    }
+
+    /// Whether nothing was found.
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.voids.is_empty()
+    }
+
+    /// The average size of an offset in the batches.
+    pub fn offset_bytes(&self) -> Option<usize> {
+        (self.offsets > 0).then(|| self.bytes.div_ceil(self.offsets))
+    }
+
+    /// Whether looking at the records takes so long that it belongs on a thread that may block.
+    pub fn is_heavy(&self) -> bool {
+        let is_packed = |batch: &ReadBatch| batch.header.compression() != Ok(Compression::None);
+        self.bytes > LIGHT_BYTES || self.batches.iter().any(is_packed)
+    }
+
+    /// Reads the keys and headers. No delay is longer than `delay_max_ms`.
+    pub fn examine(&mut self, rules: &QueueRules, delay_max_ms: Option<i64>) {
+        for ReadBatch { header, bytes } in &self.batches {
+            if header.is_control() {
+                continue;
+            }
+            let Ok(mut records) = records(header, bytes, UNPACKED_BYTES_MAX) else { continue };
+            while let Some(Ok(record)) = records.next_ref() {
+                self.facts.push(RecordFacts::of(&record, rules, delay_max_ms));
+            }
+        }
+    }
+
+    pub(crate) fn unreadable_expiries(&self, offsets: &Range<i64>) -> u64 {
+        let first = self.facts.partition_point(|record| record.offset < offsets.start);
+        let within = self.facts[first..].iter().take_while(|record| record.offset < offsets.end);
+        within.filter(|record| record.is_expiry_unreadable).count() as u64
+    }
+
+    /// The whole batches that contain the acquired offsets.
+    pub fn records_of(&self, acquired: &[AcquiredRecords]) -> Bytes {
+        let mut ranges = acquired.iter().peekable();
+        let needed = self.batches.iter().filter(|batch| {
+            let offsets = batch.offsets();
+            while ranges.next_if(|range| range.last_offset < offsets.start).is_some() {}
+            ranges.peek().is_some_and(|range| range.first_offset < offsets.end)
+        });
+        match &needed.map(|batch| &batch.bytes).collect::<Vec<_>>()[..] {
+            [only] => Bytes::clone(only),
+            several => several.iter().map(|bytes| &bytes[..]).collect::<Vec<_>>().concat().into(),
+        }
+    }
+}
+
+impl RecordFacts {
+    fn of(record: &RecordRef<'_>, rules: &QueueRules, delay_max_ms: Option<i64>) -> RecordFacts {
+        let timestamp = Some(record.timestamp).filter(|timestamp| *timestamp >= 0);
+        let (asked_ms, is_due_unreadable) = time_of(record, &rules.delay, timestamp);
+        let latest_ms = timestamp.zip(delay_max_ms).map(|(at, most)| at.saturating_add(most));
+        let due_ms = asked_ms.map(|asked| asked.min(latest_ms.unwrap_or(i64::MAX)));
+        let (expires_ms, is_expiry_unreadable) =
+            time_of(record, &rules.time_to_live, due_ms.max(timestamp));
+        let key = record.key.filter(|_| rules.orders_by_key).map(|key| {
+            let mut hasher = DefaultHasher::new();
+            hasher.write(key);
+            hasher.finish()
+        });
+        RecordFacts {
+            offset: record.offset,
+            key,
+            due_ms,
+            expires_ms,
+            is_due_unreadable,
+            is_expiry_unreadable,
+            is_shortened: due_ms != asked_ms,
+        }
+    }
+}
+
+/// The time that a rule gives a record, and whether its header is unreadable. Of several headers the last counts.
+fn time_of(record: &RecordRef<'_>, rule: &TimeRule, since_ms: Option<i64>) -> (Option<i64>, bool) {
+    let header = rule.header.as_ref().and_then(|name| {
+        record.headers().filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value)
+    });
+    let named = header.flatten().and_then(|text| str::from_utf8(text).ok()?.trim().parse().ok());
+    let fixed = since_ms.zip(rule.after_ms).map(|(since, after)| since.saturating_add(after));
+    (named.or(fixed), header.is_some() && named.is_none())
+}

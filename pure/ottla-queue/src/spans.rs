@@ -1,0 +1,267 @@
+//! The state of every offset from the start to the end of a queue, as disjoint ranges. It knows nothing of batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The ranges cover `start..end` without a gap, and equal neighbours are joined. The indexes and sums follow each change.
+#[derive(Debug)]
+pub(crate) struct SpanMap {
+    start: i64,
+    end: i64,
+    /// By first offset.
+    spans: BTreeMap<i64, StoredSpan>,
+    /// First offsets of the available ranges.
+    available: BTreeSet<i64>,
+    /// Time and first offset of the ranges that wait for each timer.
+    timers: [BTreeSet<(i64, i64)>; 3],
+    sums: SpanSums,
+}
+
+/// A share session as the owner of locks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LockHolder(pub u32);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SpanState {
+    Available,
+    Held {
+        holder: LockHolder,
+        until_ms: i64,
+    },
+    /// The next state is being written to the share coordinator.
+    Settling,
+    /// Waits for its next delivery.
+    Resting {
+        until_ms: i64,
+    },
+    /// Waits for a time of the wall clock.
+    Delayed {
+        due_ms: i64,
+    },
+    /// Waits for an older record of its key.
+    Blocked,
+    /// Waits for its dead letter.
+    Archiving,
+    Finished,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SpanTimer {
+    Lock,
+    Rest,
+    Delay,
+}
+
+/// Offsets with the same state and the same number of deliveries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OffsetSpan {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) count: i16,
+    pub(crate) state: SpanState,
+}
+
+/// Numbers of offsets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct SpanSums {
+    pub(crate) held: i64,
+    pub(crate) settling: i64,
+    pub(crate) resting: i64,
+    pub(crate) delayed: i64,
+    pub(crate) blocked: i64,
+    pub(crate) archiving: i64,
+    pub(crate) finished: i64,
+    pub(crate) retried: i64,
+    /// The most ranges that the share coordinator may have to store. Each held offset may become one.
+    pub(crate) stored_ranges: i64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct StoredSpan {
+    end: i64,
+    count: i16,
+    state: SpanState,
+}
+
+impl SpanMap {
+    pub(crate) fn new(start: i64) -> SpanMap {
+        SpanMap {
+            start,
+            end: start,
+            spans: BTreeMap::new(),
+            available: BTreeSet::new(),
+            timers: Default::default(),
+            sums: SpanSums::default(),
+        }
+    }
+
+    pub(crate) fn start(&self) -> i64 {
+        self.start
+    }
+
+    /// Offsets from here on are available, and were never delivered.
+    pub(crate) fn end(&self) -> i64 {
+        self.end
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.spans.len()
+    }
+
+    pub(crate) fn sums(&self) -> &SpanSums {
+        &self.sums
+    }
+
+    /// The whole range that contains `offset`.
+    pub(crate) fn at(&self, offset: i64) -> Option<OffsetSpan> {
+        let (first, span) = self.spans.range(..=offset).next_back()?;
+        (offset < span.end).then(|| span.beginning_at(*first))
+    }
+
+    /// The parts of ranges that lie within `offsets`, in order.
+    pub(crate) fn within(&self, offsets: Range<i64>) -> Vec<OffsetSpan> {
+        let Range { start, end } = offsets;
+        if start >= end {
+            return Vec::new();
+        }
+        let first = self.at(start).map_or(start, |span| span.offsets.start);
+        let clipped = self.spans.range(first..end).map(|(first, span)| OffsetSpan {
+            offsets: start.max(*first)..end.min(span.end),
+            ..span.beginning_at(*first)
+        });
+        clipped.collect()
+    }
+
+    /// The available ranges, in order.
+    pub(crate) fn available(&self) -> impl Iterator<Item = OffsetSpan> {
+        self.available.iter().filter_map(|first| self.at(*first))
+    }
+
+    /// The ranges that wait for a timer, with their times, the earliest first.
+    pub(crate) fn timed(&self, timer: SpanTimer) -> impl Iterator<Item = (i64, OffsetSpan)> {
+        self.timers[timer as usize].iter().filter_map(|(at, first)| Some((*at, self.at(*first)?)))
+    }
+
+    pub(crate) fn next_time(&self, timer: SpanTimer) -> Option<i64> {
+        self.timers[timer as usize].first().map(|(at, _)| *at)
+    }
+
+    /// Moves the end up to `end`.
+    pub(crate) fn extend_to(&mut self, end: i64) {
+        if end > self.end {
+            let first = std::mem::replace(&mut self.end, end);
+            self.join(first, StoredSpan { end, count: 0, state: SpanState::Available });
+        }
+    }
+
+    /// Gives the offsets a state. Ignores those below the start.
+    pub(crate) fn set(&mut self, offsets: Range<i64>, count: i16, state: SpanState) {
+        let (first, end) = (offsets.start.max(self.start), offsets.end);
+        if first >= end {
+            return;
+        }
+        self.extend_to(first);
+        self.clear(first..end);
+        self.end = self.end.max(end);
+        // All finished offsets are alike, so that they take one range.
+        let count = if state == SpanState::Finished { 0 } else { count };
+        self.join(first, StoredSpan { end, count, state });
+    }
+
+    /// Moves the start up to `start`. It never falls.
+    pub(crate) fn cut_below(&mut self, start: i64) {
+        if start > self.start {
+            self.clear(self.start..start);
+            (self.start, self.end) = (start, self.end.max(start));
+        }
+    }
+
+    fn clear(&mut self, offsets: Range<i64>) {
+        while let Some((&first, &span)) = self.spans.range(..offsets.end).next_back()
+            && span.end > offsets.start
+        {
+            self.remove(first, span);
+            if span.end > offsets.end {
+                self.insert(offsets.end, span);
+            }
+            if first < offsets.start {
+                self.insert(first, StoredSpan { end: offsets.start, ..span });
+            }
+        }
+    }
+
+    /// Fills a gap.
+    fn join(&mut self, mut first: i64, mut span: StoredSpan) {
+        let key = (span.count, span.state);
+        let is_alike = |other: &StoredSpan| (other.count, other.state) == key;
+        if let Some(next) = self.spans.get(&span.end).copied().filter(is_alike) {
+            self.remove(span.end, next);
+            span.end = next.end;
+        }
+        if let Some((&before, &previous)) = self.spans.range(..first).next_back()
+            && is_alike(&previous)
+        {
+            self.remove(before, previous);
+            first = before;
+        }
+        self.insert(first, span);
+    }
+
+    fn insert(&mut self, first: i64, span: StoredSpan) {
+        self.spans.insert(first, span);
+        if let Some((timer, at)) = span.timer() {
+            self.timers[timer as usize].insert((at, first));
+        } else if span.state == SpanState::Available {
+            self.available.insert(first);
+        }
+        self.sums.add(first, span, 1);
+    }
+
+    fn remove(&mut self, first: i64, span: StoredSpan) {
+        self.spans.remove(&first);
+        if let Some((timer, at)) = span.timer() {
+            self.timers[timer as usize].remove(&(at, first));
+        } else if span.state == SpanState::Available {
+            self.available.remove(&first);
+        }
+        self.sums.add(first, span, -1);
+    }
+}
+
+impl StoredSpan {
+    fn beginning_at(&self, first: i64) -> OffsetSpan {
+        OffsetSpan { offsets: first..self.end, count: self.count, state: self.state }
+    }
+
+    fn timer(&self) -> Option<(SpanTimer, i64)> {
+        match self.state {
+            SpanState::Held { until_ms, .. } => Some((SpanTimer::Lock, until_ms)),
+            SpanState::Resting { until_ms } => Some((SpanTimer::Rest, until_ms)),
+            SpanState::Delayed { due_ms } => Some((SpanTimer::Delay, due_ms)),
+            _ => None,
+        }
+    }
+}
+
+impl SpanSums {
+    fn add(&mut self, first: i64, span: StoredSpan, sign: i64) {
+        use SpanState::*;
+        let offsets = sign * (span.end - first);
+        match span.state {
+            Available => {}
+            Held { .. } => self.held += offsets,
+            Settling => self.settling += offsets,
+            Resting { .. } => self.resting += offsets,
+            Delayed { .. } => self.delayed += offsets,
+            Blocked => self.blocked += offsets,
+            Archiving => self.archiving += offsets,
+            Finished => self.finished += offsets,
+        }
+        let (failures, stored_ranges) = match span.state {
+            Held { .. } | Settling => (span.count - 1, offsets),
+            Archiving | Finished => (0, sign),
+            _ => (span.count, sign * i64::from(span.count > 0)),
+        };
+        self.retried += offsets * i64::from(failures > 0);
+        self.stored_ranges += stored_ranges;
+    }
+}

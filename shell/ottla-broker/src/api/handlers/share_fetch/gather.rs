@@ -1,0 +1,210 @@
+//! Takes records from the queues of a session, and waits while they have none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::ShareFetchRequest;
+use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
+use ottla_queue::{AcquireTerms, LockHolder, QueueRefusal, SessionPartition, ShareTurn};
+use tokio::sync::Notify;
+
+use crate::api::share_call::ShareCall;
+use crate::drivers::queues::{LedQueue, TakeLimits, TakeOutcome};
+use crate::node::Node;
+use crate::partition::watchers::{Sight, Waiter};
+use crate::phase::{NodePhase, PhaseWatch, reached};
+
+/// `ShareAcquireMode` for an exact number of records.
+const RECORD_LIMIT: i8 = 1;
+/// Long waits end on a multiple of this time, so that one turn of the event loop answers many idle workers.
+const WAIT_STEP_NANOS: u64 = 25_000_000;
+const LONG_WAIT: Duration = Duration::from_millis(400);
+/// Pause of a fetch whose queue asks for offsets that the log does not return.
+const STUCK_PAUSE: Duration = Duration::from_millis(100);
+
+/// The limits of one request.
+pub(super) struct ShareWants {
+    limits: TakeLimits,
+    min_bytes: usize,
+    pub(super) deadline: MonoTime,
+}
+
+impl ShareWants {
+    pub(super) fn of<E: Env>(
+        request: &ShareFetchRequest,
+        node: &Node<E>,
+    ) -> Result<Self, ErrorCode> {
+        let &ShareFetchRequest { max_wait_ms, min_bytes, max_bytes, max_records, .. } = request;
+        let asks_for_records = [max_wait_ms, min_bytes, max_bytes, max_records] != [0; 4];
+        if request.is_renew_ack && asks_for_records
+            || !(0..=RECORD_LIMIT).contains(&request.share_acquire_mode)
+        {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let wait = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
+        let mut deadline = node.env.now() + wait;
+        if wait >= LONG_WAIT {
+            deadline.0 = deadline.0.next_multiple_of(WAIT_STEP_NANOS);
+        }
+        let terms = AcquireTerms {
+            max_records: max_records.into(),
+            batch_size: request.batch_size.into(),
+            is_exact: request.share_acquire_mode == RECORD_LIMIT,
+            upper: 0,
+        };
+        let max_bytes = max_bytes.min(node.config.get().listener.fetch_max_bytes);
+        let limits = TakeLimits {
+            terms,
+            max_bytes: usize::try_from(max_bytes).unwrap_or(0),
+            is_first: true,
+        };
+        Ok(Self { limits, min_bytes: usize::try_from(min_bytes).unwrap_or(0), deadline })
+    }
+
+    pub(super) fn limit_bytes(&mut self, most: usize) {
+        self.limits.max_bytes = self.limits.max_bytes.min(most.max(1));
+    }
+}
+
+/// One partition of the session, and the records that it gives.
+pub(super) struct SharedPartitionFetch<E: Env> {
+    pub(super) id: SessionPartition,
+    pub(super) queue: Result<Arc<LedQueue<E>>, QueueRefusal>,
+    pub(super) records: Bytes,
+    pub(super) acquired: Vec<AcquiredRecords>,
+}
+
+/// Returns all partitions of the session. A partition that fails from the start does not end the wait for the others:
+/// the client would ask in a loop.
+pub(super) async fn gather<E: Env>(
+    call: &ShareCall<'_, E>,
+    turn: &ShareTurn,
+    wants: &ShareWants,
+    phase: &mut PhaseWatch,
+) -> Vec<SharedPartitionFetch<E>> {
+    let node = call.node;
+    let find = |id: &SessionPartition| {
+        let queue =
+            call.partition(*id).and_then(|hosted| node.queues.queue(&call.key.group, &hosted));
+        SharedPartitionFetch { id: *id, queue, records: Bytes::new(), acquired: Vec::new() }
+    };
+    let mut fetched: Vec<_> = turn.partitions.iter().map(find).collect();
+    let queues: Vec<_> = fetched.iter().filter_map(|one| one.queue.clone().ok()).collect();
+    if queues.is_empty() || wants.limits.terms.max_records <= 0 || wants.limits.max_bytes == 0 {
+        return fetched;
+    }
+    let mut sleeper =
+        QueueSleeper { queues, number: node.queues.next_number(), bell: Arc::default() };
+    let mut timer = node.env.sleep_until(wants.deadline);
+    let mut is_late = node.env.now() >= wants.deadline;
+    loop {
+        let is_short = !is_late && sleeper.lacks_bytes(wants).await;
+        let pass = match is_short {
+            true => SharePass::Empty,
+            false => take_all(&mut fetched, turn.holder, wants.limits).await,
+        };
+        if pass == SharePass::News || is_late {
+            return fetched;
+        }
+        let woken = async {
+            match pass {
+                SharePass::Stuck => node.env.sleep(STUCK_PAUSE).await,
+                _ if is_short => sleeper.wait_for_bytes(wants).await,
+                _ => sleeper.wait().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = &mut timer => is_late = true,
+            () = woken => {}
+            () = reached(phase, NodePhase::Draining) => return fetched,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SharePass {
+    /// Records, or a new error.
+    News,
+    Empty,
+    Stuck,
+}
+
+/// Asks each queue once, while the answer has room.
+async fn take_all<E: Env>(
+    fetched: &mut [SharedPartitionFetch<E>],
+    holder: LockHolder,
+    mut limits: TakeLimits,
+) -> SharePass {
+    let mut pass = SharePass::Empty;
+    for one in fetched {
+        let Ok(queue) = &one.queue else { continue };
+        match queue.take(holder, limits).await {
+            Ok(TakeOutcome::Stuck) if pass == SharePass::Empty => pass = SharePass::Stuck,
+            Ok(TakeOutcome::Nothing | TakeOutcome::Stuck) => {}
+            Ok(TakeOutcome::Records(records, acquired)) => {
+                let offsets =
+                    acquired.iter().map(|range| range.last_offset + 1 - range.first_offset);
+                limits.terms.max_records -= offsets.sum::<i64>();
+                (limits.max_bytes, limits.is_first) =
+                    (limits.max_bytes.saturating_sub(records.len()), false);
+                (one.records, one.acquired, pass) = (records, acquired, SharePass::News);
+                if limits.terms.max_records <= 0 || limits.max_bytes == 0 {
+                    break;
+                }
+            }
+            Err(refusal) => (one.queue, pass) = (Err(refusal), SharePass::News),
+        }
+    }
+    pass
+}
+
+/// A fetch among those that wait for some queues. It leaves all their lists when it is dropped.
+struct QueueSleeper<E: Env> {
+    queues: Vec<Arc<LedQueue<E>>>,
+    number: u64,
+    bell: Arc<Notify>,
+}
+
+impl<E: Env> QueueSleeper<E> {
+    async fn wait(&mut self) {
+        self.queues.iter().for_each(|queue| queue.enlist(self.number, &self.bell));
+        self.bell.notified().await;
+    }
+
+    /// Whether there are records, but fewer than `MinBytes`.
+    async fn lacks_bytes(&self, wants: &ShareWants) -> bool {
+        let enough = wants.min_bytes.min(wants.limits.max_bytes);
+        let mut bytes = 0;
+        for queue in self.queues.iter().filter(|_| enough > 1) {
+            bytes += queue.ready_bytes(wants.limits.terms, enough).await;
+        }
+        (1..enough).contains(&bytes)
+    }
+
+    /// Waits for the logs to grow. Meanwhile other fetches may take the records that this one leaves.
+    async fn wait_for_bytes(&mut self, wants: &ShareWants) {
+        self.leave();
+        let waiter = Arc::new(Waiter::default());
+        waiter.reset();
+        let watch =
+            |queue: &Arc<LedQueue<E>>| queue.partition.watchers().watch(&waiter, Sight::Committed);
+        let _registrations: Vec<_> = self.queues.iter().map(watch).collect();
+        if self.lacks_bytes(wants).await {
+            waiter.arrived(1).await;
+        }
+    }
+
+    fn leave(&self) {
+        self.queues.iter().for_each(|queue| queue.leave(self.number));
+    }
+}
+
+impl<E: Env> Drop for QueueSleeper<E> {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}

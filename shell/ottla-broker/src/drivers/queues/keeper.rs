@@ -1,0 +1,227 @@
+//! The task of one queue. It loads the stored state, and then does all that no request waits in: timers, writes to the
+//! share coordinator, dead letters, and the watch for new records.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_config::ShareOffsetReset;
+use ottla_env::{Env, MonoTime};
+use ottla_plant::{Plant, planted};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::write_share_group_state_request::PartitionData;
+use ottla_queue::{DeadRange, QueueRefusal, SharedQueue};
+use tokio::sync::watch;
+
+use super::led::{AckSender, LedQueue, LedState, NOT_LEADER};
+use super::{QueueDriver, letters};
+use crate::partition::watchers::{Sight, Waiter};
+
+/// Pause before a write that follows a failed one.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Runs until the queue has ended and its changes are stored, or until the node stops.
+pub(super) async fn keep<E: Env>(
+    driver: Arc<QueueDriver<E>>,
+    queue: Arc<LedQueue<E>>,
+    predecessor: Option<watch::Receiver<()>>,
+    _alive: watch::Sender<()>,
+) {
+    let mut has_stopped = driver.has_stopped.subscribe();
+    let work = async {
+        if let Some(mut predecessor) = predecessor {
+            // Its last write must not arrive after this queue has read the state.
+            let _closed = predecessor.changed().await;
+        }
+        match load(&driver, &queue).await {
+            Ok(state_epoch) => QueueKeeper::new(&driver, &queue, state_epoch).run().await,
+            Err(code) => queue.end(QueueRefusal::of_coordinator(code).code.into()),
+        }
+    };
+    tokio::select! {
+        biased;
+        () = work => {}
+        _ = has_stopped.wait_for(|has_stopped| *has_stopped) => {}
+    }
+    queue.end(NOT_LEADER);
+    queue.step(|state| state.unwritten.clear());
+    driver.forget(&queue);
+}
+
+/// Builds the machine. Returns the state epoch.
+async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i32, ErrorCode> {
+    let (key, leader_epoch) = (&queue.key, queue.leader_epoch);
+    let stored = driver.link.read(key, leader_epoch).await.map_err(|refusal| refusal.code)?;
+    let (state_epoch, mut start_offset) = (stored.state_epoch, stored.start_offset);
+    if start_offset < 0 {
+        start_offset = first_offset(queue).await?;
+        // Otherwise the next leader would choose a later offset, and skip the records before it.
+        if !planted(Plant::ShareStartNotStored) {
+            let write = PartitionData {
+                partition: key.partition,
+                state_epoch,
+                leader_epoch,
+                start_offset,
+                delivery_complete_count: 0,
+                ..Default::default()
+            };
+            driver.link.write(key, write).await.map_err(|refusal| refusal.code)?;
+        }
+    }
+    let pauses = driver.table.lock().pauses.take(key);
+    queue.step(|state| {
+        let (rules, now) = (state.settings.rules.clone(), queue.time());
+        let mut machine = SharedQueue::restore(rules, now, start_offset, &stored.state_batches);
+        machine.resume_pauses(&pauses);
+        machine.advance(now, queue.partition.log.offsets().log_start);
+        state.machine = Some(machine);
+    });
+    Ok(state_epoch)
+}
+
+/// Applies `share.auto.offset.reset`.
+async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
+    let log = Arc::clone(&queue.partition.log);
+    let offsets = log.offsets();
+    match queue.settings().offset_reset {
+        ShareOffsetReset::Earliest => Ok(offsets.log_start),
+        ShareOffsetReset::Latest => Ok(offsets.high_watermark),
+        ShareOffsetReset::ByDuration { ms } => {
+            let (since_ms, upper) =
+                (queue.env.wall_ms().saturating_sub(ms).max(0), offsets.high_watermark);
+            let found = queue.env.run_blocking(move || log.offset_for_timestamp(since_ms, upper));
+            let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
+            Ok(found.map_err(|error| error.kafka_code())?.map_or(upper, |found| found.offset))
+        }
+    }
+}
+
+type Errand<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
+
+struct QueueKeeper<'a, E: Env> {
+    driver: &'a QueueDriver<E>,
+    queue: &'a LedQueue<E>,
+    state_epoch: i32,
+    /// The write under way, and the acknowledgements that wait for it.
+    write: Errand<'a, Result<(), ErrorCode>>,
+    acks: Vec<AckSender>,
+    has_write_failed: bool,
+    /// Dead letters on their way. Ends with their ranges, and the number that were written.
+    letters: Errand<'a, (Vec<DeadRange>, u64)>,
+    alarm: Option<E::Sleep>,
+}
+
+impl<'a, E: Env> QueueKeeper<'a, E> {
+    fn new(driver: &'a QueueDriver<E>, queue: &'a LedQueue<E>, state_epoch: i32) -> Self {
+        let (write, acks, letters, alarm) = (None, Vec::new(), None, None);
+        Self { driver, queue, state_epoch, write, acks, has_write_failed: false, letters, alarm }
+    }
+
+    async fn run(mut self) {
+        let queue = self.queue;
+        let waiter = Arc::new(Waiter::default());
+        let _registration = queue.partition.watchers().watch(&waiter, Sight::Committed);
+        loop {
+            waiter.reset();
+            if queue.partition.term().map(|term| term.epoch) != Ok(queue.leader_epoch) {
+                queue.end(NOT_LEADER);
+            }
+            let Some(wants_records) = queue.step(|state| self.plan(state)) else { return };
+            tokio::select! {
+                biased;
+                outcome = finished(&mut self.write) => self.written(outcome),
+                (dead, count) = finished(&mut self.letters) => queue.step(|state| {
+                    state.machine.iter_mut().for_each(|machine| machine.buried(&dead, count));
+                }),
+                () = finished(&mut self.alarm) => {}
+                () = queue.keeper.notified() => {}
+                // A change of the partition's role ends this wait in any case.
+                () = waiter.arrived(if wants_records { 1 } else { i64::MAX }) => {}
+            }
+        }
+    }
+
+    /// Begins the work that is due. Returns whether fetches wait for records, or `None` if the queue is done.
+    fn plan(&mut self, state: &mut LedState) -> Option<bool> {
+        let (driver, queue) = (self.driver, self.queue);
+        let is_over = state.ended.is_some() || state.is_retired;
+        if is_over && self.has_write_failed && self.write.is_none() {
+            return None;
+        }
+        let machine = state.machine.as_mut()?;
+        if let Some(write) = machine.begin_write() {
+            self.acks = std::mem::take(&mut state.unwritten);
+            self.write = Some(Box::pin(self.send(write)));
+        }
+        if state.ended.is_some() {
+            // The next leader finds them in the stored state.
+            self.letters = None;
+        } else if self.letters.is_none() && machine.has_dead_letters() {
+            self.letters = Some(Box::pin(letters::insist(driver, queue, machine.dead_letters())));
+        }
+        if is_over && self.write.is_none() && self.letters.is_none() {
+            return None;
+        }
+        let armed_ms = state.keeper.until_ms.filter(|_| self.alarm.is_some());
+        state.keeper.until_ms = armed_ms.into_iter().chain(machine.deadline_ms()).min();
+        if let Some(at_ms) = state.keeper.until_ms.filter(|at_ms| Some(*at_ms) != armed_ms) {
+            let after_ms =
+                at_ms.saturating_sub(queue.time().monotonic_ms).clamp(0, i32::MAX.into());
+            let at: MonoTime = queue.env.now() + Duration::from_millis(after_ms.unsigned_abs());
+            self.alarm = Some(queue.env.sleep_until(at));
+        }
+        state.keeper.for_letters = self.letters.is_some() || state.ended.is_some();
+        state.keeper.for_records = !state.sleepers.is_empty();
+        Some(state.keeper.for_records)
+    }
+
+    fn send(
+        &self,
+        write: PartitionData,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + use<'a, E> {
+        let Self { driver, queue, state_epoch, has_write_failed, .. } = *self;
+        let (partition, leader_epoch) = (queue.key.partition, queue.leader_epoch);
+        let write = PartitionData { partition, state_epoch, leader_epoch, ..write };
+        async move {
+            if has_write_failed {
+                queue.env.sleep(WRITE_PAUSE).await;
+            }
+            let written = driver.link.write(&queue.key, write).await;
+            if let Err(refusal) = &written
+                && driver.warnings.is_over(&queue.env)
+            {
+                tracing::warn!(
+                    group = %queue.key.group,
+                    partition = %queue.partition.log.id(),
+                    error = refusal.code.name(),
+                    "cannot store the state of a share group; its records may be delivered again",
+                );
+            }
+            written.map_err(|refusal| refusal.code)
+        }
+    }
+
+    fn written(&mut self, outcome: Result<(), ErrorCode>) {
+        let outcome = if planted(Plant::ShareWriteErrorIgnored) { Ok(()) } else { outcome };
+        let outcome = outcome.map_err(QueueRefusal::of_coordinator);
+        self.has_write_failed = outcome.is_err();
+        self.queue.step(|state| {
+            state.machine.iter_mut().for_each(|machine| machine.end_write(outcome.is_ok()));
+            // Any other error says that the stored state is not the one that was loaded.
+            let fatal =
+                outcome.err().filter(|error| error.code != ErrorCode::CoordinatorNotAvailable);
+            state.ended = state.ended.or(fatal);
+        });
+        for ack in self.acks.drain(..) {
+            let _client_left = ack.send(outcome);
+        }
+    }
+}
+
+/// Waits for the future in `slot`, and empties the slot. Never ends if it is empty.
+async fn finished<F: Future + Unpin>(slot: &mut Option<F>) -> F::Output {
+    let Some(future) = slot else { return std::future::pending().await };
+    let output = future.await;
+    *slot = None;
+    output
+}

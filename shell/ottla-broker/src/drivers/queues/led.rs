@@ -1,0 +1,293 @@
+//! `LedQueue`: the machine of one queue behind a lock, with the fetches and acknowledgements that wait for it.
+//!
+//! A step that leaves records to deliver wakes one waiting fetch. That fetch takes what it can, and its own step wakes the
+//! next. So a record wakes one worker, however many wait.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla_coordinator::ShareStateKey;
+use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_queue::{
+    AckRange, LockHolder, QueueCounts, QueueRefusal, QueueTime, QueueTotals, SharedQueue,
+};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot, watch};
+
+use super::settings::QueueSettings;
+use crate::partition::registry::HostedPartition;
+
+/// One partition for one share group, in one leader epoch.
+pub(crate) struct LedQueue<E: Env> {
+    pub(super) env: E,
+    pub(super) key: ShareStateKey,
+    pub(crate) partition: Arc<HostedPartition<E>>,
+    pub(super) leader_epoch: i32,
+    state: Mutex<LedState>,
+    /// Wakes the keeper.
+    pub(super) keeper: Notify,
+    /// Closed once the keeper has ended.
+    alive: watch::Receiver<()>,
+    /// Held by the fetch that reads, so that two never read the same offsets. It has the bytes that an offset took in the
+    /// last read.
+    pub(super) reader: tokio::sync::Mutex<usize>,
+}
+
+pub(super) struct LedState {
+    /// `None` while it loads.
+    pub(super) machine: Option<SharedQueue>,
+    pub(super) settings: Arc<QueueSettings>,
+    /// The end of the records that the group may see.
+    pub(super) upper: i64,
+    /// The answer to all further requests.
+    pub(super) ended: Option<QueueRefusal>,
+    /// The group has no session here. The queue lasts only for its writes and dead letters.
+    pub(super) is_retired: bool,
+    /// Waiting fetches, the oldest first.
+    pub(super) sleepers: BTreeMap<u64, Arc<Notify>>,
+    /// The fetch that was woken and has not come yet.
+    pub(super) called: Option<u64>,
+    /// Acknowledgements that wait for the next write.
+    pub(super) unwritten: Vec<AckSender>,
+    /// A fetch reads. It wakes the next one when it is done.
+    pub(super) is_read: bool,
+    pub(super) keeper: KeeperWaits,
+    tracked: TrackedShare,
+}
+
+/// One queue's part in the node's sum of tracked ranges and records.
+struct TrackedShare {
+    own: usize,
+    node: Arc<AtomicUsize>,
+}
+
+/// Scans pause while the queues of a node track so many ranges and records. Each takes about 100 bytes.
+const NODE_TRACKED_MAX: usize = 4_000_000;
+
+impl TrackedShare {
+    /// Returns whether the node is at its limit.
+    fn set(&mut self, own: usize) -> bool {
+        if own != self.own {
+            self.node.fetch_add(own.wrapping_sub(self.own), Ordering::Relaxed);
+            self.own = own;
+        }
+        self.node.load(Ordering::Relaxed) >= NODE_TRACKED_MAX
+    }
+}
+
+impl Drop for TrackedShare {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// The events for which the keeper waits by itself. It must be woken for all others.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct KeeperWaits {
+    pub(super) for_records: bool,
+    pub(super) for_letters: bool,
+    pub(super) until_ms: Option<i64>,
+}
+
+pub(super) type AckSender = oneshot::Sender<Result<(), QueueRefusal>>;
+
+/// The answer to the acknowledgements of one partition.
+pub(crate) enum PendingAck {
+    Known(Result<(), QueueRefusal>),
+    Writing(oneshot::Receiver<Result<(), QueueRefusal>>),
+}
+
+impl PendingAck {
+    pub(crate) async fn wait(self) -> Result<(), QueueRefusal> {
+        match self {
+            PendingAck::Known(outcome) => outcome,
+            PendingAck::Writing(write) => write.await.unwrap_or(Err(NOT_LEADER)),
+        }
+    }
+}
+
+pub(super) const NOT_LEADER: QueueRefusal =
+    QueueRefusal::new(ErrorCode::NotLeaderOrFollower, "The partition's leader has changed.");
+
+impl<E: Env> LedQueue<E> {
+    /// The keeper holds the sender.
+    pub(super) fn new(
+        env: E,
+        key: ShareStateKey,
+        partition: &Arc<HostedPartition<E>>,
+        leader_epoch: i32,
+        settings: Arc<QueueSettings>,
+        tracked: Arc<AtomicUsize>,
+    ) -> (Arc<Self>, watch::Sender<()>) {
+        let state = Mutex::new(LedState {
+            machine: None,
+            settings,
+            upper: 0,
+            ended: None,
+            is_retired: false,
+            sleepers: BTreeMap::new(),
+            called: None,
+            unwritten: Vec::new(),
+            is_read: false,
+            keeper: KeeperWaits::default(),
+            tracked: TrackedShare { own: 0, node: tracked },
+        });
+        let (sender, alive) = watch::channel(());
+        let (partition, keeper, reader) = (Arc::clone(partition), Notify::new(), 256.into());
+        (Arc::new(Self { env, key, partition, leader_epoch, state, keeper, alive, reader }), sender)
+    }
+
+    pub(crate) fn acknowledge(&self, holder: LockHolder, ranges: &[AckRange]) -> PendingAck {
+        self.step(|state| {
+            let outcome = match (state.ended, &mut state.machine) {
+                (Some(refusal), _) => Err(refusal),
+                (None, Some(machine)) => machine.acknowledge(holder, ranges),
+                (None, None) => {
+                    Err(QueueRefusal::new(ErrorCode::InvalidRecordState, "No record is acquired."))
+                }
+            };
+            if outcome != Ok(true) {
+                return PendingAck::Known(outcome.map(drop));
+            }
+            let (sender, receiver) = oneshot::channel();
+            state.unwritten.push(sender);
+            PendingAck::Writing(receiver)
+        })
+    }
+
+    /// Has `bell` rung when there may be records for the fetch with this number, or an error.
+    pub(crate) fn enlist(&self, number: u64, bell: &Arc<Notify>) {
+        self.step(|state| {
+            state.called.take_if(|called| *called == number);
+            state.sleepers.insert(number, Arc::clone(bell));
+        });
+    }
+
+    /// Takes a fetch off the list. If it was woken for records that it has not taken, the next one is woken.
+    pub(crate) fn leave(&self, number: u64) {
+        self.step(|state| {
+            state.called.take_if(|called| *called == number);
+            state.sleepers.remove(&number);
+        });
+    }
+
+    /// Whether requests for this partition in this epoch belong here.
+    pub(super) fn serves(&self, partition: &Arc<HostedPartition<E>>, leader_epoch: i32) -> bool {
+        let state = self.state.lock();
+        Arc::ptr_eq(&self.partition, partition)
+            && self.leader_epoch == leader_epoch
+            && state.ended.is_none()
+            && !state.is_retired
+    }
+
+    pub(super) fn configure(&self, settings: &Arc<QueueSettings>) {
+        if !Arc::ptr_eq(&self.state.lock().settings, settings) {
+            self.step(|state| {
+                state.settings = Arc::clone(settings);
+                state.machine.iter_mut().for_each(|machine| machine.configure(&settings.rules));
+            });
+        }
+    }
+
+    pub(super) fn settings(&self) -> Arc<QueueSettings> {
+        Arc::clone(&self.state.lock().settings)
+    }
+
+    /// Releases the records of a session that has ended.
+    pub(super) fn release_all(&self, holder: LockHolder, was_last: bool) {
+        self.step(|state| {
+            state.is_retired |= was_last;
+            state.machine.iter_mut().for_each(|machine| machine.release_all(holder));
+        });
+        if was_last {
+            self.keeper.notify_one();
+        }
+    }
+
+    /// Refuses all further requests. The keeper still stores the changes so far.
+    pub(super) fn end(&self, refusal: QueueRefusal) {
+        self.step(|state| state.ended = state.ended.or(Some(refusal)));
+    }
+
+    /// Ends this queue for a successor, which must wait until the result is closed.
+    pub(super) fn replace(&self) -> watch::Receiver<()> {
+        self.end(NOT_LEADER);
+        self.keeper.notify_one();
+        self.alive.clone()
+    }
+
+    pub(super) fn counts(&self) -> Option<QueueCounts> {
+        let counts = self.step(|state| state.machine.as_ref().map(SharedQueue::counts))?;
+        let ShareStateKey { group, topic_id, partition } = self.key.clone();
+        Some(QueueCounts { group: group.into(), topic_id, partition, ..counts })
+    }
+
+    pub(super) fn take_totals(&self) -> QueueTotals {
+        self.state.lock().machine.as_mut().map(SharedQueue::take_totals).unwrap_or_default()
+    }
+
+    pub(super) fn time(&self) -> QueueTime {
+        let monotonic_ms = i64::try_from(self.env.now().as_millis()).unwrap_or(i64::MAX);
+        QueueTime { monotonic_ms, wall_ms: self.env.wall_ms() }
+    }
+
+    /// Brings the machine to the present, runs `act`, and wakes those that have work after it.
+    pub(super) fn step<T>(&self, act: impl FnOnce(&mut LedState) -> T) -> T {
+        let mut state = self.state.lock();
+        self.advance(&mut state);
+        let result = act(&mut state);
+        state.wake(&self.keeper);
+        result
+    }
+
+    /// Like [`LedQueue::step`], but wakes nobody. A fetch that finds records here takes them itself.
+    pub(super) fn look<T>(&self, act: impl FnOnce(&mut LedState) -> T) -> T {
+        let mut state = self.state.lock();
+        self.advance(&mut state);
+        act(&mut state)
+    }
+
+    fn advance(&self, state: &mut LedState) {
+        let offsets = self.partition.log.offsets();
+        let reads_committed = state.settings.reads_committed;
+        state.upper = if reads_committed { offsets.last_stable } else { offsets.high_watermark };
+        if let Some(machine) = &mut state.machine {
+            machine.advance(self.time(), offsets.log_start);
+            machine.pause_scan(state.tracked.set(machine.tracked()));
+        }
+    }
+}
+
+impl LedState {
+    /// The machine, if fetches may use it.
+    pub(super) fn serving(&mut self) -> Result<Option<&mut SharedQueue>, QueueRefusal> {
+        self.ended.map_or(Ok(self.machine.as_mut().filter(|_| !self.is_retired)), Err)
+    }
+
+    fn wake(&mut self, keeper: &Notify) {
+        if self.ended.is_some() {
+            std::mem::take(&mut self.sleepers).values().for_each(|bell| bell.notify_one());
+        }
+        let Some(machine) = &self.machine else { return };
+        if !self.sleepers.is_empty()
+            && self.called.is_none()
+            && !self.is_read
+            && !self.is_retired
+            && machine.has_work(self.upper)
+            && let Some((number, bell)) = self.sleepers.pop_first()
+        {
+            self.called = Some(number);
+            bell.notify_one();
+        }
+        let waits = self.keeper;
+        if machine.wants_write()
+            || machine.has_dead_letters() && !waits.for_letters
+            || !self.sleepers.is_empty() && !waits.for_records
+            || machine.deadline_ms().is_some_and(|at| waits.until_ms.is_none_or(|until| at < until))
+        {
+            keeper.notify_one();
+        }
+    }
+}

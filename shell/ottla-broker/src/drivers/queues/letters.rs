@@ -1,0 +1,125 @@
+//! Writes dead letters. Kafka archives a record after five failures; here it waits until its letter is written.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::controller::NewInternalTopic;
+use ottla_plant::{Plant, planted};
+use ottla_protocol::Str;
+use ottla_queue::{DeadLetterBatch, DeadRange, LogReading};
+
+use super::QueueDriver;
+use super::led::LedQueue;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Limit for a batch of letters, and for the batches that are read for it. Only a single letter may be larger.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// Writes the letters for the first offsets of `dead`. Returns `dead`, and the number of those offsets.
+pub(super) async fn insist<E: Env>(
+    driver: &QueueDriver<E>,
+    queue: &LedQueue<E>,
+    dead: Vec<DeadRange>,
+) -> (Vec<DeadRange>, u64) {
+    loop {
+        let error = match write(driver, queue, &dead).await {
+            Ok(count) => return (dead, count),
+            Err(_) if planted(Plant::ShareDeadLetterDropped) => return (dead, u64::MAX),
+            Err(error) => error,
+        };
+        driver.dead_letter_failures.add(1);
+        if driver.warnings.is_over(&driver.env) {
+            tracing::warn!(
+                group = %queue.key.group,
+                partition = %queue.partition.log.id(),
+                topic = queue.settings().dead_letter_topic,
+                error,
+                "cannot write a dead letter; the node tries again, and the partition may stall until then",
+            );
+        }
+        driver.env.sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn write<E: Env>(
+    driver: &QueueDriver<E>,
+    queue: &LedQueue<E>,
+    dead: &[DeadRange],
+) -> Result<u64, String> {
+    let settings = queue.settings();
+    if !settings.rules.has_dead_letters {
+        // The group has switched them off.
+        return Ok(u64::MAX);
+    }
+    let name = Str::from(&settings.dead_letter_topic);
+    let (partitions, message_bytes_max) = target(driver, &name).await?;
+    let form = DeadLetterBatch {
+        group: queue.key.group.to_string(),
+        topic: queue.partition.topic().to_string(),
+        partition: queue.key.partition,
+        timestamp: driver.env.wall_ms(),
+        keeps_headers: settings.keeps_headers,
+        max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
+    };
+    let originals = match settings.copies_records {
+        true => originals(queue, dead).await?,
+        false => None,
+    };
+    let dead = dead.to_vec();
+    let built = driver.env.run_blocking(move || form.build(&dead, originals.as_ref())).await;
+    let (batch, count) = built.map_err(|_| "the node stops")?.map_err(|error| error.to_string())?;
+    if count == 0 {
+        return Err("the log does not return the record".into());
+    }
+    if batch.len() > message_bytes_max {
+        return Err(format!(
+            "a letter has {} bytes: raise the topic's max.message.bytes",
+            batch.len()
+        ));
+    }
+    driver.producer.produce(name, queue.key.partition % partitions, batch).await?;
+    Ok(count as u64)
+}
+
+/// Checks the dead-letter topic, and creates it if that is allowed. Returns its partitions and its largest batch.
+async fn target<E: Env>(driver: &QueueDriver<E>, name: &Str) -> Result<(i32, usize), String> {
+    let config = driver.config.get();
+    let prefix = &config.share.dead_letter_topic_prefix;
+    if !name.starts_with(prefix) {
+        return Err(format!("the topic's name must begin with {prefix}"));
+    }
+    if config.share.dead_letter_auto_create && !driver.metadata.image().topics.contains(name) {
+        let configs = vec![("errors.deadletterqueue.group.enable", "true".to_owned())];
+        let topic = NewInternalTopic { configs, ..NewInternalTopic::auto(name.clone()) };
+        for created in driver.channel.ensure_topics(vec![topic]).await {
+            created.map_err(|refusal| refusal.code.name())?;
+        }
+    }
+    let image = driver.metadata.image();
+    let missing =
+        "the topic does not exist: create it with errors.deadletterqueue.group.enable=true";
+    let partitions = image.topics.get(name).ok_or(missing)?.partitions.len();
+    let topic = config.topic_config(image.configs.topic(name));
+    if !topic.takes_dead_letters {
+        return Err("set errors.deadletterqueue.group.enable=true on the topic".into());
+    }
+    let bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(0);
+    Ok((i32::try_from(partitions).unwrap_or(1).max(1), bytes_max))
+}
+
+/// The batches with the first of the dead records. `None` if retention has removed them all.
+async fn originals<E: Env>(
+    queue: &LedQueue<E>,
+    dead: &[DeadRange],
+) -> Result<Option<LogReading>, String> {
+    let offsets = queue.partition.log.offsets();
+    let kept =
+        dead.iter().map(|range| range.offsets.start.max(offsets.log_start)..range.offsets.end);
+    let wanted: Vec<_> = kept.filter(|offsets| !offsets.is_empty()).collect();
+    if wanted.is_empty() {
+        return Ok(None);
+    }
+    let (reading, mut offset_bytes) = (LogReading::new(wanted, BATCH_BYTES_MAX, true), 256);
+    let read = queue.read(reading, offsets.high_watermark, false, &mut offset_bytes).await;
+    Ok(Some(read.map_err(|error| error.name())?.ok_or("the log has changed during the read")?))
+}

@@ -1,0 +1,36 @@
+//! The back-off of queues that are not loaded.
+
+use std::collections::BTreeMap;
+
+use ottla_coordinator::ShareStateKey;
+use ottla_queue::RetryPause;
+
+/// Limit of the kept pauses. One that is dropped begins again when its queue is loaded.
+const PAUSES_MAX: usize = 200_000;
+
+#[derive(Default)]
+pub(super) struct KeptPauses {
+    by_queue: BTreeMap<ShareStateKey, Vec<RetryPause>>,
+    count: usize,
+}
+
+impl KeptPauses {
+    pub(super) fn keep(&mut self, key: &ShareStateKey, pauses: Vec<RetryPause>) {
+        self.take(key);
+        while self.count + pauses.len() > PAUSES_MAX
+            && let Some((_, dropped)) = self.by_queue.pop_first()
+        {
+            self.count -= dropped.len();
+        }
+        if !pauses.is_empty() {
+            self.count += pauses.len();
+            self.by_queue.insert(key.clone(), pauses);
+        }
+    }
+
+    pub(super) fn take(&mut self, key: &ShareStateKey) -> Vec<RetryPause> {
+        let pauses = self.by_queue.remove(key).unwrap_or_default();
+        self.count -= pauses.len();
+        pauses
+    }
+}

@@ -1,0 +1,198 @@
+//! Reads the log for a queue, and takes records from it for a fetch.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
+use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueStep};
+
+use super::led::LedQueue;
+use super::settings::QueueSettings;
+use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
+
+/// Size of one step of a scan.
+const SCAN_BYTES: usize = 256 << 10;
+/// Steps after which other fetches get their turn.
+const STEPS_MAX: usize = 64;
+/// A read takes this much more than its offsets are expected to need.
+const SPARE_BYTES: usize = 1024;
+
+/// The room that is left in the answer to a fetch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TakeLimits {
+    /// Its `upper` is ignored.
+    pub(crate) terms: AcquireTerms,
+    pub(crate) max_bytes: usize,
+    /// The answer has no records yet, so it gets one batch of any size.
+    pub(crate) is_first: bool,
+}
+
+pub(crate) enum TakeOutcome {
+    Records(Bytes, Vec<AcquiredRecords>),
+    Nothing,
+    /// The queue asks for offsets of which the log returns nothing. Waiting for the queue would end at once.
+    Stuck,
+}
+
+impl<E: Env> LedQueue<E> {
+    /// Locks records for a worker. Waits for the disk, but not for records.
+    pub(crate) async fn take(
+        &self,
+        holder: LockHolder,
+        limits: TakeLimits,
+    ) -> Result<TakeOutcome, QueueRefusal> {
+        if self.next_step(limits.terms, false)?.is_none() {
+            return Ok(TakeOutcome::Nothing);
+        }
+        let mut offset_bytes = self.reader.lock().await;
+        let _reading = ReadMark::set(self);
+        for steps in 0..STEPS_MAX {
+            let Some((step, terms, settings)) = self.next_step(limits.terms, steps == 0)? else {
+                break;
+            };
+            let (reading, examines) = match &step {
+                QueueStep::Scan(offsets) => {
+                    (LogReading::new(vec![offsets.clone()], SCAN_BYTES, true), true)
+                }
+                QueueStep::Acquire { wanted, examines } => {
+                    (LogReading::new(wanted.clone(), limits.max_bytes, limits.is_first), *examines)
+                }
+            };
+            let read = self.read(reading, terms.upper, settings.reads_committed, &mut offset_bytes);
+            let Some(mut reading) = read.await? else { continue };
+            if reading.is_empty() {
+                return Ok(TakeOutcome::Stuck);
+            }
+            if examines {
+                reading = self.examine(reading, &settings).await?;
+            }
+            let acquired = self.step(|state| {
+                let Some(machine) = state.serving()? else { return Ok(Vec::new()) };
+                let QueueStep::Scan(offsets) = step else {
+                    return Ok::<_, QueueRefusal>(machine.acquire(holder, &terms, &reading));
+                };
+                machine.scan(offsets.start, &reading, &settings.rules);
+                Ok(Vec::new())
+            })?;
+            if !acquired.is_empty() {
+                return Ok(TakeOutcome::Records(reading.records_of(&acquired), acquired));
+            }
+        }
+        Ok(TakeOutcome::Nothing)
+    }
+
+    /// The bytes from the first offset that a fetch would get to the end of the log, or `enough` if there are more.
+    pub(crate) async fn ready_bytes(&self, terms: AcquireTerms, enough: usize) -> usize {
+        let Ok(Some((step, AcquireTerms { upper, .. }, _))) = self.next_step(terms, false) else {
+            return 0;
+        };
+        let from = match step {
+            QueueStep::Scan(offsets) => offsets.start,
+            QueueStep::Acquire { wanted, .. } => wanted.first().map_or(upper, |first| first.start),
+        };
+        match self
+            .read_once(from, &ReadOptions { max_bytes: enough, min_one_batch: true, upper })
+            .await
+        {
+            Ok(slices) if slices.next_offset >= upper => slices.bytes,
+            // The fetch meets an error again, and reports it.
+            _ => enough,
+        }
+    }
+
+    fn next_step(
+        &self,
+        terms: AcquireTerms,
+        fills: bool,
+    ) -> Result<Option<(QueueStep, AcquireTerms, Arc<QueueSettings>)>, QueueRefusal> {
+        self.look(|state| {
+            let terms = AcquireTerms { upper: state.upper, ..terms };
+            let step = state.serving()?.and_then(|machine| machine.next_step(&terms, fills));
+            Ok(step.map(|step| (step, terms, Arc::clone(&state.settings))))
+        })
+    }
+
+    /// Completes a reading. `None` if retention or the cleaner has changed the log meanwhile. `offset_bytes` is the usual
+    /// size of a record: a read from the disk costs by its bytes, so it asks for little more than it needs.
+    pub(super) async fn read(
+        &self,
+        mut reading: LogReading,
+        upper: i64,
+        hides_aborted: bool,
+        offset_bytes: &mut usize,
+    ) -> Result<Option<LogReading>, ErrorCode> {
+        let log = &self.partition.log;
+        while let Some((Range { start, end }, bytes_left)) = reading.next_read() {
+            let expected = usize::try_from(end - start).unwrap_or(0).saturating_mul(*offset_bytes);
+            let max_bytes = expected.saturating_add(expected / 8 + SPARE_BYTES).min(bytes_left);
+            let view = log.begin_read();
+            let options = ReadOptions { max_bytes, min_one_batch: true, upper };
+            let confirmed = self.read_once(start, &options).await.and_then(|slices| {
+                let aborted = log.confirm(&view, start..slices.next_offset, hides_aborted)?;
+                Ok(aborted.map(|aborted| (slices, aborted)))
+            });
+            let (slices, aborted) = match confirmed {
+                Ok(Some(read)) => read,
+                Ok(None) => return Ok(None),
+                Err(ReadError::OffsetOutOfRange { log_start, .. }) if start < log_start => {
+                    return Ok(None);
+                }
+                Err(error) => return Err(error.kafka_code()),
+            };
+            let aborted =
+                aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));
+            let absorbed = reading.absorb(&slices.chunks, &aborted.collect::<Vec<_>>());
+            absorbed.map_err(|_| ErrorCode::CorruptMessage)?;
+            *offset_bytes = reading.offset_bytes().unwrap_or(*offset_bytes);
+        }
+        Ok(Some(reading))
+    }
+
+    async fn read_once(&self, from: i64, options: &ReadOptions) -> Result<Slices, ReadError> {
+        match self.partition.log.read(from, options)? {
+            ReadOutcome::Hot(slices) => Ok(slices),
+            ReadOutcome::Cold(cold) => {
+                self.env.run_blocking(move || cold.run()).await.unwrap_or(Ok(Slices::empty(from)))
+            }
+        }
+    }
+
+    async fn examine(
+        &self,
+        mut reading: LogReading,
+        settings: &Arc<QueueSettings>,
+    ) -> Result<LogReading, ErrorCode> {
+        // Retention must not delete a record that still waits.
+        let config = self.partition.log.config();
+        let deletes = config.cleanup_policy.delete && config.retention_ms >= 0;
+        let delay_max_ms = deletes.then(|| config.retention_ms - config.retention_ms / 10);
+        let (settings, is_heavy) = (Arc::clone(settings), reading.is_heavy());
+        let examine = move || {
+            reading.examine(&settings.rules, delay_max_ms);
+            reading
+        };
+        match is_heavy {
+            true => self.env.run_blocking(examine).await.map_err(|_| ErrorCode::KafkaStorageError),
+            false => Ok(examine()),
+        }
+    }
+}
+
+/// Keeps waiting fetches asleep while one reads. They would only queue up behind it.
+struct ReadMark<'a, E: Env>(&'a LedQueue<E>);
+
+impl<'a, E: Env> ReadMark<'a, E> {
+    fn set(queue: &'a LedQueue<E>) -> Self {
+        queue.step(|state| (state.is_read, state.called) = (true, None));
+        Self(queue)
+    }
+}
+
+impl<E: Env> Drop for ReadMark<'_, E> {
+    fn drop(&mut self) {
+        self.0.step(|state| state.is_read = false);
+    }
+}

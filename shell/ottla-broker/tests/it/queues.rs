@@ -1,0 +1,365 @@
+//! Share groups on the leader: sessions, waiting fetches, stored state, dead letters, and Ottla's additions.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_env::sim::SimEnv;
+use ottla_metadata::image::ResourceType;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic,
+};
+use ottla_protocol::messages::share_fetch_response::PartitionData;
+use ottla_protocol::messages::*;
+use ottla_protocol::records::{BatchBuilder, BatchOptions, Record, batches, records};
+use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_queue::QueueCounts;
+
+use crate::cluster::{Cluster, create_request, metadata};
+use crate::world::{Client, Node, on_sim};
+
+const GROUP: &str = "work:ers";
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+
+/// A share session for partition 0 of `jobs`.
+struct QueueWorker {
+    client: Client<SimEnv>,
+    request: ShareFetchRequest,
+    topic_id: Uuid,
+}
+
+impl QueueWorker {
+    async fn new(node: &Node<SimEnv>, member: &str) -> Self {
+        let mut client = node.connect().await;
+        let topic_id = metadata(&mut client, &["jobs"]).await.topics[0].topic_id;
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(Str::copy_from(member)),
+            max_wait_ms: 1000,
+            min_bytes: 1,
+            max_records: 100,
+            batch_size: 100,
+            ..Default::default()
+        };
+        Self { client, request, topic_id }
+    }
+
+    /// Sends a fetch with acknowledgements of first offset, last offset and type.
+    async fn post(&mut self, acks: &[(i64, i64, i8)]) -> i32 {
+        let batch = |&(first_offset, last_offset, kind)| AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: vec![kind],
+            ..Default::default()
+        };
+        let acknowledgement_batches = acks.iter().map(batch).collect();
+        let partitions = vec![FetchPartition { acknowledgement_batches, ..Default::default() }];
+        self.request.topics =
+            vec![FetchTopic { topic_id: self.topic_id, partitions, ..Default::default() }];
+        let posted = self.client.post(2, &self.request).await;
+        self.request.share_session_epoch += 1;
+        posted
+    }
+
+    async fn answer(&mut self, posted: i32) -> PartitionData {
+        let mut response = self.client.answer::<ShareFetchRequest>(2, posted).await;
+        assert_eq!(response.error_code, 0);
+        response.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default()
+    }
+
+    async fn fetch(&mut self, acks: &[(i64, i64, i8)]) -> Vec<(i64, i64, i16)> {
+        let posted = self.post(acks).await;
+        acquired(&self.answer(posted).await)
+    }
+}
+
+fn acquired(answer: &PartitionData) -> Vec<(i64, i64, i16)> {
+    assert_eq!((answer.error_code, answer.acknowledge_error_code), (0, 0), "{answer:?}");
+    let ranges = answer.acquired_records.iter();
+    ranges.map(|one| (one.first_offset, one.last_offset, one.delivery_count)).collect()
+}
+
+async fn configure(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
+    let config = |(name, value): &(&str, &str)| AlterableConfig {
+        name: Str::copy_from(name),
+        value: Some(Str::copy_from(value)),
+        ..Default::default()
+    };
+    let resource = AlterConfigsResource {
+        resource_type: ResourceType::Group.code(),
+        resource_name: GROUP.into(),
+        configs: settings.iter().map(config).collect(),
+        ..Default::default()
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let answer = node.connect().await.call(1, &request).await;
+    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+}
+
+/// Lets a member join until it has a partition. The group then has state for `jobs`.
+async fn join(nodes: &[Node<SimEnv>]) {
+    let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
+    let request = ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "first".into(),
+        subscribed_topic_names: Some(vec!["jobs".into()]),
+        ..Default::default()
+    };
+    for node in nodes.iter().cycle().take(100) {
+        let mut client = node.connect().await;
+        client.call(3, &find).await;
+        let assignment = client.call(1, &request).await.assignment;
+        if assignment.is_some_and(|assignment| !assignment.topic_partitions.is_empty()) {
+            return;
+        }
+        node.env.sleep(Duration::from_millis(200)).await;
+    }
+    panic!("the member gets no partition");
+}
+
+async fn prepare(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
+    node.create_topic("jobs", &[]).await;
+    configure(node, settings).await;
+    join(std::slice::from_ref(node)).await;
+}
+
+/// Writes one batch. Each record has a key, and perhaps a header `at` with a time so many milliseconds from now.
+async fn produce(node: &Node<SimEnv>, jobs: &[(&str, Option<i64>)]) {
+    let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), node.env.wall_ms());
+    for (key, after_ms) in jobs {
+        let at = after_ms.map(|after_ms| (now_ms + after_ms).to_string());
+        let headers: Vec<_> = at.iter().map(|at| ("at", Some(at.as_bytes()))).collect();
+        batch.push(now_ms, Some(key.as_bytes()), Some(b"job"), &headers);
+    }
+    assert_eq!(node.connect().await.produce(9, "jobs", batch.build()).await.error_code, 0);
+}
+
+async fn counts(node: &Node<SimEnv>) -> Vec<QueueCounts> {
+    let request = DescribeGroupsRequest {
+        groups: vec![GROUP.into()],
+        unknown_tagged_fields: vec![QueueCounts::field(&[])],
+        ..Default::default()
+    };
+    QueueCounts::among(&node.connect().await.call(5, &request).await.unknown_tagged_fields).unwrap()
+}
+
+/// Waits for the first records of `dlq.jobs`.
+async fn dead_letters(node: &Node<SimEnv>) -> Vec<Record> {
+    let partition =
+        fetch_request::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
+    let topic = fetch_request::FetchTopic {
+        topic: "dlq.jobs".into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let request =
+        FetchRequest { max_wait_ms: 5000, min_bytes: 1, topics: vec![topic], ..Default::default() };
+    let response = node.connect().await.call(12, &request).await;
+    let found =
+        batches(response.responses[0].partitions[0].records.as_ref().unwrap()).map(Result::unwrap);
+    found
+        .flat_map(|(header, batch)| records(&header, &batch, 0).unwrap())
+        .map(Result::unwrap)
+        .collect()
+}
+
+#[test]
+fn accepted_records_and_counts_of_deliveries_outlast_a_restart() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST]).await;
+        produce(&node, &[("k", None); 6]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        assert_eq!(ann.fetch(&[]).await, [(0, 5, 1)]);
+        assert_eq!(
+            ann.fetch(&[(0, 1, ACCEPT), (2, 2, RELEASE), (4, 4, REJECT)]).await,
+            [(2, 2, 2)]
+        );
+        assert_eq!(ann.fetch(&[(3, 3, ACCEPT), (5, 5, ACCEPT)]).await, []);
+        drop(ann);
+        node.env.sleep(Duration::from_secs(1)).await;
+        assert_eq!(counts(&node).await, [], "the queue ends with the group's last session");
+        node.broker.shutdown().await;
+
+        let node = place.start(&[]).await;
+        let mut bob = QueueWorker::new(&node, "bob").await;
+        bob.request.max_wait_ms = 5000;
+        assert_eq!(bob.fetch(&[]).await, [(2, 2, 3)]);
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn the_latest_offset_is_stored_before_any_record_is_delivered() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[]).await;
+        produce(&node, &[("old", None)]).await;
+        assert_eq!(QueueWorker::new(&node, "ann").await.fetch(&[]).await, []);
+        node.env.sleep(Duration::from_secs(1)).await;
+        produce(&node, &[("new", None)]).await;
+        assert_eq!(QueueWorker::new(&node, "bob").await.fetch(&[]).await, [(1, 1, 1)]);
+        node.broker.shutdown().await;
+    });
+}
+
+/// KAFKA-19389, KAFKA-20505.
+#[test]
+fn a_record_wakes_one_worker_and_passes_to_the_next_when_that_one_leaves_or_stalls() {
+    on_sim(async |place| {
+        let node = place.start(&[("group.share.min.record.lock.duration.ms", "1000")]).await;
+        prepare(&node, &[EARLIEST, ("share.record.lock.duration.ms", "2000")]).await;
+        let mut waiting = Vec::new();
+        for member in ["gone", "ann", "bob", "cat"] {
+            let mut worker = QueueWorker::new(&node, member).await;
+            worker.request.max_wait_ms = 20_000;
+            waiting.push((worker.post(&[]).await, worker));
+            node.env.sleep(Duration::from_millis(100)).await;
+        }
+        waiting.remove(0);
+        node.env.sleep(Duration::from_millis(100)).await;
+        let (began, mut stalled) = (node.env.now(), Vec::new());
+        produce(&node, &[("k", None)]).await;
+        for ((posted, mut worker), (count, seconds)) in
+            waiting.into_iter().zip([(1, 0), (2, 0), (3, 2)])
+        {
+            assert_eq!(acquired(&worker.answer(posted).await), [(0, 0, count)]);
+            assert_eq!((node.env.now() - began).as_secs(), seconds);
+            stalled.extend((count > 1).then_some(worker));
+        }
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_fetch_waits_for_its_bytes_and_gets_one_batch_of_any_size() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST]).await;
+        produce(&node, &[("k", None)]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        (ann.request.min_bytes, ann.request.max_wait_ms) = (100, 20_000);
+        let posted = ann.post(&[]).await;
+        node.env.sleep(Duration::from_secs(1)).await;
+        produce(&node, &[("k", None)]).await;
+        assert_eq!(acquired(&ann.answer(posted).await), [(0, 1, 1)]);
+        ann.request.max_bytes = 1;
+        assert_eq!(ann.fetch(&[(0, 1, RELEASE)]).await, [(0, 0, 2)]);
+        node.broker.shutdown().await;
+    });
+}
+
+/// KAFKA-20672, and Kafka's pull request 22849.
+#[test]
+fn a_dead_letter_waits_for_its_topic_over_a_restart_and_keeps_its_headers() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        let letters = ("errors.deadletterqueue.topic.name", "dlq.jobs");
+        prepare(&node, &[EARLIEST, letters, ("ottla.share.dead.letters.keep.headers", "true")])
+            .await;
+        produce(&node, &[("good", None), ("bad", Some(0))]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        ann.fetch(&[]).await;
+        assert_eq!(ann.fetch(&[(0, 0, ACCEPT), (1, 1, REJECT)]).await, []);
+        node.env.sleep(Duration::from_secs(60)).await;
+        assert_eq!(counts(&node).await[0].dead_unwritten, 1);
+        node.broker.shutdown().await;
+
+        let node = place.start(&[]).await;
+        let mut bob = QueueWorker::new(&node, "bob").await;
+        assert_eq!(bob.fetch(&[]).await, []);
+        let created_ms = node.env.wall_ms();
+        node.create_topic("dlq.jobs", &[("errors.deadletterqueue.group.enable", "true")]).await;
+        let [letter] = &dead_letters(&node).await[..] else { panic!("there is one letter") };
+        assert_eq!((letter.key.clone(), &*letter.headers[0].0), (Some("bad".into()), "at"));
+        assert!(letter.timestamp >= created_ms);
+        bob.fetch(&[]).await;
+        assert_eq!(counts(&node).await[0].start_offset, 2);
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn waiting_workers_get_records_when_their_delay_or_back_off_is_over() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        let backoff = ("ottla.share.retry.backoff.ms", "3000");
+        prepare(
+            &node,
+            &[
+                EARLIEST,
+                backoff,
+                ("ottla.share.delay.header", "at"),
+                ("ottla.share.ttl.ms", "7000"),
+            ],
+        )
+        .await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        ann.request.max_wait_ms = 20_000;
+        let began = node.env.now();
+        produce(&node, &[("late", Some(5000)), ("now", None)]).await;
+        assert_eq!(ann.fetch(&[]).await, [(1, 1, 1)]);
+        assert_eq!(ann.fetch(&[(1, 1, RELEASE)]).await, [(1, 1, 2)]);
+        assert_eq!((node.env.now() - began).as_secs(), 3);
+        assert_eq!(ann.fetch(&[(1, 1, RELEASE)]).await, [(0, 0, 1)]);
+        assert_eq!((node.env.now() - began).as_millis() / 50, 100);
+        assert_eq!(ann.fetch(&[(0, 0, ACCEPT)]).await, [], "the other record has expired");
+        let QueueCounts { start_offset, dead, .. } = counts(&node).await[0];
+        assert_eq!((start_offset, dead), (2, 1));
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_back_off_ends_although_no_worker_lives_as_long() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST, ("ottla.share.retry.backoff.ms", "4500")]).await;
+        produce(&node, &[("k", None)]).await;
+        let mut deliveries = Vec::new();
+        for _ in 0..4 {
+            deliveries.push(QueueWorker::new(&node, "ann").await.fetch(&[]).await);
+            node.env.sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(deliveries, [vec![(0, 0, 1)], vec![], vec![], vec![(0, 0, 2)]]);
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_new_leader_keeps_keys_in_order_and_a_follower_names_it() {
+    Cluster::combined(30).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        nodes[0].connect().await.call(7, &create_request("jobs", 1, 3)).await;
+        configure(&nodes[0], &[EARLIEST, ("ottla.share.order.by.key", "true")]).await;
+        join(&nodes).await;
+        let described = metadata(&mut nodes[0].connect().await, &["jobs"]).await;
+        let leader_id = described.topics[0].partitions[0].leader_id;
+        let old = nodes.remove(leader_id as usize - 1);
+        produce(&old, &[("a", None), ("a", None), ("b", None), ("b", None)]).await;
+        let mut ann = QueueWorker::new(&old, "ann").await;
+        ann.request.max_wait_ms = 5000;
+        assert_eq!(ann.fetch(&[]).await, [(0, 0, 1), (2, 2, 1)]);
+        assert_eq!(ann.fetch(&[(2, 2, ACCEPT)]).await, [(3, 3, 1)]);
+        cluster.kill(leader_id as usize - 1);
+        nodes[0].env.sleep(Duration::from_secs(30)).await;
+
+        let mut answers = Vec::new();
+        for node in &nodes {
+            let mut bob = QueueWorker::new(node, "bob").await;
+            bob.request.max_wait_ms = 5000;
+            let posted = bob.post(&[]).await;
+            answers.push(bob.answer(posted).await);
+        }
+        answers.sort_by_key(|answer| answer.error_code);
+        assert_eq!(acquired(&answers[0]), [(0, 0, 1), (3, 3, 1)]);
+        assert_eq!(answers[1].error_code, ErrorCode::NotLeaderOrFollower.code());
+        assert!(![0, leader_id].contains(&answers[1].current_leader.leader_id));
+    });
+}
