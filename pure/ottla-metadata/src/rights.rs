@@ -9,12 +9,13 @@ mod page;
 
 pub use page::page;
 
+macro_rules! row { ($($right:expr),*) => { Some(const { &[$($right),*] }) }; }
+
 /// The rights that an API needs. `None` if the API has no row.
 #[rustfmt::skip]
 pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
     use ApiKey as K;
     use RightCase::*;
-    macro_rules! row { ($($right:expr),*) => { Some(const { &[$($right),*] }) }; }
     match key {
         K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate | K::GetTelemetrySubscriptions | K::PushTelemetry => row![],
 
@@ -74,7 +75,16 @@ pub const fn of(key: ApiKey) -> Option<&'static [Right]> {
         K::WriteTxnMarkers => row![whole(ClusterAction, Cluster).or_cluster(Alter)],
         K::DescribeTransactions => row![each(Describe, TransactionalId), listed(Describe, Topic)],
         K::ListTransactions => row![listed(Describe, TransactionalId)],
+        _ => of_cluster(key),
+    }
+}
 
+/// The rows of the APIs for tokens and for the cluster as a whole.
+#[rustfmt::skip]
+const fn of_cluster(key: ApiKey) -> Option<&'static [Right]> {
+    use ApiKey as K;
+    use RightCase::*;
+    match key {
         K::CreateDelegationToken => row![whole(CreateTokens, User).only(OtherOwner)],
         K::RenewDelegationToken | K::ExpireDelegationToken => row![],
         K::DescribeDelegationToken => row![listed(Describe, DelegationToken).only(ByTokenId), listed(DescribeTokens, User).only(ByOwner)],

@@ -14,4 +14,5 @@ mod properties;
 mod providers;
 mod reference;
 mod review;
+mod share;
 mod startup;

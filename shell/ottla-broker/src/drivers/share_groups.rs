@@ -32,7 +32,7 @@ pub(crate) struct ShareGroupDriver<E: Env> {
 }
 
 /// Gets the answers of the share coordinators once the group has recorded them. They are empty without a job.
-pub(crate) type JobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
+pub(crate) type StateJobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
 
 type Answered = Result<(ShareGroupAnswer, Option<StateJob>), Refusal>;
 
@@ -46,7 +46,7 @@ impl<E: Env> ShareGroupDriver<E> {
         self: &Arc<Self>,
         group: &Str,
         command: ShareGroupCommand,
-    ) -> Result<(ShareGroupAnswer, JobEnd), Refusal> {
+    ) -> Result<(ShareGroupAnswer, StateJobEnd), Refusal> {
         let live = self.groups.shard_of(group).await.map_err(Refusal::bare)?;
         let ((answer, answered), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let (driver, group) = (Arc::clone(self), group.clone());
