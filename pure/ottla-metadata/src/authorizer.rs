@@ -13,10 +13,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ottla_config::BrokerConfig;
-use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType};
 use smallvec::SmallVec;
 
-use crate::image::{AclSubject, MetadataImage};
+use crate::image::{Acl, AclSubject, MetadataImage};
 
 /// Message of SECURITY_DISABLED.
 pub const NO_AUTHORIZER: &str =
@@ -71,6 +71,20 @@ pub struct Requester {
     allows_without_acl: bool,
 }
 
+/// The rule that decides about an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DecidingRule {
+    SuperUser,
+    /// These ACLs deny it.
+    Denied(Vec<Acl>),
+    /// These ACLs allow it, and none denies it.
+    Allowed(Vec<Acl>),
+    /// The resource has no ACL, so `allow.everyone.if.no.acl.found` decides.
+    NoAcl,
+    /// The resource has ACLs, and none of them allows it.
+    NotAllowed,
+}
+
 impl Requester {
     /// With its type: `User:ann`.
     pub fn principal(&self) -> Cow<'_, str> {
@@ -93,6 +107,28 @@ impl Requester {
         name: &str,
     ) -> bool {
         self.granted(image, resource_type, name) & operation.bit() != 0
+    }
+
+    /// Explains the result of [`Requester::may`] in a loaded image.
+    pub fn deciding_rule(
+        &self,
+        image: &MetadataImage,
+        operation: AclOperation,
+        resource_type: AclResourceType,
+        name: &str,
+    ) -> DecidingRule {
+        let (subject, name) = (self.subject(), name.as_bytes());
+        let mut acls = image.acls.deciding(subject, operation, (resource_type, name));
+        acls.sort_unstable();
+        let (allowing, denying): (Vec<_>, Vec<_>) =
+            acls.into_iter().partition(|acl| acl.permission_type == AclPermission::Allow.code());
+        match image.acls.index().operations(subject, resource_type, name) {
+            _ if self.is_super_user => DecidingRule::SuperUser,
+            None => DecidingRule::NoAcl,
+            Some(_) if !denying.is_empty() => DecidingRule::Denied(denying),
+            Some(_) if !allowing.is_empty() => DecidingRule::Allowed(allowing),
+            Some(_) => DecidingRule::NotAllowed,
+        }
     }
 
     /// The operations that the client may perform on a resource, as bits (KIP-430).

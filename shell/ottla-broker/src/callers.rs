@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
-use ottla_metadata::authorizer::NODE_PRINCIPAL;
+use ottla_metadata::authorizer::{DecidingRule, NODE_PRINCIPAL};
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::quota::QuotaKind;
 use ottla_protocol::Str;
@@ -138,6 +138,19 @@ impl<E: Env> CallerGateway<E> {
             let requester = authorizer.requester(caller.kind, &caller.name, caller.host);
             requester.may_on_some(&self.image(), operation, kind)
         })
+    }
+
+    /// Whether the ACLs allow an operation to any user, and by which rule. `None` if this node enforces no ACLs.
+    pub fn explain(
+        &self,
+        (user, host): (&str, IpAddr),
+        operation: AclOperation,
+        (resource_type, name): (AclResourceType, &str),
+    ) -> Option<(bool, DecidingRule)> {
+        let requester = self.node().security.authorizer.as_ref()?.requester("User", user, host);
+        let image = self.image();
+        let rule = requester.deciding_rule(&image, operation, resource_type, name);
+        Some((requester.may(&image, operation, resource_type, name), rule))
     }
 
     /// Writes a denial to the audit log and to the node's log. `api` names the route.

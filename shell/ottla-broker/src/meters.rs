@@ -15,6 +15,7 @@ use crate::activity::{ActivityHistory, RecentGrowth};
 mod connections;
 mod quorum;
 mod requests;
+mod writers;
 
 pub(crate) use connections::{ConnectionMeter, PeerTraits};
 pub(crate) use requests::{ErrorCounts, RequestKind, TimedRequest};
@@ -28,6 +29,7 @@ pub(crate) struct NodeMeters {
     pub(crate) fetch_errors: ErrorCounts,
     pub(crate) connections: connections::ConnectionMeters,
     pub(crate) quorum: quorum::QuorumMeters,
+    pub(crate) writers: writers::WriterWatch,
     /// Bytes of records from leaders, and to followers.
     pub(crate) replicated_in: Counter,
     pub(crate) replicated_out: Counter,
@@ -92,6 +94,7 @@ pub(crate) struct TopicMeters {
     pub(crate) bytes_out: Counter,
     /// Of `records_in`, `bytes_in` and `bytes_out`.
     pub(crate) growth: [RecentGrowth; 3],
+    pub(crate) writers: writers::TopicWriters,
 }
 
 /// One replica fetcher.

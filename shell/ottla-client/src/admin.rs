@@ -6,6 +6,7 @@ use ottla_env::Env;
 use crate::client::Client;
 
 pub(crate) mod overlap;
+mod round;
 
 mod acls;
 mod cluster;
@@ -21,10 +22,13 @@ mod reset;
 mod share_groups;
 mod status;
 mod streams;
+mod survey;
 mod throttles;
 mod tokens;
 mod topics;
+mod traffic;
 mod transactions;
+mod trend;
 mod users;
 
 pub use acls::{AclBinding, AclFilter, AclNames};
@@ -38,16 +42,20 @@ pub use producers::{ActiveProducer, HangingTransaction};
 pub use quotas::{ClientQuota, QuotaHolder};
 pub use replicas::{Election, Fates, Reassignment};
 pub use reset::{OffsetGoal, OffsetMove};
+pub use round::FailedBrokers;
 pub use share_groups::{ShareGroupDescription, ShareGroupMemberDescription, ShareGroupOffset};
 pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
     PartitionStates,
 };
 pub use streams::{StreamsGroupDescription, StreamsGroupMember, StreamsTasks, SubtopologyTopics};
+pub use survey::{GroupOverview, GroupSurvey};
 pub use throttles::ThrottledMoves;
 pub use tokens::TokenListing;
 pub use topics::NewTopic;
+pub use traffic::{ClusterTraffic, TopicRates, TrafficRates, WriteRate};
 pub use transactions::{TransactionDescription, TransactionFilter, TransactionListing};
+pub use trend::{GroupCourse, GroupTrends};
 pub use users::UserListing;
 
 /// Administers one cluster. Calls are retried within the client's API timeout if a retry may help.

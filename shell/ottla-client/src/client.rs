@@ -525,6 +525,20 @@ impl<E: Env> Client<E> {
         Ok(held.insert(Arc::new(opened)).clone())
     }
 
+    /// Opens a connection that nobody shares, to a broker or to a bootstrap address. The caller limits the time.
+    pub(crate) async fn open_apart(
+        &self,
+        broker: Option<i32>,
+        address: &str,
+        options: &ClientOptions,
+    ) -> Result<Connection<E>> {
+        let ClientInner { env, security, dialer, .. } = &*self.inner;
+        match dialer {
+            Some(dial) => dial(broker.map(|id| (id, address.to_owned()))).await,
+            None => Connection::open_untimed(env, address, options, security).await,
+        }
+    }
+
     /// Closes the connections of a lane.
     pub(crate) fn close_lane(&self, lane: Lane) {
         self.inner.connections.lock().retain(|(_, used), _| *used != lane);

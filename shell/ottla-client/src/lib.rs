@@ -6,6 +6,8 @@
 //! Modules are listed lowest first: each uses only those above it.
 
 pub mod error;
+#[doc(hidden)]
+pub mod extensions;
 pub mod login;
 pub mod options;
 #[doc(hidden)]

@@ -32,6 +32,7 @@ pub mod produce;
 pub mod profile;
 pub mod token;
 pub mod scripts;
+pub mod top;
 pub mod topic;
 pub mod schema;
 pub mod txn;

@@ -18,6 +18,7 @@ use ottla_tools::commands::quota::QuotaCommand;
 use ottla_tools::commands::schema::SchemaCommand;
 use ottla_tools::commands::scripts::ScriptsCommand;
 use ottla_tools::commands::token::DelegationCommand;
+use ottla_tools::commands::top::Top;
 use ottla_tools::commands::topic::TopicCommand;
 use ottla_tools::commands::txn::TxnCommand;
 use ottla_tools::commands::user::UserCommand;
@@ -72,6 +73,8 @@ pub(crate) enum Command {
     /// Run a cluster on this machine, show a cluster's state, move its leaders and replicas.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Show rates, lag and health live.
+    Top(Top),
     /// Measure how fast a cluster takes and returns records.
     #[command(subcommand)]
     Perf(PerfCommand),

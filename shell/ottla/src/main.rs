@@ -57,6 +57,7 @@ fn main() -> ExitCode {
         Some(Command::User(command)) => commands::user::run(command),
         Some(Command::Token(command)) => commands::token::run(command),
         Some(Command::Cluster(command)) => commands::cluster::run(command),
+        Some(Command::Top(flags)) => commands::top::run(&flags),
         Some(Command::Perf(command)) => commands::perf::run(command),
         Some(Command::Scripts(command)) => commands::scripts::run(&command),
         Some(Command::Cert(command)) => commands::cert::run(command),

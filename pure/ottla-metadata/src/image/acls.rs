@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::messages::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
 
@@ -66,6 +67,17 @@ impl Acls {
 
     pub(crate) fn contains(&self, acl: &Acl) -> bool {
         self.index.similar(acl).any(|id| self.by_id.get(&id) == Some(acl))
+    }
+
+    /// The ACLs that allow or deny an operation to a client. Looks at every ACL.
+    pub(crate) fn deciding(
+        &self,
+        subject: AclSubject<'_>,
+        operation: AclOperation,
+        resource: (AclResourceType, &[u8]),
+    ) -> Vec<Acl> {
+        let all = self.iter().map(|(_, acl)| acl);
+        all.filter(|acl| index::decides(acl, subject, operation, resource)).cloned().collect()
     }
 
     pub(crate) fn index(&self) -> &AclIndex {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_config::BrokerConfig;
-use ottla_metadata::authorizer::{Authorizer, Requester};
+use ottla_metadata::authorizer::{Authorizer, DecidingRule, Requester};
 use ottla_metadata::controller::{
     Controller, ControllerCommand, ControllerReply, ControllerSoftState, RECORDS_MAX,
 };
@@ -153,6 +153,12 @@ proptest! {
         for operation in [Read, Write, Create, Describe, DescribeConfigs] {
             for name in &names {
                 prop_assert_eq!(ann.may(image, operation, Topic, name), model(image, operation, name, default));
+                let is_explained_as_allowed = match ann.deciding_rule(image, operation, Topic, name) {
+                    DecidingRule::Allowed(_) | DecidingRule::SuperUser => true,
+                    DecidingRule::Denied(_) | DecidingRule::NotAllowed => false,
+                    DecidingRule::NoAcl => default,
+                };
+                prop_assert_eq!(is_explained_as_allowed, ann.may(image, operation, Topic, name));
             }
         }
         let writes = all.iter().any(|name| model(image, Write, name, default));

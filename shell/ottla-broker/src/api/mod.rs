@@ -19,6 +19,7 @@ pub(crate) mod throttle;
 
 mod findings;
 mod activity;
+mod traffic;
 mod fetch_response;
 pub(crate) mod record_times;
 

@@ -1,35 +1,25 @@
-//! Ottla's use of ListOffsets in reverse: a broker names offsets, and gets the timestamps of the records there (ADR 21).
+//! Ottla's use of ListOffsets in reverse: a client names offsets, and gets the timestamps of the records there (ADR 21).
 //!
-//! The request has the replica id [`ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
+//! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
 //! and earlier releases answer with an error. A partition may be named several times. The answer repeats each offset, and
 //! leaves out those whose time was not found within `timeout_ms`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::extensions::{NO_RECORD, TIME_ASKER, reflected};
 use ottla_env::{Env, MonoTime};
-use ottla_protocol::ApiKey;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsTopic;
 use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::access::RequestAccess;
 use super::context::RequestContext;
 use crate::node::Node;
 use crate::partition::record_times::{RecordTime, RecordTimes};
 
-pub(crate) const ASKER: i32 = -9404;
-/// The position that stands for offset 0. Higher offsets have lower positions.
-const FIRST_POSITION: i64 = -1_000_000;
-/// The timestamp for [`RecordTime::NoRecord`].
-const NO_RECORD: i64 = i64::MAX;
 const TIMEOUT_MAX_MS: i32 = 1000;
-
-pub(crate) fn position_of(offset: i64) -> i64 {
-    FIRST_POSITION.saturating_sub(offset)
-}
 
 pub(crate) fn time_in(answer: &ListOffsetsPartitionResponse) -> RecordTime {
     match answer.timestamp {
@@ -38,15 +28,8 @@ pub(crate) fn time_in(answer: &ListOffsetsPartitionResponse) -> RecordTime {
     }
 }
 
-/// Under an authorizer only super users may ask, as the nodes of a cluster are.
-pub(super) fn is_asked<E: Env>(
-    node: &Node<E>,
-    context: &RequestContext,
-    request: &ListOffsetsRequest,
-) -> bool {
-    request.replica_id == ASKER
-        && context.version > 0
-        && RequestAccess::of(node, context, ApiKey::ListOffsets).is_none()
+pub(super) fn is_asked(context: &RequestContext, request: &ListOffsetsRequest) -> bool {
+    request.replica_id == TIME_ASKER && context.version > 0
 }
 
 pub(crate) async fn answer<E: Env>(
@@ -76,8 +59,7 @@ fn of_topic<E: Env>(
 ) -> ListOffsetsTopicResponse {
     let hosted = node.partitions.topic(&topic.name);
     let partitions = topic.partitions.iter().filter_map(|asked| {
-        let (partition_index, offset) =
-            (asked.partition_index, FIRST_POSITION.saturating_sub(asked.timestamp));
+        let (partition_index, offset) = (asked.partition_index, reflected(asked.timestamp));
         let partition = hosted.as_ref()?.partition(partition_index)?;
         let timestamp = match times.find(partition, offset, node.env.now() < deadline)? {
             RecordTime::NoRecord => NO_RECORD,

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use ottla_env::Env;
+use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
@@ -69,13 +71,8 @@ impl<E: Env> Admin<E> {
             let answered = self.client.retry(Target::Broker(*broker), &request, |response| {
                 Error::check(response.error_code, doing, None)
             });
-            found.extend(answered.await?.groups.into_iter().map(|listed| GroupListing {
-                group: listed.group_id,
-                protocol_type: listed.protocol_type,
-                state: listed.group_state,
-                kind: listed.group_type,
-                coordinator: *broker,
-            }));
+            let listed = answered.await?.groups.into_iter();
+            found.extend(listed.map(|listed| GroupListing::of(listed, *broker)));
         }
         found.sort_by(|one, other| one.group.cmp(&other.group));
         Ok(found)
@@ -135,29 +132,7 @@ impl<E: Env> Admin<E> {
         let (response, coordinator) = answered.await?;
         let described = response.groups.into_iter().next();
         let described = described.ok_or_else(|| Error::answer(-1, doing(), None))?;
-        let members = described.members.into_iter().map(|member| {
-            let topics = member.assignment.topic_partitions.into_iter();
-            let assignment = topics.flat_map(|topic| {
-                let name = topic.topic_name;
-                let partitions = topic.partitions.into_iter();
-                partitions.map(move |index| TopicPartition::new(name.clone(), index))
-            });
-            GroupMember {
-                member_id: member.member_id,
-                instance_id: member.instance_id,
-                client_id: member.client_id,
-                host: member.client_host,
-                assignment: assignment.collect(),
-            }
-        });
-        Ok(GroupDescription {
-            group: described.group_id,
-            state: described.group_state,
-            protocol_type: Str::from("consumer"),
-            protocol: described.assignor_name,
-            coordinator,
-            members: members.collect(),
-        })
+        Ok(consumer_description(described, coordinator))
     }
 
     async fn describe_classic_group(&self, group: &Str) -> Result<GroupDescription> {
@@ -245,6 +220,20 @@ impl<E: Env> Admin<E> {
         answered.await.map(|_| ())
     }
 
+    /// Deletes a group's committed offsets in all partitions of a topic.
+    ///
+    /// # Errors
+    /// Those of [`Admin::delete_group_offsets`], and RESOURCE_NOT_FOUND if the group has no such offsets.
+    pub async fn delete_topic_offsets(&self, group: &Str, topic: &str) -> Result<()> {
+        let committed = self.group_offsets(group).await?.into_keys();
+        let partitions: Vec<_> = committed.filter(|one| one.topic == topic).collect();
+        if partitions.is_empty() {
+            let doing = format!("find offsets of group \"{group}\" in topic \"{topic}\"");
+            return Err(Error::Answer { code: ErrorCode::ResourceNotFound, doing, message: None });
+        }
+        self.delete_group_offsets(group, &partitions).await
+    }
+
     /// Deletes a group and its offsets. The group must have no members.
     ///
     /// # Errors
@@ -264,7 +253,48 @@ impl<E: Env> Admin<E> {
     }
 }
 
-fn description(described: DescribedGroup, coordinator: i32) -> GroupDescription {
+impl GroupListing {
+    pub(super) fn of(listed: ListedGroup, coordinator: i32) -> GroupListing {
+        GroupListing {
+            group: listed.group_id,
+            protocol_type: listed.protocol_type,
+            state: listed.group_state,
+            kind: listed.group_type,
+            coordinator,
+        }
+    }
+}
+
+pub(super) fn consumer_description(
+    described: DescribedConsumerGroup,
+    coordinator: i32,
+) -> GroupDescription {
+    let members = described.members.into_iter().map(|member| {
+        let topics = member.assignment.topic_partitions.into_iter();
+        let assignment = topics.flat_map(|topic| {
+            let name = topic.topic_name;
+            let partitions = topic.partitions.into_iter();
+            partitions.map(move |index| TopicPartition::new(name.clone(), index))
+        });
+        GroupMember {
+            member_id: member.member_id,
+            instance_id: member.instance_id,
+            client_id: member.client_id,
+            host: member.client_host,
+            assignment: assignment.collect(),
+        }
+    });
+    GroupDescription {
+        group: described.group_id,
+        state: described.group_state,
+        protocol_type: Str::from("consumer"),
+        protocol: described.assignor_name,
+        coordinator,
+        members: members.collect(),
+    }
+}
+
+pub(super) fn description(described: DescribedGroup, coordinator: i32) -> GroupDescription {
     let consumers = described.protocol_type == "consumer";
     let members = described.members.into_iter().map(|member| GroupMember {
         member_id: member.member_id,

@@ -20,9 +20,32 @@ pub struct PartitionLag {
     pub end: Option<i64>,
     /// Index in [`GroupDescription::members`].
     pub member: Option<usize>,
+    /// The age of the first record that the group has not read, or 0 without one. Only a survey of groups asks for it,
+    /// and only Ottla's brokers tell it.
+    pub behind_ms: Option<i64>,
+    /// The lag of a share group, which may have finished records after its start offset.
+    pub(super) unfinished: Option<i64>,
 }
 
 impl PartitionLag {
+    pub(super) fn new(
+        partition: TopicPartition,
+        committed: Option<Committed>,
+        member: Option<usize>,
+    ) -> PartitionLag {
+        PartitionLag { partition, committed, end: None, member, behind_ms: None, unfinished: None }
+    }
+
+    /// Like [`PartitionLag::lag`], but never negative, and without the records that a share group has finished.
+    pub fn unread(&self) -> Option<i64> {
+        self.unfinished.or(self.lag()).map(|lag| lag.max(0))
+    }
+
+    /// False if records are unread and their age is unknown.
+    pub fn is_timed(&self) -> bool {
+        self.behind_ms.is_some() || self.unread().is_none()
+    }
+
     /// Offsets between the committed one and the end. Negative if the group has committed an offset past the end.
     pub fn lag(&self) -> Option<i64> {
         Some(self.end?.saturating_sub(self.committed.as_ref()?.offset))
@@ -81,11 +104,9 @@ fn partitions_of(
     for (at, member) in group.members.iter().enumerate() {
         members.extend(member.assignment.iter().map(|one| (one.clone(), Some(at))));
     }
-    let rows = members.into_iter().map(|(partition, member)| PartitionLag {
-        committed: committed.remove(&partition),
-        partition,
-        end: None,
-        member,
+    let rows = members.into_iter().map(|(partition, member)| {
+        let committed = committed.remove(&partition);
+        PartitionLag::new(partition, committed, member)
     });
     rows.collect()
 }

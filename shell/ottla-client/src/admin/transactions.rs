@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_protocol::Str;
+use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::{
     DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
 
 use super::Admin;
+use super::round::FailedBrokers;
 use crate::client::{CoordinatorKind, Target};
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
@@ -125,19 +127,41 @@ impl<E: Env> Admin<E> {
         let (response, coordinator) = answered.await?;
         let described = response.transaction_states.into_iter().next();
         let described = described.ok_or_else(|| Error::answer(-1, doing(), None))?;
-        let partitions = described.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|index| TopicPartition::new(topic.topic.clone(), *index))
-        });
-        Ok(TransactionDescription {
-            partitions: partitions.collect(),
-            transactional_id: described.transactional_id,
-            producer_id: described.producer_id,
-            producer_epoch: described.producer_epoch,
-            state: described.transaction_state,
-            timeout_ms: described.transaction_timeout_ms,
-            start_ms: described.transaction_start_time_ms,
-            coordinator,
-        })
+        Ok(transaction_of(described, coordinator))
+    }
+
+    /// Describes the transactions that have begun and not ended, the oldest first, with two requests to each broker.
+    /// Those of the brokers that fail are missing.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn open_transactions(&self) -> Result<(Vec<TransactionDescription>, FailedBrokers)> {
+        let state_filters = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(Str::from).into();
+        let request =
+            ListTransactionsRequest { state_filters, duration_filter: -1, ..Default::default() };
+        let (mut requests, mut failed) = (Vec::new(), FailedBrokers::new());
+        for (broker, answer) in self.round(self.for_all(request).await?, &mut failed).await {
+            if answer.error_code != 0 {
+                failed.insert(broker, Error::answer(answer.error_code, "list transactions", None));
+            } else if !answer.transaction_states.is_empty() {
+                let ids = answer.transaction_states.into_iter().map(|one| one.transactional_id);
+                let transactional_ids = ids.collect();
+                requests.push((
+                    broker,
+                    DescribeTransactionsRequest { transactional_ids, ..Default::default() },
+                ));
+            }
+        }
+        let mut open = Vec::new();
+        for (broker, answer) in self.round(requests, &mut failed).await {
+            let described = answer.transaction_states.into_iter();
+            let described = described.filter(|one| {
+                one.error_code == 0 && !one.transaction_state.starts_with("Complete")
+            });
+            open.extend(described.map(|one| transaction_of(one, broker)));
+        }
+        open.sort_by_key(|one| one.start_ms);
+        Ok((open, failed))
     }
 
     /// Aborts the open transaction of an id, and fences its producer. The producer must begin anew, so its application
@@ -160,5 +184,21 @@ impl<E: Env> Admin<E> {
             Error::check(response.error_code, doing, None)
         });
         answered.await.map(|_| ())
+    }
+}
+
+fn transaction_of(described: TransactionState, coordinator: i32) -> TransactionDescription {
+    let partitions = described.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|index| TopicPartition::new(topic.topic.clone(), *index))
+    });
+    TransactionDescription {
+        partitions: partitions.collect(),
+        transactional_id: described.transactional_id,
+        producer_id: described.producer_id,
+        producer_epoch: described.producer_epoch,
+        state: described.transaction_state,
+        timeout_ms: described.transaction_timeout_ms,
+        start_ms: described.transaction_start_time_ms,
+        coordinator,
     }
 }

@@ -5,5 +5,6 @@
 mod admin;
 mod copiers;
 mod groups;
+mod surveys;
 mod transactions;
 mod world;

@@ -97,6 +97,7 @@ fn exit_of(error: &Error) -> Exit {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::GroupIdNotFound
+            | ErrorCode::ResourceNotFound
             | ErrorCode::DelegationTokenNotFound
             | ErrorCode::TransactionalIdNotFound => Exit::NotFound,
             ErrorCode::TopicAuthorizationFailed

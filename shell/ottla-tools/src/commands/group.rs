@@ -18,10 +18,10 @@ use crate::output;
 /// `ottla group ...`
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List groups.
+    /// List groups with their lag.
     #[command(alias = "ls")]
     List(ListGroups),
-    /// Show a group's members, offsets and lag.
+    /// Show the members, offsets and lag of groups.
     Describe(DescribeGroup),
     /// Move a group's committed offsets; the group must have no members.
     Seek(Seek),
@@ -40,8 +40,9 @@ pub struct ListGroups {
 
 #[derive(Debug, Args)]
 pub struct DescribeGroup {
-    /// Group to describe.
-    group: String,
+    /// Groups to describe. With several, `-o json` prints an array.
+    #[arg(required = true)]
+    groups: Vec<String>,
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]
@@ -73,6 +74,9 @@ pub struct DeleteGroups {
     /// Groups to delete.
     #[arg(required = true)]
     groups: Vec<String>,
+    /// Delete only the offsets in this topic, which no member may read.
+    #[arg(short, long)]
+    topic: Option<String>,
     /// Succeed if a group does not exist.
     #[arg(long)]
     if_exists: bool,
@@ -105,15 +109,24 @@ pub fn run(command: GroupCommand) -> Exit {
 }
 
 async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
-    let groups = admin.list_groups().await?;
+    let survey = admin.survey_listed(admin.list_groups().await?).await?;
+    for (broker, error) in &survey.failed {
+        let error = error.to_string();
+        output::complain(&format!(
+            "warning: the lag leaves out broker {broker}: {}",
+            output::shown(&error)
+        ));
+    }
     let (mut table, mut objects) =
-        (table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR"]), Vec::new());
-    for listed in &groups {
+        (table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR", "LAG"]), Vec::new());
+    for group in &survey.groups {
+        let (listed, lag) = (&group.listing, group.lag());
         table.add_row([
             &*listed.group,
             &*listed.kind,
             &*listed.state,
             &listed.coordinator.to_string(),
+            &lag.map_or("-".to_owned(), |lag| lag.to_string()),
         ]);
         objects.push(json!({
             "group": &*listed.group,
@@ -121,15 +134,12 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
             "protocol_type": &*listed.protocol_type,
             "state": &*listed.state,
             "coordinator": listed.coordinator,
+            "lag": lag,
+            "lag_seconds": group.lag_ms().map(|ms| ms as f64 / 1e3),
         }));
     }
     output::print(&flags.output.list(&table, objects));
     Ok(Exit::Done)
-}
-
-/// A group that is ahead of the end has nothing left to read.
-fn lag(row: &PartitionLag) -> Option<i64> {
-    row.lag().map(|lag| lag.max(0))
 }
 
 fn committed(row: &PartitionLag) -> Option<i64> {
@@ -137,31 +147,38 @@ fn committed(row: &PartitionLag) -> Option<i64> {
 }
 
 async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult {
-    let group = Str::from(&flags.group);
-    let (kind, described) = admin.describe_typed_group(&group).await?;
-    let rows = admin.group_lags(std::slice::from_ref(&described)).await?.concat();
+    let names: Vec<Str> = flags.groups.iter().map(Str::from).collect();
+    let described = admin.describe_groups(&names).await.into_iter();
+    let (kinds, groups): (Vec<_>, Vec<_>) = described.collect::<Result<_, _>>()?;
+    let lags = admin.group_lags(&groups).await?;
+    let all = || kinds.iter().zip(&groups).zip(&lags);
     // Brokers before 3.9 describe a group that does not exist as dead.
-    if described.state == "Dead" && rows.is_empty() {
-        let doing = format!("describe group \"{group}\"");
+    if let Some(((_, dead), _)) =
+        all().find(|((_, one), rows)| one.state == "Dead" && rows.is_empty())
+    {
+        let doing = format!("describe group \"{}\"", dead.group);
         let code = ErrorCode::GroupIdNotFound;
         return Err(ottla_client::Error::Answer { code, doing, message: None }.into());
     }
-    let unknown = rows.iter().filter(|row| row.end.is_none()).count();
+    let unknown = lags.iter().flatten().filter(|row| row.end.is_none()).count();
     if unknown > 0 {
         output::complain(&format!(
             "warning: the lag leaves out {unknown} partitions whose end is unknown"
         ));
     }
-    match flags.output {
-        Format::Text => output::print(&described_text(kind, &described, &rows)),
-        Format::Json => output::print(&format!("{:#}\n", described_json(kind, &described, &rows))),
-        Format::Jsonl => output::print(&format!("{}\n", described_json(kind, &described, &rows))),
-    }
+    let texts = all().map(|((kind, one), rows)| described_text(kind, one, rows));
+    let objects = all().map(|((kind, one), rows)| described_json(kind, one, rows));
+    output::print(&match flags.output {
+        Format::Text => texts.collect::<Vec<_>>().join("\n"),
+        Format::Json if groups.len() > 1 => format!("{:#}\n", objects.collect::<Value>()),
+        Format::Json => objects.map(|object| format!("{object:#}\n")).collect(),
+        Format::Jsonl => objects.map(|object| format!("{object}\n")).collect(),
+    });
     Ok(Exit::Done)
 }
 
 fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {
-    let total: i64 = rows.iter().filter_map(lag).sum();
+    let total: i64 = rows.iter().filter_map(PartitionLag::unread).fold(0, i64::saturating_add);
     let protocol =
         output::shown(if described.protocol.is_empty() { "-" } else { &described.protocol });
     let mut text = format!(
@@ -185,7 +202,7 @@ fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag
             row.partition.partition.to_string(),
             number(committed(row)),
             number(row.end),
-            number(lag(row)),
+            number(row.unread()),
             member.map_or("-".to_owned(), |member| member.member_id.to_string()),
             member.map_or("-".to_owned(), |member| member.client_id.to_string()),
             member.map_or("-".to_owned(), |member| member.host.to_string()),
@@ -212,7 +229,7 @@ fn described_json(kind: &str, described: &GroupDescription, rows: &[PartitionLag
             "partition": row.partition.partition,
             "committed": committed(row),
             "end_offset": row.end,
-            "lag": lag(row),
+            "lag": row.unread(),
             "member_id": row.member.map(|index| described.members[index].member_id.to_string()),
         })
     });
@@ -303,10 +320,12 @@ async fn named_partitions(
 async fn delete(admin: &Admin<OsEnv>, flags: &DeleteGroups) -> CommandResult {
     for name in &flags.groups {
         let (group, name) = (Str::from(name), output::shown(name));
-        let deleted = if flags.dry_run {
-            admin.describe_group(&group).await.map(|_| ())
-        } else {
-            admin.delete_group(&group).await
+        let name =
+            flags.topic.as_ref().map_or(name.to_string(), |topic| format!("{name} in {topic}"));
+        let deleted = match &flags.topic {
+            _ if flags.dry_run => admin.describe_group(&group).await.map(|_| ()),
+            Some(topic) => admin.delete_topic_offsets(&group, topic).await,
+            None => admin.delete_group(&group).await,
         };
         match deleted.map_err(Failure::from) {
             Ok(()) if flags.dry_run => output::print(&format!("{name} would be deleted\n")),

@@ -25,4 +25,5 @@ mod server;
 mod shell;
 mod storage;
 mod tls;
+mod top;
 mod transactions;

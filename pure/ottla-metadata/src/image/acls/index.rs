@@ -153,6 +153,24 @@ impl AclRule {
     }
 }
 
+/// Whether this one ACL allows or denies the operation to the client. It needs no index.
+pub(super) fn decides(
+    acl: &Acl,
+    subject: AclSubject<'_>,
+    operation: AclOperation,
+    (resource_type, name): (AclResourceType, &[u8]),
+) -> bool {
+    let is_for_resource = place_of(acl).is_some_and(|(is_prefix, at, own)| {
+        at == resource_type as usize && if is_prefix { name.starts_with(own) } else { name == own }
+    });
+    let is_for_client =
+        [subject.principal, ALL_USERS.as_bytes()].contains(&acl.principal.as_bytes());
+    is_for_resource && is_for_client && {
+        let rule = AclRule::of(Uuid::ZERO, acl);
+        rule.host.matches(subject.host) && (rule.allowed | rule.denied) & operation.bit() != 0
+    }
+}
+
 /// Whether an ACL is for a prefix, the index of its resource type, and its key. `None` if a code is unknown.
 fn place_of(acl: &Acl) -> Option<(bool, usize, &[u8])> {
     let at = AclResourceType::from_code(acl.resource_type)? as usize;

@@ -11,6 +11,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_client::extensions::TrafficReport;
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -22,7 +23,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{led_partition, replica_partition};
-use crate::api::record_times;
+use crate::api::{record_times, traffic};
 use crate::log::TimestampedOffset;
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
@@ -50,7 +51,7 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    if record_times::is_asked(node, context, &request) {
+    if record_times::is_asked(context, &request) {
         return record_times::answer(node, request).await;
     }
     let reads_committed = request.isolation_level == 1;
@@ -58,6 +59,9 @@ pub(crate) async fn handle<E: Env>(
     let wants_leader = request.replica_id != DEBUGGER;
     let duplicates = duplicates(&request);
     let mut response = ListOffsetsResponse::default();
+    if TrafficReport::is_asked(&request.unknown_tagged_fields) {
+        response.unknown_tagged_fields.push(traffic::report(node, context).field());
+    }
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let mut answers = HashSet::new();

@@ -188,7 +188,7 @@ impl<E: Env> Append<E> {
                 if error.map_or_else(|| node.refusals.any(), is_retried) {
                     note_outcome(node, &batch, error);
                 }
-                measure::count(topic.as_deref().ok(), &batch, &outcome);
+                measure::count((node, context, now_ms), topic.as_deref().ok(), &batch, &outcome);
                 if let Some(error) = error {
                     self.first_error.get_or_insert(error);
                 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::extensions::{TIME_ASKER, reflected};
 use ottla_env::Env;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -62,10 +63,9 @@ pub(super) async fn times<E: Env>(
     let env = &monitor.node.env;
     let (mut found, mut left) = (Vec::new(), READ_MAX);
     for some in asked.chunks(PARTITIONS_MAX) {
-        let positions =
-            some.iter().map(|(place, offset)| (*place, record_times::position_of(*offset)));
+        let positions = some.iter().map(|(place, offset)| (*place, reflected(*offset)));
         let request = ListOffsetsRequest {
-            replica_id: record_times::ASKER,
+            replica_id: TIME_ASKER,
             timeout_ms: i32::try_from(left.as_millis()).unwrap_or(0),
             ..request(survey, positions)
         };

@@ -18,7 +18,6 @@ use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::options::ClientOptions;
-use crate::security::ClientSecurity;
 use crate::topic_partition::TopicPartition;
 
 /// Limit for all questions together, except that about `min.insync.replicas`.
@@ -74,29 +73,22 @@ enum NodeReport {
 }
 
 /// State shared by the tasks of one round.
-struct AskRound<E> {
-    env: E,
+struct AskRound<E: Env> {
+    client: Client<E>,
     options: ClientOptions,
-    security: ClientSecurity,
     cluster_reporters: AtomicUsize,
     reports: mpsc::Sender<NodeReport>,
 }
 
 /// Asks the cluster at the client's bootstrap addresses.
 pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAnswers> {
-    let (env, security) = (client.env(), client.security());
+    let env = client.env();
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
-    let (first, cluster_id, brokers) = first_answer(env, &options, security, deadline).await?;
+    let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
-    let round = Arc::new(AskRound {
-        env: env.clone(),
-        options,
-        security: security.clone(),
-        cluster_reporters,
-        reports,
-    });
+    let round = Arc::new(AskRound { client: client.clone(), options, cluster_reporters, reports });
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
     drop(env.spawn("ask", report_cluster(Arc::clone(&round), first)));
     for broker in &brokers {
@@ -123,29 +115,30 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let best = reporter.and_then(|address| topics.remove_entry(&address));
     if let Some((address, cluster)) = best.or_else(|| topics.pop_first()) {
         answers.topics = cluster;
-        answers.min_insync = min_insync(env, security, &address, &answers).await;
+        answers.min_insync = min_insync(client, &address, &answers).await;
     }
     Ok(answers)
 }
 
 /// Returns the first node that answers, with the cluster's id and its brokers.
 async fn first_answer<E: Env>(
-    env: &E,
+    client: &Client<E>,
     options: &ClientOptions,
-    security: &ClientSecurity,
     deadline: MonoTime,
 ) -> Result<(Connection<E>, String, Vec<BrokerListing>)> {
+    let env = client.env();
     let (answers, mut answered) = mpsc::channel(REPORTS_MAX);
     for address in &options.bootstrap {
         let (env, options, address) = (env.clone(), options.clone(), address.clone());
-        let (answers, security) = (answers.clone(), security.clone());
+        let (answers, client) = (answers.clone(), client.clone());
         drop(env.clone().spawn("ask", async move {
             let answer = async {
-                let connection =
-                    Connection::open_untimed(&env, &address, &options, &security).await?;
+                let connection = client.open_apart(None, &address, &options).await?;
                 match questions::cluster(&connection).await {
                     Ok((cluster_id, brokers)) => Ok((connection, cluster_id, brokers)),
-                    Err(error) => Err(Connection::explain(&env, &options, &security, error).await),
+                    Err(error) => {
+                        Err(Connection::explain(&env, &options, client.security(), error).await)
+                    }
                 }
             };
             let Ok(answer) = env.timeout(ASK_MAX, answer).await else { return };
@@ -204,9 +197,9 @@ fn reason(address: &str, error: &Error) -> String {
 
 /// Asks a node about itself, and the first few nodes also about the whole cluster.
 async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
-    let AskRound { env, options, security, .. } = &*round;
-    let opened = Connection::open_untimed(env, &address, options, security);
-    let connection = match env.timeout(ASK_MAX, opened).await {
+    let AskRound { client, options, .. } = &*round;
+    let opened = client.open_apart(Some(id), &address, options);
+    let connection = match client.env().timeout(ASK_MAX, opened).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(Error::Connect { .. })) => {
             let own = NodeAnswers { contact: Some(NodeContact::Gone), ..NodeAnswers::default() };
@@ -257,8 +250,7 @@ async fn report_cluster<E: Env>(round: Arc<AskRound<E>>, connection: Connection<
 /// Asks only about topics that may have too few replicas in sync: those with a replica that is out of sync or on a node
 /// that does not answer. The result is empty if the question fails.
 async fn min_insync<E: Env>(
-    env: &E,
-    security: &ClientSecurity,
+    client: &Client<E>,
     address: &str,
     answers: &ClusterAnswers,
 ) -> BTreeMap<Str, usize> {
@@ -282,8 +274,10 @@ async fn min_insync<E: Env>(
         ..ClientOptions::default()
     };
     // A connection of its own: on the shared one, an earlier question may still wait for the controller.
-    let asked = env.timeout(MIN_INSYNC_MAX, async {
-        let connection = Connection::open_with(env, address, &options, security).await?;
+    let asked = client.env().timeout(MIN_INSYNC_MAX, async {
+        let reporter = answers.brokers.iter().find(|broker| broker.address() == address);
+        let connection =
+            client.open_apart(reporter.map(|broker| broker.id), address, &options).await?;
         questions::min_insync(&connection, &topics).await
     });
     asked.await.ok().and_then(Result::ok).unwrap_or_default()

@@ -74,6 +74,9 @@ pub struct ClusterStatus {
     pub quorum: Option<Quorum>,
     pub nodes: Vec<NodeStatus>,
     pub partitions: PartitionStates,
+    /// The partitions that lack a leader or a replica in sync, in order.
+    pub ailing: Vec<(Str, Partition)>,
+    pub moves: BTreeMap<TopicPartition, Reassignment>,
 }
 
 /// Combines the answers of all nodes.
@@ -86,13 +89,20 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
         add_quorum(&mut nodes, quorum);
     }
     let away = away(&nodes);
-    let mut partitions = PartitionStates::default();
+    let (mut partitions, mut ailing) = (PartitionStates::default(), Vec::new());
     for topic in answers.topics.topics.values() {
         let min_insync = answers.min_insync.get(&topic.name).copied().unwrap_or(1);
         for partition in &topic.partitions {
             let key = TopicPartition::new(topic.name.clone(), partition.index);
             let moving = answers.moving.get(&key);
+            let count =
+                |all: &PartitionStates| all.under_replicated.len() + all.without_leader.len();
+            let before = count(&partitions);
             partitions.count(&topic.name, partition, moving, min_insync, &away);
+            if count(&partitions) > before {
+                let isr = partition.isr.iter().copied().filter(|id| !away.contains(id)).collect();
+                ailing.push((topic.name.clone(), Partition { isr, ..partition.clone() }));
+            }
             for replica in &partition.replicas {
                 let id = *replica;
                 let node =
@@ -110,6 +120,8 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
         quorum: answers.quorum,
         nodes: nodes.into_values().collect(),
         partitions,
+        ailing,
+        moves: answers.moving,
     }
 }
 

@@ -3,11 +3,14 @@
 use ottla_env::Env;
 
 use super::{AppendOutcome, FailedAppend, ProducedBatch};
+use crate::api::context::RequestContext;
+use crate::node::Node;
 use crate::partition::registry::HostedTopic;
 
 /// Topics without a replica here are not counted: clients can make up any number of them.
 #[inline]
 pub(super) fn count<E: Env>(
+    (node, context, now_ms): (&Node<E>, &RequestContext, i64),
     topic: Option<&HostedTopic<E>>,
     batch: &ProducedBatch<'_>,
     outcome: &Result<AppendOutcome<E>, FailedAppend>,
@@ -21,6 +24,10 @@ pub(super) fn count<E: Env>(
                 usize::try_from(appended.last_offset - appended.base_offset + 1).unwrap_or(0);
             meters.records_in.add(records);
             meters.bytes_in.add(batch.records.len());
+            if node.meters.writers.is_on(now_ms) {
+                let (names, counts) = (context.quota_names(), (records, batch.records.len()));
+                meters.writers.count(&node.meters.writers, names, counts, now_ms);
+            }
             // Only old message formats are appended without the header of a batch.
             if batch.header.is_err() {
                 meters.converted.add(records);

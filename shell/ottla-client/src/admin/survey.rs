@@ -1,0 +1,158 @@
+//! All groups with their members and their lag. The number of requests depends only on the number of brokers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::messages::ListGroupsRequest;
+
+use super::round::FailedBrokers;
+use super::{Admin, GroupListing, GroupMember, PartitionLag};
+use crate::error::{Error, Result};
+
+mod committed;
+mod ends;
+mod members;
+
+/// The groups of a cluster at one moment.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct GroupSurvey {
+    /// Ordered by name.
+    pub groups: Vec<GroupOverview>,
+    /// The groups of these brokers may be missing, and so may the lag in their partitions.
+    pub failed: FailedBrokers,
+}
+
+/// A group of any type, with its members and its partitions.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct GroupOverview {
+    pub listing: GroupListing,
+    /// The assignor in use. Empty for a group without members.
+    pub assignor: Str,
+    pub members: Vec<GroupMember>,
+    /// In order. The committed offset of a share group is its start offset.
+    pub partitions: Vec<PartitionLag>,
+    /// Says why members or partitions are missing.
+    pub error: Option<Error>,
+}
+
+impl<E: Env> Admin<E> {
+    /// Surveys the groups whose names are wanted, as far as their brokers answer at the first attempt.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn survey_groups(
+        &self,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<GroupSurvey> {
+        let requests = self.for_all(ListGroupsRequest::default()).await?;
+        let (mut listings, mut failed) = (Vec::new(), FailedBrokers::new());
+        for (broker, answer) in self.round(requests, &mut failed).await {
+            if answer.error_code != 0 {
+                failed.insert(broker, Error::answer(answer.error_code, "list groups", None));
+            }
+            let wanted = answer.groups.into_iter().filter(|listed| is_wanted(&listed.group_id));
+            listings.extend(wanted.map(|listed| GroupListing::of(listed, broker)));
+        }
+        self.survey(listings, failed).await
+    }
+
+    /// Like [`Admin::survey_groups`], for groups from [`Admin::list_groups`].
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn survey_listed(&self, listings: Vec<GroupListing>) -> Result<GroupSurvey> {
+        self.survey(listings, FailedBrokers::new()).await
+    }
+
+    async fn survey(
+        &self,
+        listings: Vec<GroupListing>,
+        failed: FailedBrokers,
+    ) -> Result<GroupSurvey> {
+        let mut survey = GroupSurvey::of(listings, failed);
+        self.add_committed(&mut survey).await;
+        self.add_members(&mut survey).await;
+        // The ends come last. Otherwise a busy group would seem to be ahead of them.
+        self.add_ends(&mut survey).await?;
+        Ok(survey)
+    }
+}
+
+impl GroupSurvey {
+    fn of(mut listings: Vec<GroupListing>, failed: FailedBrokers) -> GroupSurvey {
+        listings.sort_by(|one, other| one.group.cmp(&other.group));
+        // While a coordinator moves, two brokers may list a group.
+        listings.dedup_by(|one, other| one.group == other.group);
+        let groups = listings.into_iter().map(|listing| GroupOverview {
+            listing,
+            assignor: Str::default(),
+            members: Vec::new(),
+            partitions: Vec::new(),
+            error: None,
+        });
+        GroupSurvey { groups: groups.collect(), failed }
+    }
+
+    /// The groups that are furthest behind come first: by time, then by records, then by name.
+    pub fn worst_first(&self) -> Vec<&GroupOverview> {
+        let mut groups: Vec<_> = self.groups.iter().collect();
+        groups.sort_by_cached_key(|group| Reverse((group.lag_ms().unwrap_or(0), group.lag())));
+        groups
+    }
+
+    /// One request for each coordinator of the wanted groups.
+    fn requests<R>(
+        &self,
+        is_wanted: impl Fn(&GroupOverview) -> bool,
+        request: impl Fn(Vec<Str>) -> R,
+    ) -> Vec<(i32, R)> {
+        let mut names = BTreeMap::<i32, Vec<Str>>::new();
+        for GroupOverview { listing, .. } in self.groups.iter().filter(|group| is_wanted(group)) {
+            names.entry(listing.coordinator).or_default().push(listing.group.clone());
+        }
+        names.into_iter().map(|(broker, names)| (broker, request(names))).collect()
+    }
+
+    /// The group that an answer is about. `None` if the answer is an error, which the group then keeps.
+    fn answered(&mut self, name: &Str, error_code: i16) -> Option<&mut GroupOverview> {
+        let at = self.groups.binary_search_by(|group| group.listing.group.cmp(name)).ok()?;
+        let group = &mut self.groups[at];
+        if error_code != 0 {
+            group
+                .error
+                .get_or_insert_with(|| Error::answer(error_code, "describe the group", None));
+            return None;
+        }
+        Some(group)
+    }
+}
+
+impl GroupOverview {
+    /// The records that the group has not read yet. `None` if that is unknown in all its partitions.
+    pub fn lag(&self) -> Option<i64> {
+        self.partitions.iter().filter_map(PartitionLag::unread).reduce(i64::saturating_add)
+    }
+
+    /// The age of the oldest record that the group has not read yet. `None` if no such age is known.
+    pub fn lag_ms(&self) -> Option<i64> {
+        let worst = self.partitions.iter().filter_map(|row| row.behind_ms).max();
+        worst.filter(|ms| *ms > 0 || self.partitions.iter().all(|row| row.is_timed()))
+    }
+
+    /// The partitions, topic by topic.
+    pub fn topics(&self) -> impl Iterator<Item = (&Str, &[PartitionLag])> {
+        let runs =
+            self.partitions.chunk_by(|one, next| one.partition.topic == next.partition.topic);
+        runs.map(|run| (&run[0].partition.topic, run))
+    }
+
+    /// Whether the group has this type: "classic", "consumer", "share" or "streams".
+    pub fn is(&self, kind: &str) -> bool {
+        let own = &self.listing.kind;
+        if own.is_empty() { kind == "classic" } else { own.eq_ignore_ascii_case(kind) }
+    }
+}

@@ -1,0 +1,80 @@
+//! Adds the committed offsets to a survey of groups.
+
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
+};
+
+use super::GroupSurvey;
+use crate::admin::{Admin, PartitionLag};
+use crate::offsets::Committed;
+use crate::topic_partition::TopicPartition;
+
+impl<E: Env> Admin<E> {
+    pub(super) async fn add_committed(&self, survey: &mut GroupSurvey) {
+        let requests = survey.requests(|group| !group.is("share"), offsets_request);
+        for (_, answer) in self.round(requests, &mut survey.failed).await {
+            survey.add_offsets(answer);
+        }
+        let requests = survey.requests(|group| group.is("share"), starts_request);
+        for (_, answer) in self.round(requests, &mut survey.failed).await {
+            survey.add_starts(answer);
+        }
+    }
+}
+
+fn offsets_request(names: Vec<Str>) -> OffsetFetchRequest {
+    let group = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
+    OffsetFetchRequest { groups: names.into_iter().map(group).collect(), ..Default::default() }
+}
+
+fn starts_request(names: Vec<Str>) -> DescribeShareGroupOffsetsRequest {
+    let groups = names.into_iter().map(|group_id| DescribeShareGroupOffsetsRequestGroup {
+        group_id,
+        topics: None,
+        ..Default::default()
+    });
+    DescribeShareGroupOffsetsRequest { groups: groups.collect(), ..Default::default() }
+}
+
+impl GroupSurvey {
+    fn add_offsets(&mut self, answer: OffsetFetchResponse) {
+        for found in answer.groups {
+            let Some(group) = self.answered(&found.group_id, found.error_code) else { continue };
+            for topic in found.topics {
+                let known = topic.partitions.into_iter().filter(|one| one.committed_offset >= 0);
+                group.partitions.extend(known.map(|one| {
+                    let committed = Committed {
+                        offset: one.committed_offset,
+                        leader_epoch: one.committed_leader_epoch,
+                        metadata: one.metadata.unwrap_or_default(),
+                    };
+                    let partition = TopicPartition::new(&topic.name, one.partition_index);
+                    PartitionLag::new(partition, Some(committed), None)
+                }));
+            }
+        }
+    }
+
+    fn add_starts(&mut self, answer: DescribeShareGroupOffsetsResponse) {
+        for found in answer.groups {
+            let Some(group) = self.answered(&found.group_id, found.error_code) else { continue };
+            for topic in found.topics {
+                group.partitions.extend(topic.partitions.iter().map(|one| {
+                    let start = (one.error_code == 0 && one.start_offset >= 0).then(|| Committed {
+                        offset: one.start_offset,
+                        leader_epoch: one.leader_epoch,
+                        metadata: Str::default(),
+                    });
+                    let partition = TopicPartition::new(&topic.topic_name, one.partition_index);
+                    let unfinished = Some(one.lag).filter(|lag| *lag >= 0 && start.is_some());
+                    PartitionLag { unfinished, ..PartitionLag::new(partition, start, None) }
+                }));
+            }
+        }
+    }
+}
