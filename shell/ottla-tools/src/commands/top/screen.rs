@@ -22,6 +22,9 @@ pub(super) struct ScreenChoice {
 const TABS: usize = 5;
 const PAGE_ROWS: isize = 20;
 const GAP: u16 = 2;
+/// On a narrower screen, a list with more columns keeps only its first and its last two.
+const NARROW: u16 = 72;
+const NARROW_COLUMNS_MAX: usize = 5;
 /// Limit for the width of a column.
 const WIDTH_MAX: usize = 60;
 
@@ -125,13 +128,19 @@ fn table(list: &BoardList, first_row: usize, area: Rect, buffer: &mut Buffer) {
         };
         width.clamp(least, WIDTH_MAX) as u16
     });
-    let widths = fitted(&widths.collect::<Vec<_>>(), list.text_columns, area.width);
-    let columns = Layout::horizontal(widths).spacing(GAP).split(area);
+    let mut widths: Vec<u16> = widths.collect();
+    if area.width < NARROW && widths.len() > NARROW_COLUMNS_MAX {
+        let last_two = widths.len() - 2;
+        widths[1..last_two].fill(0);
+    }
+    let widths = fitted(&widths, list.text_columns, area.width);
+    let columns = Layout::horizontal(widths).split(area);
     for ((cells, style), row) in lines.into_iter().zip(area.rows()) {
         for (at, (cell, column)) in cells.into_iter().zip(columns.iter()).enumerate() {
             let line = Line::from(cell).style(style);
             let line = if at < list.text_columns { line } else { line.right_aligned() };
-            line.render(Rect { y: row.y, height: 1, ..*column }, buffer);
+            let width = column.width.saturating_sub(GAP);
+            line.render(Rect { y: row.y, height: 1, width, ..*column }, buffer);
         }
     }
     if let Some(row) = area.rows().nth(1).filter(|_| list.rows.is_empty()) {
@@ -139,14 +148,14 @@ fn table(list: &BoardList, first_row: usize, area: Rect, buffer: &mut Buffer) {
     }
 }
 
-/// Shortens the widest texts until the columns fit.
+/// Adds the gaps, and shortens the widest texts until the columns fit.
 fn fitted(wanted: &[u16], text_columns: usize, room: u16) -> Vec<u16> {
     let (texts, numbers) = wanted.split_at(text_columns);
     let widths = |text_max: u16| {
-        texts.iter().map(move |text| text_max.min(*text)).chain(numbers.iter().copied())
+        let all = texts.iter().map(move |text| text_max.min(*text)).chain(numbers.iter().copied());
+        all.map(|width| if width == 0 { 0 } else { width + GAP })
     };
-    let fits =
-        |text_max: &u16| widths(*text_max).map(|width| width + GAP).sum::<u16>() - GAP <= room;
+    let fits = |text_max: &u16| widths(*text_max).sum::<u16>() <= room;
     widths((1..=WIDTH_MAX as u16).rev().find(fits).unwrap_or(1)).collect()
 }
 
@@ -190,7 +199,7 @@ mod tests {
     use super::*;
 
     fn drawn(choice: &mut ScreenChoice, width: u16, height: u16) -> Vec<String> {
-        let row = |at| BoardRow {
+        let row = |at: usize| BoardRow {
             cells: vec![format!("\u{1b}[2J{at}{}", "-".repeat(99)), at.to_string()],
             tone: TextTone::Plain,
         };
@@ -209,11 +218,11 @@ mod tests {
         let mut choice = ScreenChoice::default();
         assert!(choice.press(b"2\x1b[6~\x1b[Bx"));
         assert_eq!(
-            drawn(&mut choice, 24, 9)[6..8],
-            [r"\u001b[2J21---        21", r"\u001b[2J22---        22"]
+            drawn(&mut choice, 26, 9)[6..8],
+            [r"\u001b[2J21---        21  ", r"\u001b[2J22---        22  "]
         );
         assert!(choice.press(&[b' '; 9]));
-        assert!(drawn(&mut choice, 24, 9)[7].ends_with(" 99"));
+        assert!(drawn(&mut choice, 26, 9)[7].ends_with(" 99  "));
         assert!(!choice.press(b"jq"));
     }
 
