@@ -10,6 +10,8 @@ export { Cluster, until }
 
 /** Text that is markup, a formula, a shell command and a path at once. */
 export const HOSTILE = `=1+1"'><img src=x onerror=alert(1)></script>$(id)&amp;/../?#%2f\u202e`
+/** As a page shows it in the name of a group, a client, a subject or a user. */
+export const SHOWN_HOSTILE = HOSTILE.replace('\u202e', '\\u202e')
 
 const tests = []
 

@@ -2,5 +2,10 @@
 import { runAll } from '../rig.js'
 import './overview.js'
 import './topics.js'
+import './groups.js'
+import './flow.js'
+import './schemas.js'
+import './cluster.js'
+import './access.js'
 
 runAll()

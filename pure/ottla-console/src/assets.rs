@@ -11,9 +11,11 @@ macro_rules! asset {
 
 const ASSETS: &[(&str, &str)] = &[
     asset!("actions.js"),
+    asset!("sections.css"),
     asset!("console.css"),
     asset!("console.js"),
     asset!("dom.js"),
+    asset!("flow.js"),
     asset!("icon.svg"),
     asset!("live.js"),
     asset!("plots.js"),

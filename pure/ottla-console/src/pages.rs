@@ -1,4 +1,9 @@
 //! The struct of each page. Its template has the same name.
 
+pub mod access;
+pub mod cluster;
+pub mod flow;
+pub mod groups;
 pub mod overview;
+pub mod schemas;
 pub mod topics;

@@ -19,12 +19,30 @@ mod topics;
 
 mod overview;
 
+mod watched;
+
+mod groups;
+
+mod flow;
+
+mod schemas;
+
+mod cluster;
+
+mod access;
+
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
 
 pub(crate) fn routes() -> Vec<HttpRoute> {
     let mut routes = vec![frame::assets()];
     routes.extend(overview::routes());
     routes.extend(topics::routes());
+    let watches = std::sync::Arc::default();
+    routes.extend(groups::routes(&watches));
+    routes.extend(flow::routes(&watches));
+    routes.extend(schemas::routes());
+    routes.extend(cluster::routes(&watches));
+    routes.extend(access::routes());
     routes
 }
 

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::str::FromStr;
 
 use ottla_console::command::ShellCommand;
+use ottla_console::name::ShownName;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{HttpError, HttpResult};
@@ -38,6 +39,11 @@ impl ActionForm {
             )
         };
         (!text.is_empty()).then(|| text.parse().map_err(wrong)).transpose()
+    }
+
+    /// A name from [`ShownName::field`].
+    pub(super) fn name(&self, name: &str) -> ShownName {
+        ShownName::from_field(self.text(name))
     }
 
     pub(super) fn is_checked(&self, name: &str) -> bool {

@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict'
+import { HOSTILE, SHOWN_HOSTILE, consoleTest, hasTexts, press, shows } from '../rig.js'
+
+const part = (page, name) => page.getByRole('region', { name, exact: true })
+
+consoleTest('cluster: nodes, disks, the quorum, and an open transaction', async ({ page, cluster, open, check, t }) => {
+  await cluster.ottla(['topic', 'create', 'open', '-r', 1])
+  const producer = cluster.kafka().producer({ transactionalId: HOSTILE, transactionTimeout: 600_000 })
+  t.after(() => producer.disconnect())
+  await producer.connect()
+  await (await producer.transaction()).send({ topic: 'open', messages: [{ value: 'x' }] })
+  await open('/console/cluster')
+  await hasTexts(part(page, 'Nodes').locator('.badge'), cluster.isSecure ? ['up', 'up', 'down'] : ['up'])
+  await shows(part(page, 'Disks'), 'data-1')
+  await shows(part(page, 'Metadata quorum'), 'leader')
+  await shows(page, cluster.isSecure ? 'nodes are down: 3' : 'All replicas of the topics that you may describe')
+  await shows(part(page, 'Open transactions'), SHOWN_HOSTILE)
+  await check()
+  await press(page, `Abort ${SHOWN_HOSTILE}`)
+  await page.getByLabel('to confirm').fill(SHOWN_HOSTILE)
+  await press(page.getByRole('dialog'), 'Abort')
+  await shows(page, 'No transaction that you may describe is open.')
+  assert.doesNotMatch(await cluster.ottla(['txn', 'describe', HOSTILE]), /Ongoing/)
+})
+
+consoleTest('cluster: replicas out of sync, and a move', { only: 'three' }, async ({ page, cluster, open, as }) => {
+  await cluster.ottla(['topic', 'create', 'moving', '-r', 1])
+  const admin = cluster.kafka().admin()
+  await admin.connect()
+  // Node 3 is dead, so this move cannot end.
+  const partitionAssignment = [{ partition: 0, replicas: [3] }]
+  await admin.alterPartitionReassignments({ topics: [{ topic: 'moving', partitionAssignment }] })
+  await admin.disconnect()
+  await open('/console/cluster')
+  await hasTexts(part(page, 'Moves').locator('.badge.info'), ['3'])
+  const rows = topic => part(page, 'Replicas out of sync').getByRole('row').filter({ hasText: topic })
+  await hasTexts(rows('spread').locator('.badge.bad'), ['3', '3', '3'])
+  await shows(rows('lonely'), 'none')
+  await press(page, 'Elect preferred leaders')
+  await press(page, 'Elect')
+  await shows(page, /^Elected \d+ leaders?\. The preferred replica of/)
+  assert.equal((await (await as('ann')).open('/console/cluster')).status(), 403)
+  await cluster.ottla(['topic', 'delete', 'moving'])
+})

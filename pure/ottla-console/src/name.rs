@@ -1,0 +1,67 @@
+//! A name that a client has chosen, as pages show it and as forms carry it.
+
+use std::fmt::{self, Display, Formatter, Write as _};
+
+use serde::Serialize;
+
+use crate::link;
+
+/// Characters of a name that a page shows. Its links, JSON and CSV have the whole name.
+const SHOWN_MAX: usize = 300;
+
+/// Its text can be seen and typed: characters without a shape are escapes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct ShownName(pub String);
+
+impl ShownName {
+    pub fn of(name: &str) -> ShownName {
+        ShownName(name.to_owned())
+    }
+
+    /// The value for a hidden field. HTML would change line ends and zero bytes.
+    pub fn field(&self) -> String {
+        link::escaped(&self.0)
+    }
+
+    /// The reverse of [`ShownName::field`].
+    pub fn from_field(field: &str) -> ShownName {
+        ShownName(percent_encoding::percent_decode_str(field).decode_utf8_lossy().into_owned())
+    }
+}
+
+impl Display for ShownName {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return out.write_str("(empty)");
+        }
+        let mut previous = ' ';
+        for (at, one) in self.0.char_indices().take(SHOWN_MAX) {
+            // A browser drops a space at an end, and shows several as one.
+            let is_lost = one == ' ' && (previous == ' ' || at + 1 == self.0.len());
+            let is_layout = matches!(one, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
+            match one {
+                '\n' | '\r' | '\t' => write!(out, "{}", one.escape_default())?,
+                _ if one.is_control() || is_layout || is_lost => {
+                    write!(out, "\\u{:04x}", u32::from(one))?
+                }
+                _ => out.write_char(one)?,
+            }
+            previous = one;
+        }
+        if self.0.chars().nth(SHOWN_MAX).is_some() { out.write_char('…') } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_visible_and_its_field_is_exact() {
+        let name = ShownName::of(" a  b\r\n\0\u{202e}%41ü ");
+        assert_eq!(name.to_string(), r"\u0020a \u0020b\r\n\u0000\u202e%41ü\u0020");
+        assert_eq!(ShownName::from_field(&name.field()), name);
+        assert_eq!(ShownName::of("").to_string(), "(empty)");
+        assert_eq!(ShownName::of(&"ü".repeat(999)).to_string().chars().count(), SHOWN_MAX + 1);
+    }
+}

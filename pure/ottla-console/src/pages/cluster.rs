@@ -1,0 +1,138 @@
+//! Nodes, disks, the quorum, replicas that are out of sync or on the move, and open transactions.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::name::ShownName;
+use crate::plot::ShareBar;
+use crate::shown::{ShownBytes, ShownCount, ShownSpan, counted};
+use crate::table::TablePage;
+
+#[derive(Template, Serialize, Default)]
+#[template(path = "cluster.html")]
+pub struct ClusterPage {
+    pub cluster_id: String,
+    pub is_measured: bool,
+    /// Each kind of problem with its number, the worst first.
+    pub problems: Vec<String>,
+    pub gaps: Vec<String>,
+    pub partitions: usize,
+    pub not_preferred: usize,
+    pub nodes: Vec<ClusterNodeLine>,
+    pub disks: Vec<DiskLine>,
+    pub quorum: Option<QuorumFacts>,
+    /// The partitions that lack a leader or a replica in sync.
+    pub table: Option<TablePage<AilingLine>>,
+    /// The first few hundred, as for the transactions.
+    pub moves: Vec<MoveLine>,
+    pub moves_total: usize,
+    pub transactions: Vec<OpenTransactionLine>,
+    pub transactions_total: usize,
+    #[serde(skip)]
+    pub may_elect: bool,
+    #[serde(skip)]
+    pub may_abort_any: bool,
+}
+
+#[derive(Serialize)]
+pub struct ClusterNodeLine {
+    pub id: i32,
+    pub address: Option<String>,
+    pub rack: Option<String>,
+    pub is_broker: bool,
+    pub is_voter: bool,
+    pub is_quorum_leader: bool,
+    /// As in `ottla cluster status`.
+    pub state: &'static str,
+    pub leaders: ShownCount,
+    pub replicas: ShownCount,
+    pub metadata_lag: ShownCount,
+    pub metadata_age_ms: ShownSpan,
+}
+
+#[derive(Serialize)]
+pub struct DiskLine {
+    pub node: i32,
+    pub path: String,
+    pub is_offline: bool,
+    pub free: ShownBytes,
+    pub total: ShownBytes,
+}
+
+#[derive(Serialize)]
+pub struct QuorumFacts {
+    pub leader: i32,
+    pub epoch: i32,
+    pub high_watermark: ShownCount,
+}
+
+#[derive(Serialize)]
+pub struct AilingLine {
+    pub topic: String,
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub in_sync: Vec<i32>,
+    pub out_of_sync: Vec<i32>,
+}
+
+#[derive(Serialize)]
+pub struct MoveLine {
+    pub topic: String,
+    pub partition: i32,
+    pub staying: Vec<i32>,
+    pub adding: Vec<i32>,
+    pub removing: Vec<i32>,
+}
+
+#[derive(Serialize)]
+pub struct OpenTransactionLine {
+    pub id: ShownName,
+    pub state: String,
+    pub open_ms: ShownSpan,
+    pub timeout_ms: ShownSpan,
+    pub partitions: usize,
+    #[serde(skip)]
+    pub may_abort: bool,
+}
+
+impl ClusterNodeLine {
+    /// A live node fetches twice a second.
+    fn caught_up(&self) -> String {
+        match self.metadata_age_ms.0 {
+            Some(..2000) => "now".to_owned(),
+            Some(_) => format!("{} ago", self.metadata_age_ms),
+            None => self.metadata_age_ms.to_string(),
+        }
+    }
+
+    fn tone(&self) -> &'static str {
+        match self.state {
+            "up" => "good",
+            "down" | "silent" => "bad",
+            "fenced" => "warn",
+            _ => "",
+        }
+    }
+}
+
+impl DiskLine {
+    fn used(&self) -> Option<ShareBar> {
+        let (free, total) = self.free.0.zip(self.total.0)?;
+        Some(ShareBar(1.0 - free as f64 / total.max(1) as f64))
+    }
+
+    fn tone(&self) -> &'static str {
+        if self.used().is_some_and(|used| used.0 > 0.9) { "warn" } else { "" }
+    }
+}
+
+impl ConsolePage for ClusterPage {
+    const SECTION: ConsoleSection = ConsoleSection::Cluster;
+    const STYLE: Option<&'static str> = Some("sections.css");
+
+    fn title(&self) -> String {
+        "Cluster".to_owned()
+    }
+}

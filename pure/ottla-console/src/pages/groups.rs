@@ -1,0 +1,170 @@
+//! The list of groups, one group, and the preview of a reset.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::name::ShownName;
+use crate::plot::Sparkline;
+use crate::shown::{ShownCount, ShownRate, ShownSpan, counted};
+use crate::table::TablePage;
+
+#[derive(Template, Serialize)]
+#[template(path = "groups.html")]
+pub struct GroupsPage {
+    pub is_measured: bool,
+    /// Sentences about brokers whose numbers are missing.
+    pub gaps: Vec<String>,
+    pub totals: GroupTotals,
+    pub table: TablePage<GroupLine>,
+}
+
+/// Of all groups that the user may see.
+#[derive(Default, Serialize)]
+pub struct GroupTotals {
+    pub groups: usize,
+    pub with_members: usize,
+    /// Their lag grows, or they commit nothing although they have members.
+    pub falling_behind: usize,
+    pub lag: ShownCount,
+    pub worst_lag_ms: ShownSpan,
+}
+
+#[derive(Serialize)]
+pub struct GroupLine {
+    pub group: ShownName,
+    /// classic, consumer, share or streams.
+    pub kind: String,
+    pub state: String,
+    pub members: usize,
+    /// The first few.
+    pub topics: Vec<String>,
+    pub more_topics: usize,
+    pub read_rate: ShownRate,
+    pub lag: ShownCount,
+    pub lag_ms: ShownSpan,
+    pub trend: Option<&'static str>,
+    #[serde(skip)]
+    pub course: Sparkline,
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "group.html")]
+pub struct GroupPage {
+    #[serde(flatten)]
+    pub line: GroupLine,
+    pub coordinator: i32,
+    pub assignor: ShownName,
+    pub gaps: Vec<String>,
+    /// Only for a share group.
+    pub queue: Option<QueueTotals>,
+    pub by_topic: Vec<GroupTopicLine>,
+    /// The first few hundred.
+    pub member_list: Vec<MemberLine>,
+    pub table: TablePage<GroupPartitionLine>,
+    #[serde(skip)]
+    pub may_reset: bool,
+    #[serde(skip)]
+    pub may_delete: bool,
+}
+
+/// The records of a share group by their state, as far as the leaders report them.
+#[derive(Default, Serialize)]
+pub struct QueueTotals {
+    pub waiting: ShownCount,
+    pub held: ShownCount,
+    pub retried: ShownCount,
+    pub dead: ShownCount,
+}
+
+#[derive(Serialize)]
+pub struct GroupTopicLine {
+    pub topic: String,
+    pub partitions: usize,
+    pub lag: ShownCount,
+    pub lag_ms: ShownSpan,
+}
+
+#[derive(Serialize)]
+pub struct MemberLine {
+    pub member_id: ShownName,
+    pub instance_id: Option<ShownName>,
+    pub client_id: ShownName,
+    pub host: ShownName,
+    pub partitions: usize,
+    pub lag: ShownCount,
+}
+
+#[derive(Serialize)]
+pub struct GroupPartitionLine {
+    pub topic: String,
+    pub partition: i32,
+    pub committed: ShownCount,
+    pub end: ShownCount,
+    pub lag: ShownCount,
+    pub lag_ms: ShownSpan,
+    pub client_id: Option<ShownName>,
+}
+
+#[derive(Template)]
+#[template(path = "parts/reset.html")]
+pub struct ResetPreview {
+    /// The first few hundred.
+    pub moves: Vec<ResetLine>,
+    pub partitions: usize,
+    pub replayed: i64,
+    pub skipped: i64,
+    pub clamped: usize,
+    pub members: usize,
+}
+
+pub struct ResetLine {
+    pub topic: String,
+    pub partition: i32,
+    pub before: ShownCount,
+    pub after: ShownCount,
+}
+
+impl GroupPartitionLine {
+    fn first_unread(&self) -> Option<String> {
+        let offset = self.committed.0.filter(|_| !self.lag_ms.is_zero())?;
+        Some(link::record(&self.topic, self.partition, offset))
+    }
+}
+
+impl GroupLine {
+    fn state_tone(&self) -> &'static str {
+        match self.state.as_str() {
+            "Stable" => "good",
+            "Empty" | "Dead" | "" => "",
+            _ => "warn",
+        }
+    }
+
+    pub fn is_falling_behind(trend: Option<&str>, members: usize) -> bool {
+        members > 0 && matches!(trend, Some("growing" | "stalled"))
+    }
+
+    fn trend_tone(&self) -> &'static str {
+        if Self::is_falling_behind(self.trend, self.members) { "warn" } else { "" }
+    }
+}
+
+impl ConsolePage for GroupsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Groups;
+    const STYLE: Option<&'static str> = Some("sections.css");
+
+    fn title(&self) -> String {
+        "Groups".to_owned()
+    }
+}
+
+impl ConsolePage for GroupPage {
+    const SECTION: ConsoleSection = ConsoleSection::Groups;
+    const STYLE: Option<&'static str> = Some("sections.css");
+
+    fn title(&self) -> String {
+        format!("Group {}", self.line.group)
+    }
+}
