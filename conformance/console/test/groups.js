@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { HOSTILE, SHOWN_HOSTILE, consoleTest, follow, hasTexts, press, shows } from '../rig.js'
 
-/** Ten records: one a day old, the others an hour. */
+/** Ten records: one five days old, the others three. */
 async function fill(cluster, topic) {
   await cluster.ottla(['topic', 'create', topic, '-r', 1])
-  const ages = [24, ...Array(9).fill(1)].map(hours => Date.now() - hours * 3600_000)
+  const ages = [5, ...Array(9).fill(3)].map(days => Date.now() - days * 86_400_000)
   const producer = cluster.kafka().producer()
   await producer.connect()
   await producer.send({ topic, messages: ages.map(time => ({ value: 'x', timestamp: String(time) })) })
@@ -18,11 +18,13 @@ const committed = async (cluster, group) =>
 consoleTest('groups: the worst first, a reset after its preview, a delete', async ({ page, cluster, open, check }) => {
   const odd = `lag.${HOSTILE}\r\n`
   await fill(cluster, 'lag.a')
-  await Promise.all(Object.entries({ 'lag.done': 10, 'lag.late': 7, [odd]: 0 }).map(([group, to]) => seek(cluster, group, 'lag.a', to)))
+  await Promise.all(
+    Object.entries({ 'lag.done': 10, 'lag.late': 7, [odd]: 0 }).map(([group, to]) => seek(cluster, group, 'lag.a', to)),
+  )
   await open('/console/groups?q=lag.')
   const shown = `lag.${SHOWN_HOSTILE}\\r\\n`
   await hasTexts(page.locator('tbody td:first-child'), [shown, 'lag.late', 'lag.done'])
-  await hasTexts(page.locator('tbody td:nth-last-child(-n+2)'), ['10', '24 h', '3', '60 min', '0', '0 s'])
+  await hasTexts(page.locator('tbody td:nth-last-child(-n+2)'), ['10', '5 d', '3', '3 d', '0', '0 s'])
   await check()
 
   await follow(page, shown)

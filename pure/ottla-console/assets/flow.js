@@ -5,7 +5,10 @@ function mark() {
   const curves = [...document.querySelectorAll('[data-from]')]
   /** @type {Set<Element | string | null | undefined>} */
   const lit = new Set([chosen])
-  for (const [near, far] of /** @type {const} */ ([['data-from', 'data-to'], ['data-to', 'data-from']])) {
+  for (const [near, far] of /** @type {const} */ ([
+    ['data-from', 'data-to'],
+    ['data-to', 'data-from'],
+  ])) {
     const reached = new Set([chosen])
     // The curves stand in the order of their columns, so one pass finds each way.
     for (const curve of near === 'data-from' ? curves : [...curves].reverse()) {

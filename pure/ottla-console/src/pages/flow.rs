@@ -83,8 +83,10 @@ impl FlowGraph {
             topic.sum = sum(topic.links.iter().map(|at| &links[*at]), |link| !link.is_group);
         }
         let mut topics = FlowColumn::busiest(topics, 0);
-        // An order by rate would change with each refresh.
-        topics.boxes.sort_by(|one, other| one.sum.topic.cmp(&other.sum.topic));
+        // The topics of a producer stand together. An order by rate would change with each refresh.
+        topics.boxes.sort_by_cached_key(|FlowBox { sum, .. }| {
+            (sum.is_group, sum.name.clone().filter(|_| !sum.is_group), sum.topic.clone())
+        });
         let places = topics.boxes.iter().enumerate().map(|(at, one)| (one.sum.topic.as_str(), at));
         let places: BTreeMap<&str, usize> = places.collect();
         let topic_of = |at: &usize| places.get(links[*at].topic.as_str()).copied();

@@ -54,13 +54,17 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<F
     })
 }
 
+fn is_internal(topic: &str) -> bool {
+    topic.starts_with("__") || topic == "_schemas"
+}
+
 /// With the rights that a broker asks for its counters.
 fn writes(call: &HttpCall, traffic: &TrafficMeasure) -> Vec<FlowLink> {
     let (mut links, sees_all) = (Vec::new(), call.may(Describe, Cluster, CLUSTER_NAME));
     let topics = traffic
         .rates
         .iter()
-        .filter(|(name, _)| !name.starts_with("__") && call.may(Describe, Topic, name));
+        .filter(|(name, _)| !is_internal(name) && call.may(Describe, Topic, name));
     for (name, topic) in topics {
         let link = |rate: WriteRate| FlowLink {
             topic: name.to_string(),

@@ -207,7 +207,6 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         coordinator: group.listing.coordinator,
         assignor: ShownName::of(&group.assignor),
         gaps,
-        queue: None,
         by_topic: topics(group),
         member_list: members(group),
         table: partitions(frame::table_query(&call, "name"), group),

@@ -32,9 +32,9 @@ const READINGS_MAX: usize = 3;
 /// The measures that the routes share.
 #[derive(Default)]
 pub(super) struct ConsoleWatches {
-    pub(super) groups: Arc<Watched<GroupsMeasure>>,
-    pub(super) traffic: Arc<Watched<TrafficMeasure>>,
-    pub(super) cluster: Arc<Watched<ClusterMeasure>>,
+    pub(super) groups: Arc<MeasureLoop<GroupsMeasure>>,
+    pub(super) traffic: Arc<MeasureLoop<TrafficMeasure>>,
+    pub(super) cluster: Arc<MeasureLoop<ClusterMeasure>>,
 }
 
 pub(super) trait WatchedMeasure: Sized + Send + Sync + 'static {
@@ -46,16 +46,16 @@ pub(super) trait WatchedMeasure: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = ottla_client::Result<Self>> + Send;
 }
 
-pub(super) struct Watched<T> {
+pub(super) struct MeasureLoop<T> {
     /// The time of the last question. `None` while no thread runs.
     asked: Mutex<Option<MonoTime>>,
     latest: watch::Sender<Option<ottla_client::Result<Arc<T>>>>,
     changed: Notify,
 }
 
-impl<T> Default for Watched<T> {
+impl<T> Default for MeasureLoop<T> {
     fn default() -> Self {
-        Watched {
+        MeasureLoop {
             asked: Mutex::new(None),
             latest: watch::Sender::new(None),
             changed: Notify::new(),
@@ -63,7 +63,7 @@ impl<T> Default for Watched<T> {
     }
 }
 
-impl<T: WatchedMeasure> Watched<T> {
+impl<T: WatchedMeasure> MeasureLoop<T> {
     /// `None` if the first measure takes a while.
     pub(super) async fn get(self: &Arc<Self>, call: &HttpCall) -> HttpResult<Option<Arc<T>>> {
         let node = call.node()?;
