@@ -3,17 +3,23 @@ import { HOSTILE, SHOWN_HOSTILE, consoleTest, hasTexts, press, shows } from '../
 
 const part = (page, name) => page.getByRole('region', { name, exact: true })
 
-consoleTest('cluster: nodes, disks, the quorum, and an open transaction', async ({ page, cluster, open, check, t }) => {
+consoleTest('cluster: nodes, disks and the quorum', async ({ page, cluster, open, check }) => {
+  await open('/console/cluster')
+  await hasTexts(part(page, 'Nodes').locator('.badge'), cluster.isSecure ? ['up', 'up', 'down'] : ['up'])
+  await shows(part(page, 'Disks'), 'data-1')
+  await shows(part(page, 'Metadata quorum'), 'leader')
+  await shows(page, cluster.isSecure ? 'nodes are down: 3' : 'All replicas of the topics that you may describe')
+  await check()
+})
+
+// kafkajs begins no transaction while any partition lacks a leader.
+consoleTest('cluster: an open transaction', { only: 'one' }, async ({ page, cluster, open, check, t }) => {
   await cluster.ottla(['topic', 'create', 'open', '-r', 1])
   const producer = cluster.kafka().producer({ transactionalId: HOSTILE, transactionTimeout: 600_000 })
   t.after(() => producer.disconnect())
   await producer.connect()
   await (await producer.transaction()).send({ topic: 'open', messages: [{ value: 'x' }] })
   await open('/console/cluster')
-  await hasTexts(part(page, 'Nodes').locator('.badge'), cluster.isSecure ? ['up', 'up', 'down'] : ['up'])
-  await shows(part(page, 'Disks'), 'data-1')
-  await shows(part(page, 'Metadata quorum'), 'leader')
-  await shows(page, cluster.isSecure ? 'nodes are down: 3' : 'All replicas of the topics that you may describe')
   await shows(part(page, 'Open transactions'), SHOWN_HOSTILE)
   await check()
   await press(page, `Abort ${SHOWN_HOSTILE}`)
@@ -25,12 +31,13 @@ consoleTest('cluster: nodes, disks, the quorum, and an open transaction', async 
 
 consoleTest('cluster: replicas out of sync, and a move', { only: 'three' }, async ({ page, cluster, open, as }) => {
   await cluster.ottla(['topic', 'create', 'moving', '-r', 1])
-  const admin = cluster.kafka().admin()
-  await admin.connect()
   // Node 3 is dead, so this move cannot end.
-  const partitionAssignment = [{ partition: 0, replicas: [3] }]
-  await admin.alterPartitionReassignments({ topics: [{ topic: 'moving', partitionAssignment }] })
-  await admin.disconnect()
+  const plan = JSON.stringify({ version: 1, partitions: [{ topic: 'moving', partition: 0, replicas: [3] }] })
+  const connection = ['--bootstrap-server', cluster.bootstrap, '--command-config', cluster.clientFile]
+  await cluster.ottla(
+    ['kafka-reassign-partitions', ...connection, '--reassignment-json-file', '/dev/stdin', '--execute'],
+    plan,
+  )
   await open('/console/cluster')
   await hasTexts(part(page, 'Moves').locator('.badge.info'), ['3'])
   const rows = topic => part(page, 'Replicas out of sync').getByRole('row').filter({ hasText: topic })
