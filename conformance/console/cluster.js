@@ -10,7 +10,7 @@ import { freePort } from '../../examples/frame/cluster.js'
 
 export const OTTLA = process.env.OTTLA ?? 'ottla'
 export const PASSWORD = 'secret'
-export const PATIENCE_MS = 90_000
+export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 90_000)
 /** A node would read these variables as its own settings. */
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA)/.test(name)))
 const LOGIN = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="${PASSWORD}"`

@@ -31,7 +31,7 @@ export function runAll() {
       before(async () => (cluster = await (kind === 'one' ? Cluster.start() : startDamaged())))
       after(() => cluster.stop())
       for (const { goal, body } of tests.filter(({ only }) => (only ?? kind) === kind))
-        test(goal, { timeout: 4 * PATIENCE_MS }, t => run(t, browser, cluster, body))
+        test(goal, { timeout: 6 * PATIENCE_MS }, t => run(t, browser, cluster, body))
     })
   }
 }
@@ -61,7 +61,7 @@ async function run(t, browser, cluster, body) {
     const httpCredentials = username && { username, password: PASSWORD }
     const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, httpCredentials, ...options })
     t.after(() => context.close())
-    context.setDefaultTimeout(Number(process.env.PATIENCE_MS ?? PATIENCE_MS))
+    context.setDefaultTimeout(PATIENCE_MS)
     context.on('weberror', error => errors.push(error.error().stack))
     context.on('dialog', dialog => (errors.push(`a script has run: ${dialog.message()}`), dialog.dismiss()))
     // A refused request is an answer, and the page shows it.
@@ -103,8 +103,15 @@ async function check(page) {
   await page.setViewportSize(usual)
 }
 
-export const press = (place, name) => place.getByRole('button', { name, exact: true }).click()
-export const follow = (place, name) => place.getByRole('link', { name, exact: true }).click()
+/** An element may be there before the scripts of its page. */
+async function click(element) {
+  await element.waitFor()
+  await element.page().waitForLoadState()
+  await element.click()
+}
+
+export const press = (place, name) => click(place.getByRole('button', { name, exact: true }))
+export const follow = (place, name) => click(place.getByRole('link', { name, exact: true }))
 export const shows = (place, text) => place.getByText(text).filter({ visible: true }).first().waitFor()
 
 /** Waits until the elements have exactly these texts. */

@@ -7,5 +7,8 @@ import './flow.js'
 import './schemas.js'
 import './cluster.js'
 import './access.js'
+import './records.js'
+import './topic.js'
+import './rights.js'
 
 runAll()

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
-import { consoleTest, HOSTILE, shows, until } from '../rig.js'
+import { consoleTest, HOSTILE, SHOWN_HOSTILE, shows, until } from '../rig.js'
 
 /** The machine's own disk may be short of space. */
 const WELL = /^The cluster is healthy|^1 disk is nearly full/
@@ -24,7 +24,7 @@ consoleTest('overview: health, traffic and the worst lag', async ({ page, cluste
   await cluster.ottla(['consume', 'waiting', '-g', HOSTILE, '-n', 1])
   await open('/console/')
   await shows(page, cluster.isSecure ? '1 partition has no leader.' : WELL)
-  await shows(page.getByRole('row').filter({ hasText: HOSTILE }), /^6\d(\.\d)? min$/)
+  await shows(page.getByRole('row').filter({ hasText: SHOWN_HOSTILE }), /^6\d(\.\d)? min$/)
   await shows(page.locator('figure', { hasText: 'Worst lag' }).locator('.legend'), /^6\d(\.\d)? min$/)
   const { plots } = await (await cluster.fetch('/console/?format=json')).json()
   for (const { title, lines } of plots) assert.ok(Math.max(...lines[0].points.map(([, value]) => value)) > 0, title)

@@ -17,8 +17,11 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("dom.js"),
     asset!("flow.js"),
     asset!("icon.svg"),
+    asset!("lines.js"),
     asset!("live.js"),
     asset!("plots.js"),
+    asset!("records.css"),
+    asset!("records.js"),
     asset!("theme.js"),
     asset!("times.js"),
 ];

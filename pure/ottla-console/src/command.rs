@@ -35,6 +35,12 @@ impl ShellCommand {
         self
     }
 
+    /// `--name=value`, for an option whose value may be left out.
+    pub fn joined(mut self, name: &'static str, value: &str) -> ShellCommand {
+        self.options.push(format!("{name}={}", quoted(value)));
+        self
+    }
+
     /// The option once for each value, so not at all for `None`.
     pub fn options(
         self,

@@ -15,6 +15,8 @@ pub mod command;
 
 pub mod csv;
 
+pub mod payload;
+
 pub mod table;
 
 pub mod plot;

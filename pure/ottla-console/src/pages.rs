@@ -5,5 +5,7 @@ pub mod cluster;
 pub mod flow;
 pub mod groups;
 pub mod overview;
+pub mod records;
 pub mod schemas;
+pub mod topic;
 pub mod topics;

@@ -17,6 +17,12 @@ mod health;
 
 mod topics;
 
+mod leaders;
+
+mod topic;
+
+mod records;
+
 mod overview;
 
 mod watched;
@@ -43,6 +49,8 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     routes.extend(schemas::routes());
     routes.extend(cluster::routes(&watches));
     routes.extend(access::routes());
+    routes.extend(topic::routes());
+    routes.extend(records::routes());
     routes
 }
 

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
+use crate::name::ShownName;
 use crate::plot::{ShareBar, TimePlot};
 use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
 
@@ -47,7 +48,7 @@ pub struct BusyTopic {
 
 #[derive(Serialize)]
 pub struct SlowGroup {
-    pub id: String,
+    pub id: ShownName,
     pub members: ShownCount,
     pub lag: ShownCount,
     pub lag_ms: ShownSpan,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_broker::activity::ActivitySample;
 use ottla_config::{Advertised, HostPort, SecurityProtocol};
+use ottla_console::name::ShownName;
 use ottla_console::pages::overview::{BusyTopic, FirstSteps, OverviewPage, SlowGroup};
 use ottla_console::plot::{PlotUnit, ShareBar, TimePlot};
 use ottla_console::shown::ShownCount;
@@ -101,7 +102,7 @@ fn groups(call: &HttpCall, pulse: &ClusterPulse) -> Vec<SlowGroup> {
         let topics: Vec<_> =
             group.topics.iter().filter(|read| call.may(Describe, Topic, &read.topic)).collect();
         SlowGroup {
-            id: id.to_string(),
+            id: ShownName::of(id),
             members: group.members.map_or(ShownCount(None), ShownCount::of),
             lag: topics.iter().filter_map(|read| read.records).reduce(i64::saturating_add).into(),
             lag_ms: topics.iter().filter_map(|read| read.millis).max().into(),

@@ -88,9 +88,13 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
         lag_ms: readers.1.into(),
         marks: marks(&call, &image, topic),
     });
-    let may_create = frame::may_change(&call, Create, Cluster, CLUSTER_NAME)
-        || !frame::is_read_only(&call) && node.gateway.may_on_some(&call.caller, Create, Topic);
-    Ok(TopicsPage { table, summary, shows_internal, may_create })
+    Ok(TopicsPage { table, summary, shows_internal, may_create: may_create(&call) })
+}
+
+pub(super) fn may_create(call: &HttpCall) -> bool {
+    let may_some =
+        call.node().is_ok_and(|node| node.gateway.may_on_some(&call.caller, Create, Topic));
+    !frame::is_read_only(call) && (may_some || call.may(Create, Cluster, CLUSTER_NAME))
 }
 
 fn sort_number(key: &str) -> Option<fn(&SortedTopic<'_>) -> f64> {

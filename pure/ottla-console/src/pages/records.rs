@@ -1,0 +1,156 @@
+//! The list of a topic's records, and the page of one record.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use serde::Serialize;
+
+use super::topic::TopicHead;
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::payload::ShownPayload;
+use crate::shown::{ShownBytes, ShownTime};
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_records.html")]
+pub struct TopicRecordsPage {
+    pub topic: TopicHead,
+    pub records: RecordLines,
+    /// The reason why the list is missing or incomplete.
+    pub notice: String,
+    /// The places from which the script goes on. `None` if the records cannot be read.
+    pub places: Option<ListPlaces>,
+    /// The parameters of the address.
+    #[serde(skip)]
+    pub query: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub may_read: bool,
+    #[serde(skip)]
+    pub may_download: bool,
+}
+
+/// A position has an offset for each partition: `0:12,1:7`.
+#[derive(Serialize)]
+pub struct ListPlaces {
+    /// The position behind the last record of the list.
+    pub next: String,
+    /// The ends of the partitions, if the list begins with the newest record.
+    pub ends: Option<String>,
+    pub has_more: bool,
+    /// The records that the list lacks for a full page.
+    pub missing: usize,
+}
+
+#[derive(Template, Serialize, Default)]
+#[template(path = "parts/record_lines.html")]
+#[serde(transparent)]
+pub struct RecordLines {
+    pub lines: Vec<RecordLine>,
+}
+
+#[derive(Serialize)]
+pub struct RecordLine {
+    pub link: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: ShownTime,
+    pub key: ShownPayload,
+    pub value: ShownPayload,
+    pub headers: usize,
+    /// The header in which a search has a hit.
+    pub found_header: Option<ShownPayload>,
+}
+
+impl TopicRecordsPage {
+    fn asked(&self, name: &str) -> &str {
+        self.query.get(name).map_or("", String::as_str)
+    }
+
+    fn selected(&self, name: &str, value: &str) -> &'static str {
+        if self.asked(name) == value { "selected" } else { "" }
+    }
+
+    fn download(&self, format: &str) -> String {
+        let query = self.query.iter().filter(|(name, _)| *name != "format");
+        let query = query.map(|(name, value)| (name.as_str(), value.as_str()));
+        link::with_query(&self.topic.path("/download"), query.chain([("format", format)]))
+    }
+
+    /// The choices behind "Options" that differ from their defaults.
+    fn options_count(&self) -> usize {
+        let names = ["in", "regex", "key", "value", "uncommitted"];
+        names.into_iter().filter(|name| !self.asked(name).is_empty()).count()
+    }
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "record.html")]
+pub struct RecordPage {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: ShownTime,
+    pub is_append_time: bool,
+    pub bytes: ShownBytes,
+    pub key: ShownPayload,
+    pub value: ShownPayload,
+    pub headers: Vec<(ShownPayload, ShownPayload)>,
+    /// The headers beyond those that are shown.
+    pub further_headers: usize,
+    /// The fields of the form that sends this record again. `None` if it is too large, or the user may not send.
+    #[serde(skip)]
+    pub resend: Option<Vec<(&'static str, String)>>,
+    #[serde(skip)]
+    pub may_download: bool,
+    /// The names of the views of key and value.
+    #[serde(skip)]
+    pub views: [String; 2],
+}
+
+impl RecordPage {
+    fn link(&self) -> String {
+        link::record(&self.topic, self.partition, self.offset)
+    }
+
+    fn send_path(&self) -> String {
+        link::topic(&self.topic) + "/send"
+    }
+
+    /// Label, name and content of key and value.
+    fn parts(&self) -> [(&'static str, &'static str, &ShownPayload); 2] {
+        [("Key", "key", &self.key), ("Value", "value", &self.value)]
+    }
+
+    /// Label and link of each view of a part, with whether it is the current one.
+    fn views_of(&self, part: &str) -> [(&'static str, String, bool); 3] {
+        let at = usize::from(part == "value");
+        [("Auto", ""), ("Text", "text"), ("Hex", "hex")].map(|(label, name)| {
+            let mut views = self.views.each_ref().map(String::as_str);
+            let is_current = std::mem::replace(&mut views[at], name) == name;
+            (
+                label,
+                link::with_query(&self.link(), ["key", "value"].into_iter().zip(views)),
+                is_current,
+            )
+        })
+    }
+}
+
+impl ConsolePage for TopicRecordsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
+    const SCRIPT: Option<&'static str> = Some("records.js");
+    const STYLE: Option<&'static str> = Some("records.css");
+
+    fn title(&self) -> String {
+        self.topic.name.clone()
+    }
+}
+
+impl ConsolePage for RecordPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
+    const STYLE: Option<&'static str> = Some("records.css");
+
+    fn title(&self) -> String {
+        format!("Offset {} of {}-{}", self.offset, self.topic, self.partition)
+    }
+}

@@ -1,0 +1,167 @@
+//! One topic: the head that its tabs share, and the tabs for partitions, settings and groups.
+
+use askama::Template;
+use serde::Serialize;
+
+use super::topics::TopicMarks;
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::name::ShownName;
+use crate::plot::ShareBar;
+use crate::shown::{ShownByteRate, ShownBytes, ShownCount, ShownRate, ShownSpan};
+use crate::table::TablePage;
+
+#[derive(Template, Serialize)]
+#[template(path = "parts/topic_head.html")]
+pub struct TopicHead {
+    pub name: String,
+    pub id: String,
+    pub partitions: ShownCount,
+    pub replicas: usize,
+    pub records: ShownCount,
+    pub bytes: ShownBytes,
+    pub records_in: ShownRate,
+    pub bytes_in: ShownByteRate,
+    pub bytes_out: ShownByteRate,
+    #[serde(flatten)]
+    pub marks: TopicMarks,
+    /// The end of the current tab's path.
+    #[serde(skip)]
+    pub tab: &'static str,
+    #[serde(skip)]
+    pub may_send: bool,
+    #[serde(skip)]
+    pub may_delete: bool,
+}
+
+const TABS: [(&str, &str); 4] = [
+    ("", "Records"),
+    ("/partitions", "Partitions"),
+    ("/settings", "Settings"),
+    ("/groups", "Groups"),
+];
+
+impl TopicHead {
+    /// The path of the topic, with an end such as `/settings`.
+    pub fn path(&self, end: &str) -> String {
+        link::topic(&self.name) + end
+    }
+
+    fn tabs(&self) -> [(String, &'static str, bool); 4] {
+        TABS.map(|(end, label)| (self.path(end), label, end == self.tab))
+    }
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_partitions.html")]
+pub struct TopicPartitionsPage {
+    pub topic: TopicHead,
+    pub table: TablePage<PartitionLine>,
+    #[serde(skip)]
+    pub may_add: bool,
+}
+
+#[derive(Default, Serialize)]
+pub struct PartitionLine {
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    pub start: ShownCount,
+    /// The high watermark.
+    pub end: ShownCount,
+    pub records: ShownCount,
+    pub bytes: ShownBytes,
+    /// Of the most records on the page.
+    #[serde(skip)]
+    pub share: ShareBar,
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_settings.html")]
+pub struct TopicSettingsPage {
+    pub topic: TopicHead,
+    /// The changed ones come first. `None` if the user may not read them.
+    pub table: Option<Vec<SettingLine>>,
+    #[serde(skip)]
+    pub may_alter: bool,
+    #[serde(skip)]
+    pub may_create: bool,
+}
+
+#[derive(Serialize)]
+pub struct SettingLine {
+    pub name: String,
+    pub value: String,
+    /// `topic`, `broker`, `cluster`, `node's file` or `default`.
+    pub source: &'static str,
+    #[serde(skip)]
+    pub documentation: String,
+}
+
+impl SettingLine {
+    pub fn is_changed(&self) -> bool {
+        self.source == "topic"
+    }
+
+    /// The value with a unit, if that says more.
+    fn meaning(&self) -> Option<String> {
+        let (is_time, is_size) = (self.name.ends_with(".ms"), self.name.ends_with(".bytes"));
+        match self.value.parse::<i64>().ok().filter(|_| is_time || is_size)? {
+            i64::MAX => Some("no limit".to_owned()),
+            -1 if self.name.starts_with("retention.") => Some("no limit".to_owned()),
+            ..1000 => None,
+            millis if is_time => Some(ShownSpan::from(millis).to_string()),
+            bytes => Some(ShownBytes::from(bytes.unsigned_abs()).to_string()),
+        }
+    }
+}
+
+impl TopicSettingsPage {
+    /// The changed settings, one in each line.
+    fn changed(&self) -> String {
+        let changed = self.table.iter().flatten().filter(|line| line.is_changed());
+        changed.map(|line| format!("{}={}\n", line.name, line.value)).collect()
+    }
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topic_groups.html")]
+pub struct TopicGroupsPage {
+    pub topic: TopicHead,
+    pub table: TablePage<ReaderLine>,
+    /// False while the groups have not been measured, or a broker does not answer.
+    pub is_complete: bool,
+}
+
+#[derive(Serialize)]
+pub struct ReaderLine {
+    pub group: ShownName,
+    pub members: ShownCount,
+    pub lag: ShownCount,
+    pub lag_ms: ShownSpan,
+}
+
+impl ConsolePage for TopicPartitionsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
+
+    fn title(&self) -> String {
+        format!("Partitions of {}", self.topic.name)
+    }
+}
+
+impl ConsolePage for TopicSettingsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
+
+    fn title(&self) -> String {
+        format!("Settings of {}", self.topic.name)
+    }
+}
+
+impl ConsolePage for TopicGroupsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Topics;
+
+    fn title(&self) -> String {
+        format!("Groups of {}", self.topic.name)
+    }
+}

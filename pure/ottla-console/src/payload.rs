@@ -1,0 +1,381 @@
+//! Keys, values and headers as people read them. Nothing is rounded or dropped in silence: numbers keep their digits,
+//! invisible characters get escapes, and a text that is cut says so.
+
+use std::fmt::{self, Display, Formatter, Write as _};
+use std::ops::Range;
+
+use askama::filters::{Escaper as _, Html, HtmlSafe};
+use serde::Serialize;
+
+use crate::shown::ShownBytes;
+
+/// Limits of the text in a row of the list, and on a record's own page.
+const LINE_BYTES_MAX: usize = 280;
+const WHOLE_BYTES_MAX: usize = 200_000;
+const DUMP_BYTES_MAX: usize = 16_000;
+const HEADER_BYTES_MAX: usize = 8000;
+/// The text before a hit of the search that a row shows.
+const LEAD_BYTES: usize = 32;
+/// Deeper JSON is not indented further.
+const INDENT_MAX: usize = 24;
+
+/// The way in which a user wants bytes to be read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PayloadView {
+    /// By its schema, or as JSON, text or hex: the first that fits.
+    #[default]
+    Auto,
+    Text,
+    Hex,
+    /// A signed big-endian integer, as Kafka's serializers write it.
+    Number,
+}
+
+/// Bytes that a schema has turned into JSON.
+#[derive(Debug, Clone)]
+pub struct SchemaReading {
+    pub kind: &'static str,
+    /// `None` if a header names the schema.
+    pub id: Option<i32>,
+    pub json: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct ShownPayload {
+    /// `null`, `empty`, `JSON`, `text`, `hex`, `number`, or the format of a schema.
+    pub kind: &'static str,
+    pub bytes: ShownBytes,
+    pub text: String,
+    pub is_cut: bool,
+    pub schema_id: Option<i32>,
+    /// The bytes as an integer, if they have the length of one and are not text.
+    pub number: Option<String>,
+    #[serde(skip)]
+    is_json: bool,
+    #[serde(skip)]
+    is_line: bool,
+    #[serde(skip)]
+    hit: Option<Range<usize>>,
+}
+
+/// Finds the first hit of a search in a text.
+pub type HitFinder<'a> = &'a dyn Fn(&str) -> Option<Range<usize>>;
+
+impl PayloadView {
+    pub fn by_name(name: &str) -> PayloadView {
+        match name {
+            "text" => PayloadView::Text,
+            "hex" => PayloadView::Hex,
+            "number" => PayloadView::Number,
+            _ => PayloadView::Auto,
+        }
+    }
+}
+
+impl ShownPayload {
+    /// For a row of the list. It shows the first hit of a search, wherever that is.
+    pub fn line(
+        bytes: Option<&[u8]>,
+        reading: Option<&SchemaReading>,
+        view: PayloadView,
+        find: HitFinder<'_>,
+    ) -> ShownPayload {
+        let (mut shown, text) = ShownPayload::classified(bytes, reading, view);
+        shown.is_line = true;
+        let Some(text) = text else {
+            let bytes = bytes.unwrap_or_default();
+            shown.is_cut = bytes.len() > LINE_BYTES_MAX / 3;
+            return ShownPayload {
+                text: hex(&bytes[..bytes.len().min(LINE_BYTES_MAX / 3)]),
+                ..shown
+            };
+        };
+        let hit = find(&text).filter(|hit| !hit.is_empty() && text.get(hit.clone()).is_some());
+        let lead = hit.as_ref().map(|hit| hit.start).filter(|start| *start > 2 * LEAD_BYTES);
+        let start = lead.map_or(0, |start| text.floor_char_boundary(start - LEAD_BYTES));
+        let (end, dots) =
+            (text.floor_char_boundary(start + LINE_BYTES_MAX), if start > 0 { "…" } else { "" });
+        shown.hit =
+            hit.map(|hit| hit.start - start + dots.len()..hit.end.min(end) - start + dots.len());
+        ShownPayload {
+            text: format!("{dots}{}", &text[start..end]),
+            is_cut: end < text.len(),
+            ..shown
+        }
+    }
+
+    /// For the page of a record: JSON in lines, or a dump of bytes.
+    pub fn whole(
+        bytes: Option<&[u8]>,
+        reading: Option<&SchemaReading>,
+        view: PayloadView,
+    ) -> ShownPayload {
+        let (shown, text) = ShownPayload::classified(bytes, reading, view);
+        let Some(text) = text else {
+            let bytes = bytes.unwrap_or_default();
+            let text = dump(&bytes[..bytes.len().min(DUMP_BYTES_MAX)]);
+            return ShownPayload { text, is_cut: bytes.len() > DUMP_BYTES_MAX, ..shown };
+        };
+        let part = &text[..text.floor_char_boundary(WHOLE_BYTES_MAX)];
+        let is_cut = part.len() < text.len();
+        ShownPayload {
+            text: if shown.is_json { indented(part) } else { part.to_owned() },
+            is_cut,
+            ..shown
+        }
+    }
+
+    /// The name or the value of a header, in one line.
+    pub fn header(bytes: Option<&[u8]>) -> ShownPayload {
+        match bytes.and_then(readable).filter(|text| (1..=HEADER_BYTES_MAX).contains(&text.len())) {
+            Some(text) => ShownPayload {
+                kind: "text",
+                bytes: (text.len() as u64).into(),
+                text: text.to_owned(),
+                is_line: true,
+                ..Self::default()
+            },
+            None => ShownPayload::line(bytes, None, PayloadView::Auto, &|_| None),
+        }
+    }
+
+    /// The text is `None` for bytes that are shown as hex.
+    fn classified<'a>(
+        bytes: Option<&'a [u8]>,
+        reading: Option<&'a SchemaReading>,
+        view: PayloadView,
+    ) -> (ShownPayload, Option<std::borrow::Cow<'a, str>>) {
+        let size = bytes.map(|bytes| bytes.len() as u64).into();
+        let of =
+            |kind, is_json| ShownPayload { kind, is_json, bytes: size, ..ShownPayload::default() };
+        let Some(bytes) = bytes else { return (of("null", false), Some("".into())) };
+        match (view, reading, integer(bytes)) {
+            _ if bytes.is_empty() => (of("empty", false), Some("".into())),
+            (PayloadView::Auto, Some(reading), _) => (
+                ShownPayload { schema_id: reading.id, ..of(reading.kind, true) },
+                Some((&reading.json).into()),
+            ),
+            (PayloadView::Text, ..) => (of("text", false), Some(String::from_utf8_lossy(bytes))),
+            (PayloadView::Number, _, Some(number)) => {
+                (of("number", false), Some(number.to_string().into()))
+            }
+            (_, _, number) => match readable(bytes).filter(|_| view == PayloadView::Auto) {
+                Some(text) if is_json(text) => (of("JSON", true), Some(text.into())),
+                Some(text) => (of("text", false), Some(text.into())),
+                None => (
+                    ShownPayload { number: number.map(|one| one.to_string()), ..of("hex", false) },
+                    None,
+                ),
+            },
+        }
+    }
+
+    /// Whether a row names the kind. Text and JSON speak for themselves.
+    pub fn needs_badge(&self) -> bool {
+        !matches!(self.kind, "text" | "JSON")
+    }
+
+    /// Writes a part of the text.
+    fn write_text(&self, out: &mut Formatter<'_>, text: &str) -> fmt::Result {
+        let is_kept = |one: char| matches!(one, '\n' | '\t') && (!self.is_line || self.is_json);
+        let mut rest = text;
+        while let Some((at, one)) =
+            rest.char_indices().find(|(_, one)| is_invisible(*one) && !is_kept(*one))
+        {
+            Html.write_escaped_str(&mut *out, &rest[..at])?;
+            write!(out, "<u>{}</u>", one.escape_default())?;
+            rest = &rest[at + one.len_utf8()..];
+        }
+        Html.write_escaped_str(out, rest)
+    }
+
+    fn write_json(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let mut tokens = tokens(&self.text).peekable();
+        while let Some(token) = tokens.next() {
+            let class = match token.as_bytes()[0] {
+                b'"' if tokens.peek() == Some(&":") => "k",
+                b'"' => "s",
+                b'-' | b'0'..=b'9' | b't' | b'f' | b'n' => "n",
+                _ => {
+                    self.write_text(out, token)?;
+                    continue;
+                }
+            };
+            write!(out, "<i class={class}>")?;
+            self.write_text(out, token)?;
+            out.write_str("</i>")?;
+        }
+        Ok(())
+    }
+}
+
+/// HTML in which all text is escaped.
+impl Display for ShownPayload {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match &self.hit {
+            Some(hit) => {
+                self.write_text(out, &self.text[..hit.start])?;
+                out.write_str("<mark>")?;
+                self.write_text(out, &self.text[hit.clone()])?;
+                out.write_str("</mark>")?;
+                self.write_text(out, &self.text[hit.end..])?;
+            }
+            None if self.is_json => self.write_json(out)?,
+            None => self.write_text(out, &self.text)?,
+        }
+        out.write_str(if self.is_cut { "…" } else { "" })
+    }
+}
+
+impl HtmlSafe for ShownPayload {}
+
+/// The bytes as text, unless they have control characters that text does not have.
+pub fn readable(bytes: &[u8]) -> Option<&str> {
+    let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r\x1b".contains(byte);
+    std::str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
+}
+
+/// Controls, and characters that hide or that turn the text round.
+pub fn is_invisible(one: char) -> bool {
+    one.is_control()
+        || matches!(one, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+/// An object or an array.
+pub fn is_json(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '['])
+        && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+}
+
+/// `00 ff 1a`
+pub fn hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(3 * bytes.len());
+    for byte in bytes {
+        let _memory_takes_all = write!(text, "{byte:02x} ");
+    }
+    text.pop();
+    text
+}
+
+/// Takes spaces anywhere.
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits = text.chars().filter(|one| !one.is_whitespace()).map(|one| one.to_digit(16));
+    let digits: Vec<u8> = digits.map(|digit| u8::try_from(digit?).ok()).collect::<Option<_>>()?;
+    let (pairs, rest) = digits.as_chunks();
+    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
+}
+
+fn integer(bytes: &[u8]) -> Option<i64> {
+    match bytes.len() {
+        2 => Some(i16::from_be_bytes(bytes.try_into().ok()?).into()),
+        4 => Some(i32::from_be_bytes(bytes.try_into().ok()?).into()),
+        _ => Some(i64::from_be_bytes(bytes.try_into().ok()?)),
+    }
+}
+
+fn dump(bytes: &[u8]) -> String {
+    let line = |(number, part): (usize, &[u8])| {
+        let letters = part
+            .iter()
+            .map(|byte| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' });
+        format!("{:04x}  {:47}  {}", number * 16, hex(part), letters.collect::<String>())
+    };
+    bytes.chunks(16).enumerate().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Strings, words, runs of spaces and single signs. The JSON may be cut anywhere.
+fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let is_sign = |one: char| "{}[],:\"".contains(one);
+        let end = match json.chars().next()? {
+            '"' => {
+                let mut is_escaped = true;
+                let ends = json.bytes().position(|byte| {
+                    let was_escaped = std::mem::replace(&mut is_escaped, false);
+                    is_escaped = byte == b'\\' && !was_escaped;
+                    byte == b'"' && !was_escaped
+                });
+                ends.map(|at| at + 1)
+            }
+            sign if is_sign(sign) => Some(1),
+            first => {
+                json.find(|one: char| is_sign(one) || one.is_whitespace() != first.is_whitespace())
+            }
+        };
+        let token;
+        (token, json) = json.split_at(end.unwrap_or(json.len()));
+        Some(token)
+    })
+}
+
+/// Changes only the spaces between tokens, so numbers and repeated keys stay as they are.
+pub fn indented(json: &str) -> String {
+    let (mut text, mut depth, mut last) = (String::new(), 0_usize, "");
+    for token in tokens(json).filter(|token| !token.trim().is_empty()) {
+        let (opened, closes) = (matches!(last, "{" | "["), matches!(token, "}" | "]"));
+        depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
+        if opened != closes || last == "," {
+            text.push('\n');
+            text.extend(std::iter::repeat_n("  ", depth.min(INDENT_MAX)));
+        }
+        text.extend([if last == ":" { " " } else { "" }, token]);
+        last = token;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(bytes: &[u8], sought: &str) -> ShownPayload {
+        let find = |text: &str| text.find(sought).map(|at| at..at + sought.len());
+        ShownPayload::line(Some(bytes), None, PayloadView::Auto, &find)
+    }
+
+    #[test]
+    fn json_keeps_every_digit_and_every_key() {
+        let json = r#"{"a":18446744073709551617, "a" :[1.10,{},[ ]],"b\\":"x\",{"}"#;
+        let expected = "{\n  \"a\": 18446744073709551617,\n  \"a\": [\n    1.10,\n    {},\n    []\n  ],\n  \"b\\\\\": \"x\\\",{\"\n}";
+        assert_eq!(indented(json), expected);
+    }
+
+    #[test]
+    fn markup_and_invisible_characters_are_shown() {
+        assert_eq!(
+            line("<b>\u{202e}\n".as_bytes(), "").to_string(),
+            r"&#60;b&#62;<u>\u{202e}</u><u>\n</u>"
+        );
+        assert_eq!(line(br#"["<b>"]"#, "").to_string(), "[<i class=s>&#34;&#60;b&#62;&#34;</i>]");
+    }
+
+    #[test]
+    fn a_long_key_is_hex_with_its_number() {
+        let shown = line(&i64::MIN.to_be_bytes(), "");
+        assert_eq!(
+            (shown.text.as_str(), shown.number),
+            ("80 00 00 00 00 00 00 00", Some(i64::MIN.to_string()))
+        );
+        let all: Vec<u8> = (0..=255).collect();
+        assert_eq!([from_hex(&hex(&all)), from_hex("a"), from_hex("+1")], [Some(all), None, None]);
+    }
+
+    #[test]
+    fn a_row_shows_the_hit_at_any_place() {
+        for before in 0..200 {
+            let text = format!("{}needle{}", "€".repeat(before), "ä".repeat(300));
+            assert!(
+                line(text.as_bytes(), "needle").to_string().contains("<mark>needle</mark>ä"),
+                "{before}"
+            );
+        }
+    }
+
+    #[test]
+    fn json_that_is_cut_anywhere_loses_no_character() {
+        let json = r#"{"ä\\\"": [true, -1e5], "€": null}"#;
+        for (end, _) in json.char_indices() {
+            assert_eq!(tokens(&json[..end]).collect::<String>(), json[..end]);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Records as files: a list as JSON or CSV, and the bytes of one key or value.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ottla_console::{csv, payload, shown};
+use serde_json::{Value, json};
+
+use super::query::{self, RecordQuery};
+use super::scan::{RecordScan, ScanStep};
+use super::stored::{KnownSchemas, StoredRecord};
+use super::{one, send};
+use crate::answer::{self, HttpResponse, JSON, PieceSender};
+use crate::call::HttpCall;
+use crate::console::frame::{self, CSV};
+use crate::error::{HttpError, HttpResult};
+use crate::records::payload::RecordPart;
+
+const RECORDS_MAX: usize = 10_000;
+const PIECE_BYTES: usize = 32 << 10;
+const COLUMNS: &str = "partition,offset,timestamp,key,key_format,value,value_format,headers\r\n";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileFormat {
+    /// The lines of `ottla consume -o jsonl`.
+    Lines,
+    Json,
+    Csv,
+}
+
+fn check_allowed(call: &HttpCall) -> HttpResult<()> {
+    match call.node()?.gateway.config().ottla.console_downloads {
+        true => Ok(()),
+        false => Err(HttpError::new(
+            403,
+            "this console offers no records as files (ottla.console.downloads.enable)",
+        )),
+    }
+}
+
+pub(super) async fn part(call: HttpCall) -> HttpResult<HttpResponse> {
+    check_allowed(&call)?;
+    let (record, part) = (one::of_path(&call).await?, call.parameter("part"));
+    let name = format!("{}-{}-{}.{part}", call.parameter("topic"), record.partition, record.offset);
+    let bytes = match part {
+        "key" => record.key,
+        "value" => record.value,
+        _ => None,
+    };
+    let bytes = bytes.ok_or_else(|| HttpError::new(404, format!("the record has no {part}")))?;
+    let bytes = call.node()?.memory.hold(bytes.len())?.with(bytes);
+    Ok(frame::as_file(&name, answer::whole("application/octet-stream", bytes)))
+}
+
+pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
+    check_allowed(&call)?;
+    let ending = call.queries("format").next().unwrap_or_default();
+    let (format, media_type) = match ending.as_str() {
+        "jsonl" => (FileFormat::Lines, "application/x-ndjson"),
+        "json" => (FileFormat::Json, JSON),
+        "csv" => (FileFormat::Csv, CSV),
+        _ => return Err(HttpError::new(400, "the format is json, jsonl or csv")),
+    };
+    let name = format!("{}.{ending}", call.parameter("topic"));
+    // A search may write nothing for long, and must still notice that the browser has left.
+    call.peer.is_watched.store(true, Relaxed);
+    let query = RecordQuery::of(Arc::new(call))?;
+    let scan = query.scan(None).await?;
+    check_complete(&scan)?;
+    let response = answer::stream(media_type, async move |sender| {
+        write_all(&query.call, scan, format, &sender)
+            .await
+            .map_err(|error| io::Error::other(error.message))
+    });
+    Ok(frame::as_file(&name, response))
+}
+
+/// A file cannot say that it lacks records, so it fails.
+fn check_complete(scan: &RecordScan) -> HttpResult<()> {
+    if scan.faults.is_empty() {
+        Ok(())
+    } else {
+        Err(HttpError::new(503, scan.notice() + " Choose the other partitions."))
+    }
+}
+
+async fn write_all(
+    call: &HttpCall,
+    mut scan: RecordScan,
+    format: FileFormat,
+    sender: &PieceSender,
+) -> HttpResult<()> {
+    let [begin, between, end] = match format {
+        FileFormat::Lines => ["", "", ""],
+        FileFormat::Json => ["[\n", ",\n", "\n]\n"],
+        FileFormat::Csv => [COLUMNS, "", ""],
+    };
+    let (mut piece, mut count) = (begin.to_owned(), 0);
+    while count < RECORDS_MAX && !call.peer.has_left.load(Relaxed) {
+        match scan.step().await? {
+            ScanStep::Found(record) => {
+                let (schemas, topic) =
+                    (Arc::clone(&scan.schemas), call.parameter("topic").to_owned());
+                piece.push_str(if count > 0 { between } else { "" });
+                piece += &query::away_if_large(call, record, move |record| {
+                    format.text(&topic, &record, &schemas)
+                })
+                .await?;
+                count += 1;
+            }
+            ScanStep::Moved => check_complete(&scan).and_then(|()| call.check_login())?,
+            ScanStep::End => break,
+        }
+        if piece.len() >= PIECE_BYTES {
+            sender.send(std::mem::take(&mut piece)).await;
+        }
+    }
+    if call.peer.has_left.load(Relaxed) {
+        return Err(HttpError::new(400, "the client has left"));
+    }
+    sender.send(piece + end).await;
+    Ok(())
+}
+
+impl FileFormat {
+    fn text(self, topic: &str, record: &StoredRecord, schemas: &KnownSchemas) -> String {
+        let StoredRecord { partition, offset, timestamp, .. } = record;
+        if self == FileFormat::Lines {
+            let mut fields = send::exact_json(
+                record.key.as_deref(),
+                record.value.as_deref(),
+                record.header_pairs(),
+            );
+            let place = [
+                ("topic", json!(topic)),
+                ("partition", json!(partition)),
+                ("offset", json!(offset)),
+                ("timestamp", json!(timestamp)),
+            ];
+            fields.extend(place.map(|(name, value)| (name.to_owned(), value)));
+            return format!("{}\n", Value::Object(fields));
+        }
+        let headers = send::exact_json(None, None, record.header_pairs())
+            .remove("headers")
+            .unwrap_or(json!([]));
+        let [(key, key_format), (value, value_format)] =
+            [RecordPart::Key, RecordPart::Value].map(|part| {
+                match (decoded(record, part, schemas), self) {
+                    ((text, format), FileFormat::Csv) => (csv::text_cell(&text), format),
+                    ((text, format @ ("text" | "base64")), _) => (json!(text).to_string(), format),
+                    ((_, "null"), _) => ("null".to_owned(), "null"),
+                    (json, _) => json,
+                }
+            });
+        if self == FileFormat::Csv {
+            let time = shown::utc(*timestamp)
+                .map_or(timestamp.to_string(), |time| time.replace(' ', "T") + "Z");
+            let headers = csv::text_cell(&headers.to_string());
+            return format!(
+                "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers}\r\n"
+            );
+        }
+        let place = format!(r#""partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
+        format!(
+            r#"{{{place},"key":{key},"key_format":"{key_format}","value":{value},"value_format":"{value_format}","headers":{headers}}}"#
+        )
+    }
+}
+
+/// A key or value as text, and the name of its format. JSON stays as it was written.
+fn decoded(
+    record: &StoredRecord,
+    part: RecordPart,
+    schemas: &KnownSchemas,
+) -> (String, &'static str) {
+    let Some(bytes) = record.bytes(part) else { return (String::new(), "null") };
+    match (schemas.read_part(record, part), payload::readable(bytes)) {
+        (Some(reading), _) => (reading.json, reading.kind),
+        (None, Some(text)) => {
+            (text.to_owned(), if payload::is_json(text) { "JSON" } else { "text" })
+        }
+        (None, None) => (STANDARD.encode(bytes), "base64"),
+    }
+}
