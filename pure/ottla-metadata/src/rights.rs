@@ -99,6 +99,7 @@ const fn of_cluster(key: ApiKey) -> Option<&'static [Right]> {
         K::Vote | K::BeginQuorumEpoch | K::EndQuorumEpoch | K::FetchSnapshot | K::UpdateRaftVoter | K::Envelope
         | K::BrokerRegistration | K::BrokerHeartbeat | K::ControllerRegistration | K::AlterPartition
         | K::AllocateProducerIds | K::AssignReplicasToDirs => row![whole(ClusterAction, Cluster)],
+        _ => None,
     }
 }
 
