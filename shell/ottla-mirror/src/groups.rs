@@ -19,8 +19,8 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::context::MirrorContext;
 use crate::progress::Obstacle;
 
-/// The offset in the source and its translation, by partition of the target.
-type Translations = BTreeMap<TopicPartition, (i64, i64)>;
+/// The offset in the source and its translation, by partition of the target. There is none before the first copy.
+type Translations = BTreeMap<TopicPartition, (i64, Option<i64>)>;
 
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>) -> Infallible {
     let mut settled = BTreeMap::new();
@@ -78,10 +78,8 @@ async fn translate<E: Env>(
     let in_source = Admin::new(context.source.clone()).group_offsets(group).await?;
     let mut wanted = Translations::new();
     for (partition, Committed { offset, .. }) in in_source {
-        if let Some(copy) = context.progress.lock().partitions.get(&partition)
-            && let Some(translated) = copy.map.translate(offset)
-        {
-            wanted.insert(copy.route.target.clone(), (offset, translated));
+        if let Some(copy) = context.progress.lock().partitions.get(&partition) {
+            wanted.insert(copy.route.target.clone(), (offset, copy.map.translate(offset)));
         }
     }
     if wanted == *settled {
@@ -93,7 +91,8 @@ async fn translate<E: Env>(
         if is_due(in_target.get(partition), *source, *translated) {
             topics.entry(partition.topic.clone()).or_default().push(OffsetCommitRequestPartition {
                 partition_index: partition.partition,
-                committed_offset: *translated,
+                // Without an offset, a consumer would begin at the end, and miss the first records.
+                committed_offset: translated.unwrap_or(0),
                 committed_metadata: Some(format!("{MARK}{source}").into()),
                 ..Default::default()
             });
@@ -106,8 +105,9 @@ async fn translate<E: Env>(
     Ok(())
 }
 
-fn is_due(existing: Option<&Committed>, source: i64, translated: i64) -> bool {
+fn is_due(existing: Option<&Committed>, source: i64, translated: Option<i64>) -> bool {
     let Some(existing) = existing else { return true };
+    let Some(translated) = translated else { return false };
     let earlier = existing.metadata.strip_prefix(MARK).and_then(|text| text.parse::<i64>().ok());
     translated > existing.offset || earlier.is_some_and(|earlier| source < earlier)
 }

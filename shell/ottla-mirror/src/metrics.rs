@@ -19,7 +19,7 @@ impl MirrorProgress {
                 "The target has all records that are older than this.",
                 all.lag.map(|_| all.behind.as_secs()),
             ),
-            ("lost_records_total", "Offsets that were removed before their copy.", Some(all.lost)),
+            ("lost_records_total", "Offsets that the target will never have.", Some(all.lost)),
             (
                 "truncations_total",
                 "Times that the source lost copied records.",

@@ -49,11 +49,13 @@ impl Mirror {
                 let is_target_up = context.progress.lock().totals.is_target_up;
                 context.env.sleep(if is_target_up { STOP_MAX } else { Duration::ZERO }).await;
             };
-            let _nobody_waits = report.send(tokio::select! {
+            let ended = tokio::select! {
                 biased;
                 ended = running => ended,
                 () = overdue => Ok(()),
-            });
+            };
+            context.progress.lock().note_ended();
+            let _nobody_waits = report.send(ended);
         });
         Mirror { progress, stop, ended, _task: OwnedTask(task) }
     }
@@ -98,6 +100,7 @@ async fn run<E: Env>(context: &Arc<MirrorContext<E>>, stop: watch::Receiver<bool
         name,
         id: format!("\"{:016x}\"", context.env.random_u64()),
         has_claimed: false,
+        was_refused: false,
         planner: RoutePlanner::default(),
         views: view,
         stop: stop.clone(),
@@ -145,11 +148,14 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
         if is_hopeless(&context, error) {
             return ended;
         }
-        context.progress.lock().note_down(side, error, context.now());
+        let was_refused = std::mem::take(&mut instance.was_refused);
+        if !was_refused {
+            context.progress.lock().note_down(side, error, context.now());
+        }
         if *instance.stop.borrow() {
             return Ok(());
         }
-        pause = if context.now().since(began) > PAUSE_MAX {
+        pause = if was_refused || context.now().since(began) > PAUSE_MAX {
             PAUSE_MIN
         } else {
             PAUSE_MAX.min(pause * 2)
@@ -164,7 +170,7 @@ async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
     let progress = context.progress.lock();
     let lost = progress.totals.lost;
     let loss = (lost > 0)
-        .then(|| format!("the source removed up to {lost} records before they were copied"));
+        .then(|| format!("up to {lost} records were lost; the lines with LOST say which"));
     let fault =
         progress.first_obstacle().or(loss).or(translated.err().map(|error| error.to_string()));
     fault.map_or(Ok(()), |fault| Err(MirrorError::Incomplete(fault)))

@@ -37,6 +37,14 @@ impl OffsetMap {
         }
     }
 
+    /// Forgets the target's offsets from `end` on.
+    pub(crate) fn truncate_target(&mut self, end: i64) {
+        self.0.truncate(self.0.partition_point(|run| run.target < end));
+        if let Some(last) = self.0.last_mut() {
+            last.count = last.count.min(end.saturating_sub(last.target));
+        }
+    }
+
     pub(crate) fn last(&self) -> Option<OffsetRun> {
         self.0.last().copied()
     }

@@ -33,14 +33,24 @@ pub(crate) struct RoutePlanner {
 
 impl RoutePlanner {
     /// Leaves a topic or partition out for a while, so that it does not stop the others.
-    pub(crate) fn hold<E: Env>(
-        &mut self,
-        context: &MirrorContext<E>,
-        obstacle: Obstacle,
-        reason: String,
-    ) {
+    fn hold<E: Env>(&mut self, context: &MirrorContext<E>, obstacle: Obstacle, reason: String) {
         self.held.insert(obstacle.clone(), context.now() + HELD_FOR);
         context.progress.lock().block(obstacle, reason, context.now());
+    }
+
+    /// Holds a partition whose records the target has refused. A refusal costs a session and shows only one partition. So
+    /// all refused ones wait anew, and longer if they are many: otherwise their attempts leave no time for the others.
+    pub(crate) fn hold_refused<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        source: TopicPartition,
+        reason: String,
+    ) {
+        self.hold(context, Obstacle::Writing(source), reason);
+        let refused = self.held.iter_mut().filter(|(one, _)| matches!(one, Obstacle::Writing(_)));
+        let times = Vec::from_iter(refused.map(|(_, until)| until));
+        let next = context.now() + HELD_FOR + Duration::from_secs(times.len() as u64 - 1);
+        times.into_iter().for_each(|until| *until = next);
     }
 
     pub(crate) fn is_held(&self, obstacle: &Obstacle) -> bool {

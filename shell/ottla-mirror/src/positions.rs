@@ -76,18 +76,20 @@ impl PositionBook {
         (SourcePosition::UNKNOWN, OffsetMap::default())
     }
 
-    /// Notes that `runs` were written, and that the source was read up to `next`.
+    /// Notes that `runs` were written, and that the source was read up to `next`. Returns how many offsets of
+    /// earlier copies the target has lost.
     pub(crate) fn advance(
         &mut self,
         route: &Arc<CopyRoute>,
         runs: &[OffsetRun],
         next: SourcePosition,
-    ) {
+    ) -> u64 {
         let key = route.key();
-        let Some(copy) = self.copies.get_mut(&key) else { return };
+        let Some(copy) = self.copies.get_mut(&key) else { return 0 };
         if copy.saved.position == next {
-            return;
+            return 0;
         }
+        let mut lost = 0;
         if next.offset < copy.saved.position.offset {
             copy.map.truncate(next.offset);
             copy.is_map_wrong = true;
@@ -101,7 +103,9 @@ impl PositionBook {
                 first.target,
                 last.target_end(),
             );
-            (copy.map, copy.is_map_wrong) = (OffsetMap::default(), true);
+            lost = last.target_end().abs_diff(first.target);
+            copy.map.truncate_target(first.target);
+            copy.is_map_wrong = true;
         }
         // The first run must be saved: the map takes it for the start of the copy.
         copy.is_map_wrong |= copy.map.last().is_none() && !runs.is_empty();
@@ -109,6 +113,7 @@ impl PositionBook {
         copy.is_map_saved &= runs.is_empty();
         (copy.saved.position, copy.saved.last) = (next, copy.map.last());
         self.moved.insert(key, Arc::clone(route));
+        lost
     }
 
     /// The entries that the open transaction must write.
@@ -161,3 +166,29 @@ fn json(value: &impl Serialize) -> String {
 
 const POSITION: &str = "position/";
 const MAP: &str = "offsets/";
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::TopicPartition;
+    use ottla_protocol::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_loss_in_the_target_is_counted_and_no_group_skips_the_copies_before_it() {
+        let route = Arc::new(CopyRoute {
+            source: TopicPartition::new("t", 0),
+            source_id: Uuid::default(),
+            target: TopicPartition::new("t", 0),
+            target_id: Uuid::default(),
+            leader: None,
+            batch_bytes_max: usize::MAX,
+        });
+        let mut book = PositionBook::default();
+        book.open(&route);
+        assert_eq!(book.advance(&route, &[[0, 0, 10].into()], SourcePosition::at(10)), 0);
+        assert_eq!(book.advance(&route, &[[10, 6, 5].into()], SourcePosition::at(15)), 4);
+        let (_, map) = book.open(&route);
+        assert_eq!([2, 8, 12].map(|at| map.translate(at).unwrap()), [2, 6, 8]);
+    }
+}

@@ -25,7 +25,7 @@ pub struct MirrorSummary {
     pub lag: Option<u64>,
     /// The target has all records that are older than this.
     pub behind: Duration,
-    /// Offsets that the source removed before they were copied.
+    /// Offsets that the source removed before they were copied, or that the target lost afterwards.
     pub lost: u64,
     /// How often the source has taken back records that were copied.
     pub truncations: u64,
@@ -43,8 +43,8 @@ pub(crate) struct ProgressState {
     pub(crate) has_plan: bool,
     /// The reason of each, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
-    /// When the outage of the source and of the target was last logged.
-    outages: [Option<MonoTime>; 2],
+    /// When the outage of each [`MirrorSide`] was last logged.
+    outages: [Option<MonoTime>; 3],
 }
 
 #[derive(Debug)]
@@ -76,6 +76,8 @@ pub(crate) enum Obstacle {
 pub(crate) enum MirrorSide {
     Source,
     Target,
+    /// The leaders of the source's partitions. One may be out of reach while other brokers answer.
+    Leaders,
 }
 
 impl MirrorProgress {
@@ -87,6 +89,8 @@ impl MirrorProgress {
             lag: lags.sum::<Option<u64>>().filter(|_| state.has_plan),
             behind: late.map(|one| now.since(one.complete_at)).max().unwrap_or_default(),
             blocked: state.obstacles.len(),
+            is_source_up: state.totals.is_source_up
+                && state.outages[MirrorSide::Leaders as usize].is_none(),
             ..state.totals.clone()
         }
     }
@@ -169,15 +173,21 @@ impl ProgressState {
         );
     }
 
+    /// A node goes on serving the metrics of a mirror that has ended. They must not look healthy.
+    pub(crate) fn note_ended(&mut self) {
+        (self.totals.is_source_up, self.totals.is_target_up, self.has_plan) = (false, false, false);
+        self.partitions.clear();
+    }
+
     pub(crate) fn note_up(&mut self, side: MirrorSide) {
-        *self.is_up(side) = true;
+        self.set_up(side, true);
         if self.outages[side as usize].take().is_some() {
             tracing::info!("the mirror's {} works again", side.name());
         }
     }
 
     pub(crate) fn note_down(&mut self, side: MirrorSide, reason: &dyn ToString, now: MonoTime) {
-        *self.is_up(side) = false;
+        self.set_up(side, false);
         let logged = &mut self.outages[side as usize];
         if logged.is_none_or(|at| now.since(at) >= REMIND_EVERY) {
             *logged = Some(now);
@@ -213,10 +223,11 @@ impl ProgressState {
         self.partitions.get_mut(&route.source).filter(|one| one.route.source_id == route.source_id)
     }
 
-    fn is_up(&mut self, side: MirrorSide) -> &mut bool {
+    fn set_up(&mut self, side: MirrorSide, is_up: bool) {
         match side {
-            MirrorSide::Source => &mut self.totals.is_source_up,
-            MirrorSide::Target => &mut self.totals.is_target_up,
+            MirrorSide::Source => self.totals.is_source_up = is_up,
+            MirrorSide::Target => self.totals.is_target_up = is_up,
+            MirrorSide::Leaders => {}
         }
     }
 }
@@ -239,6 +250,7 @@ impl MirrorSide {
         match self {
             MirrorSide::Source => "source",
             MirrorSide::Target => "target",
+            MirrorSide::Leaders => "link to a leader of the source",
         }
     }
 }

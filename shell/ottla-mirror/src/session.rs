@@ -32,6 +32,8 @@ pub(crate) struct MirrorInstance<E: Env> {
     /// Tells this instance from others of the same name.
     pub(crate) id: String,
     pub(crate) has_claimed: bool,
+    /// The last session has ended because of one partition, and not because of an outage.
+    pub(crate) was_refused: bool,
     pub(crate) planner: RoutePlanner,
     pub(crate) views: watch::Receiver<Arc<SourceView>>,
     pub(crate) stop: watch::Receiver<bool>,
@@ -220,7 +222,8 @@ impl<E: Env> MirrorSession<'_, E> {
             if !runs.is_empty() {
                 self.context.progress.lock().unblock(&Obstacle::Writing(route.source.clone()));
             }
-            self.book.advance(route, &runs, *next);
+            let lost = self.book.advance(route, &runs, *next);
+            self.context.progress.lock().totals.lost += lost;
             if self.goals.get(&route.source).is_some_and(|goal| *goal <= next.offset) {
                 self.goals.remove(&route.source);
             }
@@ -254,8 +257,9 @@ impl<E: Env> MirrorSession<'_, E> {
         if let Some(parcel) =
             parcel.filter(|_| error.code().is_some_and(|code| LASTING.contains(&code)))
         {
-            let obstacle = Obstacle::Writing(parcel.route.source.clone());
-            self.instance.planner.hold(&self.context, obstacle, error.to_string());
+            let source = parcel.route.source.clone();
+            self.instance.planner.hold_refused(&self.context, source, error.to_string());
+            self.instance.was_refused = true;
         }
         Target(error)
     }
@@ -277,9 +281,17 @@ impl<E: Env> MirrorSession<'_, E> {
     async fn find_goals(&mut self) -> MirrorResult {
         if self.context.options.until_caught_up {
             let all = Vec::from_iter(self.context.progress.lock().partitions.keys().cloned());
-            let ends =
-                offsets(&self.context.source, &all, OffsetSpec::Latest, Isolation::ReadCommitted);
-            self.goals = ends.await.map_err(Source)?;
+            let ends = |seen| offsets(&self.context.source, &all, OffsetSpec::Latest, seen);
+            // Committed records may stand behind an open transaction.
+            self.goals = ends(Isolation::ReadUncommitted).await.map_err(Source)?;
+            let stable = ends(Isolation::ReadCommitted).await.map_err(Source)?;
+            if let Some((source, at)) =
+                stable.iter().find(|(one, at)| self.goals.get(one) > Some(at))
+            {
+                tracing::warn!(
+                    "the mirror waits for the end of the source's transaction at offset {at} of {source}"
+                );
+            }
         }
         Ok(())
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::cluster::{Cluster, Topic};
-use ottla_client::{Isolation, OffsetSpec, Result};
+use ottla_client::{Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::watch;
 
 use crate::context::{MirrorContext, offsets};
@@ -68,7 +68,7 @@ pub(crate) async fn watch_topics<E: Env>(
     }
 }
 
-/// Keeps the lag current.
+/// Keeps the lag current, and reports a leader that is missing or out of reach.
 pub(crate) async fn watch_ends<E: Env>(
     context: &MirrorContext<E>,
     views: &watch::Sender<Arc<SourceView>>,
@@ -76,10 +76,25 @@ pub(crate) async fn watch_ends<E: Env>(
     loop {
         context.env.sleep(ENDS_EVERY).await;
         let view = Arc::clone(&views.borrow());
-        if let Err(error) = look_at_ends(context, &view).await {
-            tracing::debug!(%error, "the mirror cannot read the ends of its source");
+        let looked = look_at_ends(context, &view).await.and_then(|()| check_leaders(&view));
+        let mut progress = context.progress.lock();
+        match looked {
+            Ok(()) => progress.note_up(MirrorSide::Leaders),
+            // A deleted topic is no outage, and an outage of the whole source has its own line.
+            Err(_) if *views.borrow() != view || !progress.totals.is_source_up => {}
+            Err(error) => progress.note_down(MirrorSide::Leaders, &error, context.now()),
         }
     }
+}
+
+fn check_leaders(view: &SourceView) -> Result<()> {
+    for topic in &view.topics {
+        if let Some(partition) = topic.partitions.iter().find(|one| one.leader < 0) {
+            let doing = format!("read {}", TopicPartition::new(&topic.name, partition.index));
+            return Err(Error::answer(ErrorCode::LeaderNotAvailable.code(), doing, None));
+        }
+    }
+    Ok(())
 }
 
 async fn look_at_ends<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> Result<()> {

@@ -129,3 +129,19 @@ fn the_leader_epoch_shows_a_truncation_whatever_the_times_are() {
         assert_eq!(target.numbers("t").await, Vec::from_iter(0..60));
     });
 }
+
+#[test]
+fn many_refused_partitions_leave_time_for_the_others() {
+    run(6, 1, async |sim, source, target| {
+        source.create("bad", 16, &[]).await;
+        target.create("bad", 16, &[("cleanup.policy", "compact")]).await;
+        let keyless = |at| ProducerRecord { key: None, partition: Some(at), ..record("bad", 0) };
+        source.send((0..16).map(keyless).collect()).await;
+        source.write("good", 0..2).await;
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(&source.env, &running, |all| all.records == 2 && all.blocked == 16).await;
+        let mended = [ConfigChange::Set("cleanup.policy".into(), "delete".into())];
+        target.admin().alter_configs(&Resource::Topic("bad".into()), &mended, false).await.unwrap();
+        until(&source.env, &running, |all| all.records == 18 && all.blocked == 0).await;
+    });
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{TopicPartition, TransactionOptions, TransactionWriter};
+use ottla_client::{NewTopic, TopicPartition, TransactionOptions, TransactionWriter};
 use ottla_env::Env;
 use ottla_mirror::{MirrorError, MirrorOptions};
 
@@ -82,6 +82,8 @@ fn an_instance_that_was_cut_off_yields_to_its_successor() {
         until(&source.env, &second, |all| all.records == 10).await;
         sim.heal("m1", "t0");
         assert!(matches!(first.ended().await, Err(MirrorError::Replaced(_))));
+        let ended = first.progress().summary(source.env.now());
+        assert_eq!((ended.lag, ended.is_source_up, ended.is_target_up), (None, false, false));
         source.write("t", 20..30).await;
         until(&source.env, &second, |all| all.records == 20).await;
         assert_eq!(target.numbers("t").await, Vec::from_iter(0..30));
@@ -131,5 +133,43 @@ fn the_rate_limit_holds() {
         let rate = all.bytes as f64 / sim.now().since(began).as_secs_f64();
         assert!((40_000.0..55_000.0).contains(&rate), "{rate}");
         assert_eq!(all.records, 800);
+    });
+}
+
+#[test]
+fn a_leader_that_is_out_of_reach_or_missing_shows_as_an_outage() {
+    run(4, 3, async |sim, source, target| {
+        let topic = NewTopic { assignments: vec![vec![3]], ..NewTopic::new("t") };
+        source.admin().create_topic(&topic, false).await.unwrap();
+        source.write("t", 0..10).await;
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(&source.env, &running, |all| all.records == 10).await;
+        let stays_down = async || {
+            sim.sleep(Duration::from_secs(60)).await;
+            assert!(!running.progress().summary(source.env.now()).is_source_up);
+        };
+        sim.cut("m", "s2");
+        source.write("t", 10..20).await;
+        stays_down().await;
+        sim.heal("m", "s2");
+        until(&source.env, &running, |all| all.records == 20 && all.is_source_up).await;
+        sim.kill("s2");
+        stays_down().await;
+    });
+}
+
+#[test]
+fn a_mirror_with_an_end_waits_for_records_behind_an_open_transaction() {
+    run(5, 1, async |sim, source, target| {
+        source.write("t", 0..5).await;
+        let client = source.client_on(&sim.node("p"));
+        let mut writer =
+            TransactionWriter::open(client, TransactionOptions::new("p")).await.unwrap();
+        let transaction = writer.begin().await.unwrap();
+        transaction.send(record("t", 99)).await.unwrap().await.unwrap();
+        sim.cut("p", "s0");
+        source.write("t", 5..10).await;
+        catch_up((source, target), all_topics()).await;
+        assert_eq!(target.numbers("t").await, Vec::from_iter(0..10));
     });
 }

@@ -34,6 +34,18 @@ fn a_group_goes_on_in_the_target_at_the_record_where_it_stands_in_the_source() {
     });
 }
 
+#[test]
+fn a_group_gets_an_offset_in_a_partition_without_copies() {
+    run(2, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        set(source, "billing", 10).await;
+        source.admin().delete_records(&partition(), 10).await.unwrap();
+        catch_up((source, target), MirrorOptions { groups: choice(".*"), ..all_topics() }).await;
+        target.write("t", 10..20).await;
+        assert_eq!(next_number(target).await, 10);
+    });
+}
+
 fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }

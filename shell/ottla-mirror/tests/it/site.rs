@@ -148,7 +148,7 @@ impl<'a> Site<'a> {
         self.begin(at, self.sim.restart(&self.machine(at))).await.unwrap();
     }
 
-    fn client_on(&self, env: &SimEnv) -> Client<SimEnv> {
+    pub(crate) fn client_on(&self, env: &SimEnv) -> Client<SimEnv> {
         let bootstrap = self.addresses.iter().map(|ip| format!("{ip}:9092")).collect();
         let api_timeout = Duration::from_secs(10);
         Client::new(env.clone(), ClientOptions { bootstrap, api_timeout, ..Default::default() })
