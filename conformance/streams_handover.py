@@ -13,7 +13,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness/py
 from harness import CLUSTER_ID, KafkaNode, Node, free_addresses, kafka_jars, ottla_binary, until, voter_settings
 from harness.streams import StreamsThread, settle
 
-UNKNOWN_MEMBER_ID = 25
+UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
 
 
 def check(name: str, found: object, expected: object) -> None:
@@ -66,6 +66,7 @@ def hand_over(folder: pathlib.Path, version: str) -> None:
                 settle(threads)
                 check(f"{turn}: no active task moves", [one.tasks[0] for one in threads], tasks)
             else:
+                until("a coordinator", lambda: StreamsThread(port, "counts", "stranger", epoch=1).beat() == GROUP_ID_NOT_FOUND)
                 script("topics", "--create", "--topic", "orders", "--partitions", "4")
             change(turn)
             before = described()

@@ -40,6 +40,7 @@ const HELP: &str = "
   --offsets                       Describe the offsets. This is the default.
   --members                       Describe the members and their tasks.
   --state [STATES]                Describe the state, or list the groups in these states.
+  --topology                      Fails: only a Java plugin of Kafka keeps descriptions of topologies.
   --verbose                       Describe epochs, offsets and target tasks too.
   --to-earliest                   Move to the first record.
   --to-latest                     Move to the end.
@@ -73,7 +74,7 @@ fn checked_action(flags: &ScriptFlags) -> ScriptOutcome<&'static str> {
     if action != "list" {
         flags.one_of(&["group", "all-groups"])?;
     }
-    flags.only_with(&["members", "offsets", "verbose"], "describe")?;
+    flags.only_with(&["members", "offsets", "topology", "verbose"], "describe")?;
     flags.only_with(&["dry-run", "execute"], "reset-offsets")?;
     flags.only_with(&["delete-internal-topic"], "execute")?;
     flags.only_with(&["delete-offsets"], "group")?;

@@ -6,10 +6,6 @@ use ottla_config::keys::ottla::{METADATA_VERSIONS, metadata_version_level};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::{KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use ottla_protocol::messages::FeatureLevelRecord;
-use ottla_tools::output;
-
-/// Features of Kafka that stay off, because Ottla lacks their APIs.
-const ABSENT: [&str; 1] = ["streams.version"];
 
 /// The name and level of the `metadata.version` of a release such as `3.9`, `3.9.1` or `3.9-IV0`.
 pub(super) fn release(asked: &str) -> Result<(&'static str, i16), String> {
@@ -64,12 +60,6 @@ fn check(name: &str, level: i16, is_dynamic: bool) -> Result<(), String> {
                 .to_owned(),
         ),
         Some(_) => Ok(()),
-        None if ABSENT.contains(&name) => {
-            if level > 0 {
-                output::complain(&format!("{name} stays at 0: Ottla does not have this feature."));
-            }
-            Ok(())
-        }
         None => {
             let known: Vec<&str> = SUPPORTED[1..].iter().map(|feature| feature.name).collect();
             Err(format!("Unsupported feature: {name}. Supported features are: {}", known.join(", ")))

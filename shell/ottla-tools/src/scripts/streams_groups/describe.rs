@@ -7,7 +7,7 @@ use ottla_client::admin::{StreamsGroupDescription, StreamsTasks};
 use ottla_protocol::Str;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
-use crate::scripts::error::ScriptOutcome;
+use crate::scripts::error::{ScriptError, ScriptOutcome};
 use crate::scripts::layout::ColumnWidth::{AtLeast, Fixed};
 use crate::scripts::layout::{joined, or, row, shown, table};
 use crate::scripts::requests;
@@ -20,7 +20,11 @@ pub(super) async fn run(
     let is_verbose = call.flags.has("verbose");
     for name in names {
         let group = admin.describe_streams_group(name).await?;
-        if call.flags.has("state") {
+        if call.flags.has("topology") {
+            let name = shown(name);
+            say!(call, "\nError: No topology description is available for streams group '{name}'.");
+            return Err(ScriptError::Exit(1));
+        } else if call.flags.has("state") {
             if group.members.is_empty() {
                 say!(call, "\nError: Streams group '{}' has no active members.", shown(name));
             }
@@ -116,6 +120,7 @@ fn state(admin: &OsAdmin, group: &StreamsGroupDescription, is_verbose: bool) -> 
     let cells = row![
         group.group,
         format!("{} ({})", or(address, "-"), group.coordinator),
+        or(Some(&group.assignor), "-"),
         group.state,
         group.group_epoch,
         group.assignment_epoch,
@@ -124,6 +129,7 @@ fn state(admin: &OsAdmin, group: &StreamsGroupDescription, is_verbose: bool) -> 
     let columns = [
         ("GROUP", AtLeast(15)),
         ("COORDINATOR (ID)", AtLeast(25)),
+        ("ASSIGNOR", AtLeast(15)),
         ("STATE", Fixed(25)),
         ("GROUP-EPOCH", Fixed(15).only_if(is_verbose)),
         ("TARGET-ASSIGNMENT-EPOCH", Fixed(25).only_if(is_verbose)),
