@@ -11,7 +11,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::draft::{StreamsDraft, shortened};
 use super::member::StreamsMember;
 use super::sticky;
-use super::task::{self, TaskId, TaskRoles};
+use super::task::{self, TaskKey, TaskRoles};
 use super::topology::{AppTopology, InternalTopicPlan};
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
@@ -102,7 +102,7 @@ fn assignment(tasks: &TaskRoles) -> Assignment {
     Assignment { active_tasks, standby_tasks, warmup_tasks, ..Default::default() }
 }
 
-fn task_offsets(offsets: &BTreeMap<TaskId, i64>) -> Vec<TaskOffset> {
+fn task_offsets(offsets: &BTreeMap<TaskKey, i64>) -> Vec<TaskOffset> {
     let offsets = offsets.iter().map(|((id, partition), offset)| TaskOffset {
         subtopology_id: id.clone(),
         partition: *partition,

@@ -9,7 +9,7 @@ use ottla_protocol::messages::StreamsGroupMetadataValue;
 
 use super::member::{StreamsMember, TaskProgress};
 use super::records::{self, StreamsRecord};
-use super::task::{TaskId, TaskRole, TaskRoles};
+use super::task::{TaskKey, TaskRole, TaskRoles};
 use super::topology::AppTopology;
 
 /// Group epoch and assignment epoch of a group before its first member.
@@ -31,9 +31,9 @@ pub struct StreamsGroup {
     /// Instance id and member id. A compacted log may show two holders of an instance id for a while.
     instances: SharedMap<(Str, Str), ()>,
     /// Number of members that have a task as an active one: one, except while a log is replayed.
-    actives: SharedMap<TaskId, u32>,
+    actives: SharedMap<TaskKey, u32>,
     /// Number of holdings of a task in a process.
-    copies: SharedMap<(TaskId, Str), u32>,
+    copies: SharedMap<(TaskKey, Str), u32>,
 }
 
 impl Default for StreamsGroup {
@@ -95,7 +95,7 @@ impl StreamsGroup {
 
     /// Whether no other member keeps `member` from having the task in this role. The threads of a process share one
     /// directory for the task's state.
-    pub(super) fn is_free(&self, task: &TaskId, role: TaskRole, member: &StreamsMember) -> bool {
+    pub(super) fn is_free(&self, task: &TaskKey, role: TaskRole, member: &StreamsMember) -> bool {
         let own = || member.progress.holdings(task);
         let actives = self.actives.get(task).copied().unwrap_or(0) as usize;
         let in_process = (task.clone(), member.profile.process_id.clone());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupMemberMetadataValue;
 
-use super::task::{TaskId, TaskRole, TaskRoles};
+use super::task::{TaskKey, TaskRole, TaskRoles};
 use crate::group::consumer::MemberState;
 
 /// Epoch of a static member that is away and may come back within its session timeout.
@@ -30,7 +30,7 @@ pub(super) struct TaskProgress {
     pub(super) revoking: HeldTasks,
 }
 
-pub(super) type HeldTasks = BTreeMap<TaskId, HeldTask>;
+pub(super) type HeldTasks = BTreeMap<TaskKey, HeldTask>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct HeldTask {
@@ -55,12 +55,12 @@ impl TaskProgress {
     }
 
     /// All tasks that count as the member's. One that changes from active to standby comes twice.
-    pub(super) fn held(&self) -> impl Iterator<Item = (&TaskId, &HeldTask)> {
+    pub(super) fn held(&self) -> impl Iterator<Item = (&TaskKey, &HeldTask)> {
         self.assigned.iter().chain(&self.revoking)
     }
 
     /// The entries of one task in [`Self::held`].
-    pub(super) fn holdings(&self, task: &TaskId) -> impl Iterator<Item = &HeldTask> {
+    pub(super) fn holdings(&self, task: &TaskKey) -> impl Iterator<Item = &HeldTask> {
         self.assigned.get(task).into_iter().chain(self.revoking.get(task))
     }
 }

@@ -10,7 +10,7 @@ use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::layout::{self, TaskLayout};
-use super::task::{TASKS_MAX, TaskId};
+use super::task::{TASKS_MAX, TaskKey};
 use super::topology::AppTopology;
 use crate::group::consumer::GroupRefusal;
 
@@ -31,8 +31,8 @@ pub(crate) struct StreamsMemory {
 /// How far the state on a member's disk reaches, and how far the changelogs do.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReportedOffsets {
-    pub(super) local: Arc<BTreeMap<TaskId, i64>>,
-    pub(super) ends: Arc<BTreeMap<TaskId, i64>>,
+    pub(super) local: Arc<BTreeMap<TaskKey, i64>>,
+    pub(super) ends: Arc<BTreeMap<TaskKey, i64>>,
 }
 
 impl StreamsMemory {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
 
-use super::task::{TaskId, TaskRole, TaskRoles};
+use super::task::{TaskKey, TaskRole, TaskRoles};
 
 /// The name in `group.streams.assignors`.
 pub(super) const NAME: &str = "sticky";
@@ -17,13 +17,13 @@ pub(super) struct TaskSeeker<'a> {
     /// Its share of the last target assignment.
     pub(super) former: Option<&'a TaskRoles>,
     /// How far the state on its disk reaches.
-    pub(super) offsets: Option<&'a BTreeMap<TaskId, i64>>,
+    pub(super) offsets: Option<&'a BTreeMap<TaskKey, i64>>,
 }
 
 /// Returns the share of each member. `tasks` are sorted, and each says whether it has state.
 pub(super) fn assign(
     members: &[TaskSeeker],
-    tasks: &[(TaskId, bool)],
+    tasks: &[(TaskKey, bool)],
     standbys: usize,
 ) -> Vec<TaskRoles> {
     if members.is_empty() {
@@ -42,7 +42,7 @@ pub(super) fn assign(
 
 /// An assignment while it is made. Members, processes and tasks are known by their positions.
 struct TaskDealer<'a> {
-    tasks: &'a [(TaskId, bool)],
+    tasks: &'a [(TaskKey, bool)],
     shares: Vec<TaskRoles>,
     process_of: Vec<usize>,
     processes: Vec<ProcessLoad>,
@@ -78,8 +78,8 @@ impl ProcessLoad {
 }
 
 impl<'a> TaskDealer<'a> {
-    fn new(members: &[TaskSeeker], tasks: &'a [(TaskId, bool)]) -> Self {
-        let position = |task: &TaskId| tasks.binary_search_by(|(other, _)| other.cmp(task)).ok();
+    fn new(members: &[TaskSeeker], tasks: &'a [(TaskKey, bool)]) -> Self {
+        let position = |task: &TaskKey| tasks.binary_search_by(|(other, _)| other.cmp(task)).ok();
         let (mut positions, mut process_of) = (BTreeMap::new(), Vec::new());
         let mut processes: Vec<ProcessLoad> = Vec::new();
         let mut former = vec![Vec::new(); tasks.len()];

@@ -6,13 +6,13 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 
 /// A subtopology, and the number of the partitions that the task reads from its inputs.
-pub(super) type TaskId = (Str, i32);
+pub(super) type TaskKey = (Str, i32);
 
 /// Tasks of one member. It has each in one role.
-pub(super) type TaskRoles = BTreeMap<TaskId, TaskRole>;
+pub(super) type TaskRoles = BTreeMap<TaskKey, TaskRole>;
 
 /// The tasks that a client says it has.
-pub(super) type ReportedTasks = BTreeSet<(TaskId, TaskRole)>;
+pub(super) type ReportedTasks = BTreeSet<(TaskKey, TaskRole)>;
 
 /// Limit for the tasks of a group. One decision assigns them all.
 pub(super) const TASKS_MAX: usize = 100_000;
@@ -33,7 +33,7 @@ impl TaskRole {
 }
 
 /// The partitions of each subtopology, as messages list them. `tasks` must be sorted.
-pub(super) fn by_subtopology<'a>(tasks: impl Iterator<Item = &'a TaskId>) -> Vec<(Str, Vec<i32>)> {
+pub(super) fn by_subtopology<'a>(tasks: impl Iterator<Item = &'a TaskKey>) -> Vec<(Str, Vec<i32>)> {
     let mut lists: Vec<(Str, Vec<i32>)> = Vec::new();
     for (subtopology, partition) in tasks {
         match lists.last_mut() {
