@@ -7,6 +7,9 @@ use ottla_protocol::ErrorCode;
 use super::progress::{STATE_RANGES_MAX, ShareProgress};
 use super::records::{ShareStateKey, StoredShare};
 
+/// Leader epoch of a state that no leader has read. A summary shows 0, as in Kafka.
+const UNREAD: i32 = -1;
+
 /// One partition of a request to the share coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateOperation {
@@ -21,10 +24,13 @@ pub enum StateOperation {
     Read {
         leader_epoch: i32,
     },
+    /// If `follows_read` is set, the sender has read the state first. So a state that nobody has read is not the one that
+    /// it means: the group was deleted and created again, and its epochs began anew.
     Write {
         state_epoch: i32,
         leader_epoch: i32,
         progress: ShareProgress,
+        follows_read: bool,
     },
     Delete,
     /// Returns the state without its ranges.
@@ -72,13 +78,16 @@ pub(super) fn decide(
             done(StateChange::Replaced(StoredShare {
                 snapshot_epoch: stored.map_or(0, |stored| stored.snapshot_epoch.wrapping_add(1)),
                 state_epoch,
-                leader_epoch: stored.map_or(0, |stored| stored.leader_epoch),
+                leader_epoch: stored.map_or(UNREAD, |stored| stored.leader_epoch),
                 progress: ShareProgress::at(start_offset),
             }))
         }
         (_, None) => done(StateChange::Nothing),
         (StateOperation::Delete, Some(_)) => done(StateChange::Removed),
-        (StateOperation::Summarize, Some(stored)) => Ok((summary(stored), StateChange::Nothing)),
+        (StateOperation::Summarize, Some(stored)) => {
+            let leader_epoch = stored.leader_epoch.max(0);
+            Ok((StoredShare { leader_epoch, ..summary(stored) }, StateChange::Nothing))
+        }
         (StateOperation::Read { leader_epoch }, Some(stored)) => {
             let read = StoredShare { leader_epoch, ..stored.clone() };
             let change = match leader_epoch == stored.leader_epoch {
@@ -137,7 +146,9 @@ fn check(
             "The partition has a newer leader.",
         ));
     }
-    if state_epoch.is_some_and(|epoch| epoch < stored.state_epoch) {
+    let is_for_deleted = stored.leader_epoch == UNREAD
+        && matches!(operation, StateOperation::Write { follows_read: true, .. });
+    if is_for_deleted || state_epoch.is_some_and(|epoch| epoch < stored.state_epoch) {
         return Err(Refusal::new(
             ErrorCode::FencedStateEpoch,
             "The group's coordinator has replaced the state.",

@@ -14,8 +14,17 @@ use super::operation::{StateAnswer, StateOperation, StateQuestion};
 use super::progress::{ShareProgress, batches_of, ranges_of};
 use super::records::{ShareStateKey, StoredShare};
 
-/// Tag of a partition in InitializeShareGroupState that stands for `is_once`. Kafka skips it.
-const ONCE_TAG: u32 = 10_000;
+/// Tag of a partition that stands for `is_once` in InitializeShareGroupState, and for `follows_read` in
+/// WriteShareGroupState. Kafka skips it.
+const FLAG_TAG: u32 = 10_000;
+
+fn has_flag(fields: &[RawTaggedField]) -> bool {
+    fields.iter().any(|field| field.tag == FLAG_TAG)
+}
+
+fn flag(is_set: bool) -> impl Iterator<Item = RawTaggedField> {
+    is_set.then(|| RawTaggedField { tag: FLAG_TAG, data: Bytes::new() }).into_iter()
+}
 
 /// Answers by topic id and partition.
 pub type StateAnswers = BTreeMap<(Uuid, i32), StateAnswer>;
@@ -131,12 +140,12 @@ state_request!(
     |asked| StateOperation::Initialize {
         state_epoch: asked.state_epoch,
         start_offset: asked.start_offset,
-        is_once: asked.unknown_tagged_fields.iter().any(|field| field.tag == ONCE_TAG),
+        is_once: has_flag(&asked.unknown_tagged_fields),
     },
     &StateOperation::Initialize { state_epoch, start_offset, is_once } => PartitionData {
         state_epoch,
         start_offset,
-        unknown_tagged_fields: is_once.then(|| RawTaggedField { tag: ONCE_TAG, data: Bytes::new() }).into_iter().collect(),
+        unknown_tagged_fields: flag(is_once).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -159,13 +168,14 @@ state_request!(
 state_request!(
     WriteShareGroupStateRequest in write_share_group_state_request::WriteStateData,
     WriteShareGroupStateResponse in write_share_group_state_response::WriteStateResult,
-    |asked| write_operation(asked),
-    StateOperation::Write { state_epoch, leader_epoch, progress } => PartitionData {
+    |asked| write_operation(asked, has_flag(&asked.unknown_tagged_fields)),
+    StateOperation::Write { state_epoch, leader_epoch, progress, follows_read } => PartitionData {
         state_epoch: *state_epoch,
         leader_epoch: *leader_epoch,
         start_offset: progress.start_offset,
         delivery_complete_count: progress.complete_count,
         state_batches: batches_of!(write_share_group_state_request, progress.ranges),
+        unknown_tagged_fields: flag(*follows_read).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -215,7 +225,7 @@ pub fn read_result(stored: &StoredShare) -> read::PartitionResult {
 }
 
 /// One partition of WriteShareGroupState.
-pub fn write_operation(asked: &write::PartitionData) -> StateOperation {
+pub fn write_operation(asked: &write::PartitionData, follows_read: bool) -> StateOperation {
     let progress = ShareProgress {
         start_offset: asked.start_offset,
         complete_count: asked.delivery_complete_count,
@@ -225,5 +235,6 @@ pub fn write_operation(asked: &write::PartitionData) -> StateOperation {
         state_epoch: asked.state_epoch,
         leader_epoch: asked.leader_epoch,
         progress,
+        follows_read,
     }
 }

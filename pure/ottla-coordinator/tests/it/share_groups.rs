@@ -253,6 +253,32 @@ fn wrong_members_and_other_kinds_of_group_are_refused() {
     assert_eq!(beat(&mut world, "a", 0).err(), Some(ErrorCode::GroupIdNotFound));
 }
 
+/// The state of each partition repeats the id, so a long one would make a small request write much.
+#[test]
+fn a_new_group_with_a_long_id_is_refused() {
+    for (bytes, refusal) in [(512, None), (513, Some(ErrorCode::InvalidRequest))] {
+        let group = Str::from("g".repeat(bytes));
+        let request = ShareGroupHeartbeatRequest {
+            group_id: group.clone(),
+            member_id: "a".into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        };
+        let (client_id, client_host, times) = Default::default();
+        let beat = Box::new(ShareBeat { client_id, client_host, times, request });
+        for command in
+            [ShareGroupCommand::Heartbeat(beat), ShareGroupCommand::AlterOffsets(starts(&[(0, 5)]))]
+        {
+            let mut world = world();
+            let (token, image, group) = (world.token(), Arc::clone(&world.image), group.clone());
+            world.handle(ShardCommand::Share { token, image, group, command });
+            let Some(GroupReply::Share(reply)) = world.answer(token) else { panic!("no answer") };
+            assert_eq!(reply.err().map(|refusal| refusal.code), refusal);
+            assert_eq!(world.log.is_empty(), refusal.is_some());
+        }
+    }
+}
+
 #[test]
 fn the_assignor_shares_evenly_and_keeps_a_valid_assignment() {
     let mut random = Random(1);

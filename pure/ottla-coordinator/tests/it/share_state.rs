@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use ottla_coordinator::share_state::records::StoredShare;
 use ottla_coordinator::share_state::shard::ShareStateTimers;
+use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_coordinator::{
     CoordinatorMachine, CoordinatorRecord, Now, RequestToken, STATE_RANGES_MAX, ShareProgress,
     ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard, StateAnswer,
     StateOperation, StateRange,
 };
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::messages::WriteShareGroupStateRequest;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::random::Random;
@@ -102,11 +104,12 @@ fn initialize(state_epoch: i32, start_offset: i64) -> StateOperation {
 }
 
 fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64) -> StateOperation {
-    StateOperation::Write { state_epoch, leader_epoch, progress: ShareProgress::at(start_offset) }
+    let progress = ShareProgress::at(start_offset);
+    StateOperation::Write { state_epoch, leader_epoch, progress, follows_read: false }
 }
 
 fn writing(progress: ShareProgress) -> StateOperation {
-    StateOperation::Write { state_epoch: 1, leader_epoch: 0, progress }
+    StateOperation::Write { state_epoch: 1, leader_epoch: 0, progress, follows_read: false }
 }
 
 fn range(first_offset: i64, last_offset: i64) -> StateRange {
@@ -212,6 +215,31 @@ fn a_late_copy_of_initialize_keeps_the_progress_but_kafkas_reset_does_not() {
         .ask(&key, StateOperation::Initialize { state_epoch: 2, start_offset: 10, is_once: false })
         .unwrap();
     assert_eq!(world.progress(&key), ShareProgress::at(10));
+}
+
+/// A leader keeps its queue while a stalled worker has a session. The epochs of a new group may be lower or the same.
+#[test]
+fn a_leader_that_read_a_deleted_group_cannot_write_to_its_successor() {
+    for new_epoch in [1, 2] {
+        let (mut world, key) = (StateWorld::new(), key(1, 0));
+        let (read, progress) = (StateOperation::Read { leader_epoch: 0 }, ShareProgress::at(50));
+        let own =
+            StateOperation::Write { state_epoch: 2, leader_epoch: 0, progress, follows_read: true };
+        let (_, own) =
+            WriteShareGroupStateRequest::asking(&[(key.clone(), own)]).questions().remove(0);
+        let anew = initialize(new_epoch, 0);
+        for operation in [initialize(2, 0), read.clone(), own.clone(), StateOperation::Delete, anew]
+        {
+            world.ask(&key, operation).unwrap();
+        }
+        world.pass_round();
+        world.pass_round();
+        assert_eq!(world.ask(&key, own.clone()), Err(ErrorCode::FencedStateEpoch));
+        let stored = world.ask(&key, StateOperation::Summarize).unwrap();
+        assert_eq!((stored.leader_epoch, stored.progress.start_offset), (0, 0));
+        world.ask(&key, read).unwrap();
+        world.ask(&key, own).unwrap();
+    }
 }
 
 #[test]

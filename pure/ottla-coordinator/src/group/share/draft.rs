@@ -14,6 +14,9 @@ use crate::group::hard::{Hard, StoredGroup};
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
+/// Limit for the id of a new group. The state of each partition repeats the id, and a heartbeat names no partitions.
+const GROUP_ID_BYTES_MAX: usize = 512;
+
 pub(super) struct ShareDraft {
     pub(super) id: Str,
     pub(super) group: Arc<ShareGroup>,
@@ -32,6 +35,12 @@ impl ShareDraft {
                 return Ok(Self { id: id.clone(), group: Arc::clone(group) });
             }
             None if !groups.live.contains_key(id) && creates => {
+                if id.len() > GROUP_ID_BYTES_MAX {
+                    let message = format!(
+                        "The id of a new share group may have at most {GROUP_ID_BYTES_MAX} bytes."
+                    );
+                    return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+                }
                 return Ok(Self { id: id.detach(), group: Arc::default() });
             }
             None if !groups.live.contains_key(id) => format!("Share group {id} not found."),

@@ -51,7 +51,17 @@ pub(super) async fn keep<E: Env>(
 /// Builds the machine. Returns the state epoch.
 async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i32, ErrorCode> {
     let (key, leader_epoch) = (&queue.key, queue.leader_epoch);
-    let stored = driver.link.read(key, leader_epoch).await.map_err(|refusal| refusal.code)?;
+    let stored = driver.link.read(key, leader_epoch).await.map_err(|refusal| refusal.code);
+    if matches!(stored, Err(ErrorCode::InvalidRequest)) && driver.warnings.is_over(&queue.env) {
+        // The group's coordinator does not learn that state was lost, so nothing else tells the operator.
+        tracing::warn!(
+            group = %key.group,
+            partition = %queue.partition.log.id(),
+            "a share group has no state for a partition, and gets none of its records; if this lasts, stop the \
+             group's workers and run `kafka-share-groups --reset-offsets`"
+        );
+    }
+    let stored = stored?;
     let (state_epoch, mut start_offset) = (stored.state_epoch, stored.start_offset);
     if start_offset < 0 {
         start_offset = first_offset(queue).await?;

@@ -57,13 +57,13 @@ impl<E: Env> ShareStateLink<E> {
         Ok(result)
     }
 
-    /// Returns when the write is committed.
+    /// Returns when the write is committed. The caller has read the state.
     pub(crate) async fn write(
         &self,
         key: &ShareStateKey,
         write: write_share_group_state_request::PartitionData,
     ) -> Result<(), Refusal> {
-        self.ask_one(key, wire::write_operation(&write)).await.map(drop)
+        self.ask_one(key, wire::write_operation(&write, true)).await.map(drop)
     }
 
     async fn ask_one(&self, key: &ShareStateKey, operation: StateOperation) -> StateAnswer {

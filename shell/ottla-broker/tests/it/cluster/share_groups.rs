@@ -109,6 +109,7 @@ impl<'a> Workplace<'a> {
 
     async fn write(&self, partition: i32, start_offset: i64) -> Result<(), ErrorCode> {
         let write = StateOperation::Write {
+            follows_read: false,
             state_epoch: 2,
             leader_epoch: 0,
             progress: ShareProgress::at(start_offset),
