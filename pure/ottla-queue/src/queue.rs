@@ -25,7 +25,7 @@ mod write;
 pub use acknowledge::AckRange;
 pub use acquire::{AcquireTerms, QueueStep};
 pub use restore::RetryPause;
-use write::StateChange;
+use write::SpanChange;
 
 /// Call [`SharedQueue::advance`] before any other method, so that it sees the present.
 #[derive(Debug)]
@@ -41,8 +41,8 @@ pub struct SharedQueue {
     is_scan_paused: bool,
     order: KeyOrder,
     /// Changes for the next write, and those of the write under way.
-    unwritten: Vec<StateChange>,
-    writing: Option<Vec<StateChange>>,
+    unwritten: Vec<SpanChange>,
+    writing: Option<Vec<SpanChange>>,
     /// By first offset. They outlast the log start: a letter is due even if its record is gone.
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,

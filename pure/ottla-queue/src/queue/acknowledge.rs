@@ -5,7 +5,7 @@ use std::ops::Range;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 
-use super::write::{ACKNOWLEDGED, ARCHIVED, AVAILABLE, IfUnwritten, StateChange};
+use super::write::{ACKNOWLEDGED, ARCHIVED, AVAILABLE, IfUnwritten, SpanChange};
 use super::{SharedQueue, length};
 use crate::dead_letters::DeathCause;
 use crate::refusal::QueueRefusal;
@@ -132,7 +132,7 @@ impl SharedQueue {
             }
             _ => ARCHIVED,
         };
-        self.settle(StateChange { offsets, count, state, cause: None, if_unwritten });
+        self.settle(SpanChange { offsets, count, state, cause: None, if_unwritten });
     }
 }
 

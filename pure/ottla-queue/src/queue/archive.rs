@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::write::{ARCHIVED, ARCHIVING, IfUnwritten, StateChange};
+use super::write::{ARCHIVED, ARCHIVING, IfUnwritten, SpanChange};
 use super::{SharedQueue, length};
 use crate::dead_letters::{DeadRange, DeathCause};
 use crate::reading::{LogReading, RecordFacts};
@@ -36,7 +36,7 @@ impl SharedQueue {
             if rest < end {
                 self.dead.insert(rest, DeadRange { offsets: rest..end, ..*range });
             }
-            self.unwritten.push(StateChange {
+            self.unwritten.push(SpanChange {
                 offsets: start..rest,
                 count: range.deliveries,
                 state: ARCHIVED,
@@ -54,7 +54,7 @@ impl SharedQueue {
         if_unwritten: IfUnwritten,
     ) {
         let state = if self.rules.has_dead_letters { ARCHIVING } else { ARCHIVED };
-        self.settle(StateChange { offsets, count, state, cause: Some(cause), if_unwritten });
+        self.settle(SpanChange { offsets, count, state, cause: Some(cause), if_unwritten });
     }
 
     /// Finishes offsets that have no record for workers. Held ones stay with their workers.

@@ -21,7 +21,7 @@ const FINISHED_COUNT: i16 = 100;
 
 /// A new state of some offsets, on its way to the share coordinator.
 #[derive(Debug)]
-pub(super) struct StateChange {
+pub(super) struct SpanChange {
     pub(super) offsets: Range<i64>,
     pub(super) count: i16,
     pub(super) state: i8,
@@ -113,7 +113,7 @@ impl SharedQueue {
         self.advance(self.now, self.spans.start());
     }
 
-    fn apply(&mut self, StateChange { offsets, count, state, cause, .. }: StateChange) {
+    fn apply(&mut self, SpanChange { offsets, count, state, cause, .. }: SpanChange) {
         if cause.is_some() {
             self.given_up += length(&offsets);
             self.totals.dead += length(&offsets);
@@ -129,7 +129,7 @@ impl SharedQueue {
     }
 
     /// Keeps the records from workers until their new state is stored.
-    pub(super) fn settle(&mut self, change: StateChange) {
+    pub(super) fn settle(&mut self, change: SpanChange) {
         self.spans.set(change.offsets.clone(), change.count, SpanState::Settling);
         self.unwritten.push(change);
     }
@@ -137,6 +137,6 @@ impl SharedQueue {
     /// Has a state stored that is in force already.
     pub(super) fn note(&mut self, offsets: Range<i64>, count: i16, state: i8) {
         let if_unwritten = IfUnwritten::RepeatNote;
-        self.unwritten.push(StateChange { offsets, count, state, cause: None, if_unwritten });
+        self.unwritten.push(SpanChange { offsets, count, state, cause: None, if_unwritten });
     }
 }

@@ -39,5 +39,9 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "dynamic settings are invalid and have no effect: correct them with kafka-configs",
         &mut node.replica.invalid_settings(&image).into_iter(),
     );
+    add(
+        "dead letters cannot be written, and their share groups will stall",
+        &mut node.queues.letter_faults().into_iter(),
+    );
     findings
 }

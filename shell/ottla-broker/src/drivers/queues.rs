@@ -220,6 +220,19 @@ impl<E: Env> QueueDriver<E> {
         self.all().iter().filter_map(|queue| queue.counts()).collect()
     }
 
+    /// The queues whose dead letters cannot be written, each with the cause.
+    pub(crate) fn letter_faults(&self) -> Vec<String> {
+        let fault = |queue: &Arc<LedQueue<E>>| {
+            let cause = queue.look(|state| state.letter_fault.clone())?;
+            let (group, partition) = (&queue.key.group, queue.partition.log.id());
+            Some(format!(
+                "{partition} of {group} to {} ({cause})",
+                queue.settings().dead_letter_topic
+            ))
+        };
+        self.all().iter().filter_map(fault).collect()
+    }
+
     /// The events since this node started.
     pub(crate) fn totals(&self) -> QueueTotals {
         for queue in self.all() {

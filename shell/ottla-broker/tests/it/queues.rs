@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
 use ottla_metadata::image::ResourceType;
+use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -269,6 +270,10 @@ fn a_dead_letter_waits_for_its_topic_over_a_restart_and_keeps_its_headers() {
         assert_eq!(ann.fetch(&[(0, 0, ACCEPT), (1, 1, REJECT)]).await, []);
         node.env.sleep(Duration::from_secs(60)).await;
         assert_eq!(counts(&node).await[0].dead_unwritten, 1);
+        let unknown_tagged_fields = vec![NodeFinding::field(&[])];
+        let health = DescribeLogDirsRequest { unknown_tagged_fields, ..Default::default() };
+        let health = node.connect().await.call(4, &health).await.unknown_tagged_fields;
+        assert!(NodeFinding::among(&health).unwrap()[0].place.contains("the topic does not exist"));
         node.broker.shutdown().await;
 
         let node = place.start(&[]).await;
@@ -281,6 +286,21 @@ fn a_dead_letter_waits_for_its_topic_over_a_restart_and_keeps_its_headers() {
         assert!(letter.timestamp >= created_ms);
         bob.fetch(&[]).await;
         assert_eq!(counts(&node).await[0].start_offset, 2);
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_node_creates_the_dead_letter_topic_if_it_may() {
+    on_sim(async |place| {
+        let creates = ("errors.deadletterqueue.auto.create.topics.enable", "true");
+        let node = place.start(&[creates]).await;
+        prepare(&node, &[EARLIEST, ("errors.deadletterqueue.topic.name", "dlq.jobs")]).await;
+        produce(&node, &[("bad", None)]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        ann.fetch(&[]).await;
+        ann.fetch(&[(0, 0, REJECT)]).await;
+        assert_eq!(dead_letters(&node).await.len(), 1);
         node.broker.shutdown().await;
     });
 }

@@ -54,6 +54,8 @@ pub(super) struct LedState {
     /// A fetch reads. It wakes the next one when it is done.
     pub(super) is_read: bool,
     pub(super) keeper: KeeperWaits,
+    /// The cause, while dead letters cannot be written.
+    pub(super) letter_fault: Option<String>,
     tracked: TrackedShare,
 }
 
@@ -132,6 +134,7 @@ impl<E: Env> LedQueue<E> {
             unwritten: Vec::new(),
             is_read: false,
             keeper: KeeperWaits::default(),
+            letter_fault: None,
             tracked: TrackedShare { own: 0, node: tracked },
         });
         let (sender, alive) = watch::channel(());

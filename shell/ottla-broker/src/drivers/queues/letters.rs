@@ -14,6 +14,8 @@ use super::led::LedQueue;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Limit for a batch of letters, and for the batches that are read for it. Only a single letter may be larger.
 const BATCH_BYTES_MAX: usize = 512 << 10;
+/// A topic that this node creates takes batches so much larger than the source's, for the headers of a letter.
+const HEADER_ROOM: i32 = 64 << 10;
 
 /// Writes the letters for the first offsets of `dead`. Returns `dead`, and the number of those offsets.
 pub(super) async fn insist<E: Env>(
@@ -22,7 +24,9 @@ pub(super) async fn insist<E: Env>(
     dead: Vec<DeadRange>,
 ) -> (Vec<DeadRange>, u64) {
     loop {
-        let error = match write(driver, queue, &dead).await {
+        let written = write(driver, queue, &dead).await;
+        queue.look(|state| state.letter_fault = written.clone().err());
+        let error = match written {
             Ok(count) => return (dead, count),
             Err(_) if planted(Plant::ShareDeadLetterDropped) => return (dead, u64::MAX),
             Err(error) => error,
@@ -51,8 +55,9 @@ async fn write<E: Env>(
         // The group has switched them off.
         return Ok(u64::MAX);
     }
+    let source_bytes_max = queue.partition.log.config().max_message_bytes;
     let name = Str::from(&settings.dead_letter_topic);
-    let (partitions, message_bytes_max) = target(driver, &name).await?;
+    let (partitions, message_bytes_max) = target(driver, &name, source_bytes_max).await?;
     let form = DeadLetterBatch {
         group: queue.key.group.to_string(),
         topic: queue.partition.topic().to_string(),
@@ -82,14 +87,24 @@ async fn write<E: Env>(
 }
 
 /// Checks the dead-letter topic, and creates it if that is allowed. Returns its partitions and its largest batch.
-async fn target<E: Env>(driver: &QueueDriver<E>, name: &Str) -> Result<(i32, usize), String> {
+async fn target<E: Env>(
+    driver: &QueueDriver<E>,
+    name: &Str,
+    source_bytes_max: u32,
+) -> Result<(i32, usize), String> {
     let config = driver.config.get();
     let prefix = &config.share.dead_letter_topic_prefix;
     if !name.starts_with(prefix) {
         return Err(format!("the topic's name must begin with {prefix}"));
     }
     if config.share.dead_letter_auto_create && !driver.metadata.image().topics.contains(name) {
-        let configs = vec![("errors.deadletterqueue.group.enable", "true".to_owned())];
+        let usual = config.topic_config(&Default::default()).max_message_bytes;
+        let source = i32::try_from(source_bytes_max).unwrap_or(i32::MAX);
+        let bytes_max = source.max(usual).saturating_add(HEADER_ROOM);
+        let configs = vec![
+            ("errors.deadletterqueue.group.enable", "true".to_owned()),
+            ("max.message.bytes", bytes_max.to_string()),
+        ];
         let topic = NewInternalTopic { configs, ..NewInternalTopic::auto(name.clone()) };
         for created in driver.channel.ensure_topics(vec![topic]).await {
             created.map_err(|refusal| refusal.code.name())?;
