@@ -31,15 +31,24 @@ consoleTest('cluster: an open transaction', { only: 'one' }, async ({ page, clus
 
 consoleTest('cluster: replicas out of sync, and a move', { only: 'three' }, async ({ page, cluster, open, as }) => {
   await cluster.ottla(['topic', 'create', 'moving', '-r', 1])
-  // Node 3 is dead, so this move cannot end.
-  const plan = JSON.stringify({ version: 1, partitions: [{ topic: 'moving', partition: 0, replicas: [3] }] })
+  await cluster.ottla(['produce', 'moving'], `${'x'.repeat(500_000)}\n`.repeat(12))
+  // The throttle keeps this move from ending.
+  const plan = JSON.stringify({ version: 1, partitions: [{ topic: 'moving', partition: 0, replicas: [1, 2] }] })
   const connection = ['--bootstrap-server', cluster.bootstrap, '--command-config', cluster.clientFile]
   await cluster.ottla(
-    ['kafka-reassign-partitions', ...connection, '--reassignment-json-file', '/dev/stdin', '--execute'],
+    [
+      'kafka-reassign-partitions',
+      ...connection,
+      '--reassignment-json-file',
+      '/dev/stdin',
+      '--execute',
+      '--throttle',
+      1,
+    ],
     plan,
   )
   await open('/console/cluster')
-  await hasTexts(part(page, 'Moves').locator('.badge.info'), ['3'])
+  await shows(part(page, 'Moves').getByRole('row', { name: 'moving / 0' }).locator('.badge.info'), /^[12]$/)
   const rows = topic => part(page, 'Replicas out of sync').getByRole('row').filter({ hasText: topic })
   await hasTexts(rows('spread').locator('.badge.bad'), ['3', '3', '3'])
   await shows(rows('lonely'), 'none')
