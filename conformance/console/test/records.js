@@ -210,6 +210,27 @@ consoleTest('records: Avro and Protobuf are read, searched and resent', async ({
   }
 })
 
+consoleTest('records: a resend loses nothing', { only: 'one' }, async ({ page, cluster, open }) => {
+  await cluster.ottla(['topic', 'create', 'whole'])
+  const schema = { schemaType: 'PROTOBUF', schema: 'syntax = "proto3"; message Known { int32 a = 1; }' }
+  const { id } = await (await cluster.fetch('/subjects/whole-value/versions', schema)).json()
+  // The schema does not know the field 2.
+  const value = Buffer.from([0, 0, 0, 0, 0, 0, 8, 1, 16, 7])
+  value.writeInt32BE(id, 1)
+  const headers = numbers(0, 10_000).map(() => ({ key: 'h', value: '' }))
+  await send(cluster, 'whole', [{ value_base64: value.toString('base64') }, { value: 'many', headers }])
+  await open('/console/topics/whole/records/0/0')
+  await press(page, 'Edit and resend')
+  await press(page, 'Send')
+  await shows(page, 'Sent the record to partition 0 at offset 2.')
+  const copy = await cluster.fetch('/console/topics/whole/records/0/2/value')
+  assert.deepEqual(Buffer.from(await copy.arrayBuffer()), value)
+  // The node keeps only the first 10,000 headers, and counts the others.
+  await open('/console/topics/whole/records/0/1')
+  await shows(page, 'and 9801 more')
+  assert.equal(await page.getByRole('button', { name: 'Edit and resend' }).count(), 0)
+})
+
 consoleTest('records: send by keyboard, and from a file', async ({ page, cluster, open, check }) => {
   await cluster.ottla(['topic', 'create', 'typed'])
   await open('/console/topics/typed')

@@ -2,7 +2,11 @@
 
 use std::fmt::{self, Display, Formatter};
 
-#[derive(Debug, Clone)]
+use crate::payload::is_invisible;
+
+const SHOWN_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct ShellCommand {
     /// The command that feeds this one, with its pipe.
@@ -10,16 +14,19 @@ pub struct ShellCommand {
     words: &'static str,
     arguments: Vec<String>,
     options: Vec<String>,
+    has_zero_byte: bool,
 }
 
 impl ShellCommand {
     /// `words` follow `ottla`: `topic create`.
     pub fn ottla(words: &'static str) -> ShellCommand {
-        ShellCommand { input: String::new(), words, arguments: Vec::new(), options: Vec::new() }
+        ShellCommand { words, ..ShellCommand::default() }
     }
 
     pub fn arg(mut self, text: impl Display) -> ShellCommand {
-        self.arguments.push(text.to_string());
+        let text = text.to_string();
+        self.has_zero_byte |= text.contains('\0');
+        self.arguments.push(text);
         self
     }
 
@@ -31,12 +38,14 @@ impl ShellCommand {
     pub fn option(mut self, name: &'static str, value: impl Display) -> ShellCommand {
         let value = value.to_string();
         let separator = if value.starts_with('-') { '=' } else { ' ' };
+        self.has_zero_byte |= value.contains('\0');
         self.options.push(format!("{name}{separator}{}", quoted(&value)));
         self
     }
 
     /// `--name=value`, for an option whose value may be left out.
     pub fn joined(mut self, name: &'static str, value: &str) -> ShellCommand {
+        self.has_zero_byte |= value.contains('\0');
         self.options.push(format!("{name}={}", quoted(value)));
         self
     }
@@ -51,36 +60,46 @@ impl ShellCommand {
     }
 
     /// Gives the command these lines as its standard input.
-    pub fn reading(self, lines: impl IntoIterator<Item: AsRef<str>>) -> ShellCommand {
-        let lines: Vec<String> = lines.into_iter().map(|line| quoted(line.as_ref())).collect();
+    pub fn reading(mut self, lines: impl IntoIterator<Item: AsRef<str>>) -> ShellCommand {
+        let lines =
+            lines.into_iter().inspect(|line| self.has_zero_byte |= line.as_ref().contains('\0'));
+        let lines: Vec<String> = lines.map(|line| quoted(line.as_ref())).collect();
         ShellCommand { input: format!("printf '%s\\n' {} | ", lines.join(" ")), ..self }
     }
 }
 
+/// A comment stands for a command that cannot be shown. It has no text of a user: at its prompt, zsh knows no comments.
 impl Display for ShellCommand {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        // A shell would end the word at the zero byte, and the command would hit another name.
+        if self.has_zero_byte {
+            return write!(out, "# ottla {} cannot take a zero byte from a shell", self.words);
+        }
         let arguments: Vec<String> = self.arguments.iter().map(|text| quoted(text)).collect();
         let words = match self.arguments.iter().any(|text| text.starts_with('-')) {
             true => [&self.options[..], &["--".to_owned()], &arguments].concat(),
             false => [&arguments[..], &self.options].concat(),
         };
+        if self.input.len() + words.iter().map(String::len).sum::<usize>() > SHOWN_BYTES_MAX {
+            return write!(out, "# this call of ottla {} is too long to show", self.words);
+        }
         write!(out, "{}ottla {}", self.input, self.words)?;
         words.iter().try_for_each(|word| write!(out, " {word}"))
     }
 }
 
-/// Control characters are written as escapes: a terminal would obey them when the command is pasted.
+/// Invisible characters are written as escapes: a terminal would obey them when the command is pasted. No backslash
+/// stands before a quote, so a shell that lacks `$'…'` finds the same end of the word.
 fn quoted(text: &str) -> String {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || "-_.,:/@+=".contains(one);
     if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
         return text.to_owned();
     }
-    if !text.contains(char::is_control) {
+    if !text.contains(is_invisible) {
         return format!("'{}'", text.replace('\'', r"'\''"));
     }
     let escape = |one: char| match one {
-        '\'' | '\\' => format!("\\{one}"),
-        _ if one.is_control() => {
+        _ if matches!(one, '\'' | '\\') || is_invisible(one) => {
             one.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect()
         }
         _ => one.to_string(),
@@ -99,7 +118,24 @@ mod tests {
         };
         assert_eq!(command("a.b"), "ottla group delete a.b --shift=-1");
         assert_eq!(command("it's $(x)"), r"ottla group delete 'it'\''s $(x)' --shift=-1");
-        assert_eq!(command("a'\n\u{1b}"), r"ottla group delete $'a\'\x0a\x1b' --shift=-1");
+        assert_eq!(command("a'\n\u{1b}"), r"ottla group delete $'a\x27\x0a\x1b' --shift=-1");
+        assert_eq!(command("\u{202e}\\"), r"ottla group delete $'\xe2\x80\xae\x5c' --shift=-1");
         assert_eq!(command("--all"), "ottla group delete --shift=-1 -- --all");
+    }
+
+    #[test]
+    fn a_command_that_cannot_be_shown_has_no_text_of_a_user() {
+        for text in ["x".repeat(SHOWN_BYTES_MAX) + ";reboot", "reboot\0x".to_owned()] {
+            let command = || ShellCommand::ottla("produce");
+            for command in [
+                command().arg(&text),
+                command().option("--key", &text),
+                command().joined("--schema", &text),
+                command().reading([&text]),
+            ] {
+                let shown = command.to_string();
+                assert!(shown.starts_with("# ") && !shown.contains("reboot"));
+            }
+        }
     }
 }

@@ -11,11 +11,11 @@ pub mod name;
 
 pub mod shown;
 
+pub mod payload;
+
 pub mod command;
 
 pub mod csv;
-
-pub mod payload;
 
 pub mod table;
 

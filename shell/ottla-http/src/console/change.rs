@@ -10,9 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{HttpError, HttpResult};
 
-/// A longer command is cut.
-const COMMAND_BYTES_MAX: usize = 64 << 10;
-
 /// The fields of a form.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct ActionForm(BTreeMap<String, String>);
@@ -94,7 +91,7 @@ impl ConsoleChange {
     }
 
     pub(super) fn show(self) -> ChangeAnswer {
-        ChangeAnswer { command: shortened(&self.command), preview: self.preview, done: None }
+        ChangeAnswer { command: self.command.to_string(), preview: self.preview, done: None }
     }
 
     /// `typed` is the field `confirm`.
@@ -105,20 +102,10 @@ impl ConsoleChange {
             return Err(HttpError::new(422, "type the exact name to confirm"));
         }
         Ok(ChangeAnswer {
-            command: shortened(&self.command),
+            command: self.command.to_string(),
             preview: None,
             done: Some(self.work.await?),
         })
-    }
-}
-
-/// A command that is cut becomes a comment, so that nobody runs a part of it.
-fn shortened(command: &ShellCommand) -> String {
-    match command.to_string() {
-        long if long.len() > COMMAND_BYTES_MAX => {
-            format!("# too long to show: … {}", &long[long.ceil_char_boundary(long.len() - 200)..])
-        }
-        whole => whole,
     }
 }
 

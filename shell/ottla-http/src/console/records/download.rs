@@ -101,6 +101,12 @@ async fn write_all(
     let (mut piece, mut count) = (begin.to_owned(), 0);
     while count < RECORDS_MAX && !call.peer.has_left.load(Relaxed) {
         match scan.step().await? {
+            ScanStep::Found(record) if !record.has_all_headers() => {
+                return Err(HttpError::new(
+                    422,
+                    "a record has too many headers; use `ottla consume`",
+                ));
+            }
             ScanStep::Found(record) => {
                 let (schemas, topic) =
                     (Arc::clone(&scan.schemas), call.parameter("topic").to_owned());

@@ -45,7 +45,10 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
         (of_path(&call).await?, KnownSchemas::default(), call.parameter("topic").to_owned());
     schemas.look_up_for(call.node()?, &record).await;
     let mut resend = None;
-    if frame::may_change(&call, Write, Topic, &topic) && record.size() <= EDITED_BYTES_MAX {
+    if frame::may_change(&call, Write, Topic, &topic)
+        && record.size() <= EDITED_BYTES_MAX
+        && record.has_all_headers()
+    {
         resend = Some(form_fields(&call, &record, &schemas).await);
     }
     let views = PARTS.map(|part| call.queries(part.name()).next().unwrap_or_default());
@@ -74,7 +77,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
                     (ShownPayload::header(Some(name)), ShownPayload::header(value))
                 })
                 .collect(),
-            further_headers: record.headers.len().saturating_sub(HEADERS_MAX),
+            further_headers: record.headers_count.saturating_sub(HEADERS_MAX),
             resend,
             may_download,
             views,
@@ -83,7 +86,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     query::away_if_large(&call, record, fill).await
 }
 
-/// Unless the user edits them, these fields give the same bytes again.
+/// Unless the user edits them, these fields give the same record again.
 async fn form_fields(
     call: &HttpCall,
     record: &StoredRecord,
@@ -97,6 +100,7 @@ async fn form_fields(
     let names = [["key", "key_format", "key_subject"], ["value", "value_format", "value_subject"]];
     for (part, names) in PARTS.into_iter().zip(names) {
         let (reading, is_key) = (schemas.read_part(record, part), part == RecordPart::Key);
+        let reading = reading.filter(|reading| schemas.can_rewrite(record, part, &reading.json));
         let subject = match &reading {
             Some(reading) => subject_of(call, record, part, reading).await,
             None => None,

@@ -181,7 +181,7 @@ impl RecordQuery {
             timestamp: record.timestamp.into(),
             key,
             value,
-            headers: record.headers.len(),
+            headers: record.headers_count,
             found_header,
         }
     }
@@ -193,7 +193,7 @@ pub(super) async fn away_if_large<T: Send + 'static>(
     record: StoredRecord,
     work: impl FnOnce(StoredRecord) -> T + Send + 'static,
 ) -> HttpResult<T> {
-    if record.size() + record.headers.len() <= INLINE_BYTES_MAX {
+    if record.size() + record.headers_count <= INLINE_BYTES_MAX {
         return Ok(work(record));
     }
     call.env

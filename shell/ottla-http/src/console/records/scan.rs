@@ -28,6 +28,8 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 const EMPTY_PAUSE: Duration = Duration::from_millis(50);
 /// All searches together take one thread, so that producers keep the other cores.
 static SEARCHING: Semaphore = Semaphore::const_new(1);
+/// The other reads take two, because each may unpack a batch of hundreds of megabytes.
+static LISTING: Semaphore = Semaphore::const_new(2);
 
 pub(super) struct RecordScan {
     node: Arc<StartedNode>,
@@ -206,7 +208,7 @@ impl RecordScan {
                 Some((self.partitions.get(&one.partition_index)?.clone(), *is_first, one.clone()))
             };
             let work: Vec<_> = answers.iter().filter_map(with_place).collect();
-            let turn = if search.is_some() { SEARCHING.acquire().await.ok() } else { None };
+            let turn = if search.is_some() { &SEARCHING } else { &LISTING }.acquire().await.ok();
             let sifting = self.node.env.run_blocking(move || {
                 let (_turn, mut lacking) = (turn, BTreeSet::new());
                 let rules = SiftRules {

@@ -18,6 +18,8 @@ use crate::started::StartedNode;
 const UNKNOWN_MAX: usize = 16;
 const LIKELY_ID_MAX: i32 = 1 << 20;
 const NAMES_MAX: usize = 1024;
+/// A compressed batch of a few kilobytes can have millions of empty headers, and the copy of each costs memory.
+const HEADERS_KEPT_MAX: usize = 10_000;
 const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 
 /// A copy, so that it does not keep the answer that it came in.
@@ -29,7 +31,10 @@ pub(super) struct StoredRecord {
     pub(super) is_append_time: bool,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// The first of `headers_count`.
+    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(super) headers_count: usize,
+    size: usize,
 }
 
 impl StoredRecord {
@@ -43,9 +48,16 @@ impl StoredRecord {
             value: record.value.map(<[u8]>::to_vec),
             headers: record
                 .headers()
+                .take(HEADERS_KEPT_MAX)
                 .map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)))
                 .collect(),
+            headers_count: record.headers_count,
+            size: size_of_parts(record.key, record.value, record.headers()),
         }
+    }
+
+    pub(super) fn has_all_headers(&self) -> bool {
+        self.headers.len() == self.headers_count
     }
 
     pub(super) fn bytes(&self, part: RecordPart) -> Option<&[u8]> {
@@ -57,7 +69,7 @@ impl StoredRecord {
     }
 
     pub(super) fn size(&self) -> usize {
-        size_of_parts(self.key.as_deref(), self.value.as_deref(), self.header_pairs())
+        self.size
     }
 
     pub(super) fn framed(&self, part: RecordPart) -> Option<FramedPayload<'_>> {
@@ -170,6 +182,24 @@ impl KnownSchemas {
             SchemaFormat::Json => "JSON Schema",
         };
         Some(SchemaReading { kind, id, json })
+    }
+
+    /// Whether the JSON of a part gives its bytes again. It lacks, for example, the fields that its schema does not know.
+    pub(super) fn can_rewrite(&self, record: &StoredRecord, part: RecordPart, json: &str) -> bool {
+        let compare = || {
+            let framed = record.framed(part)?;
+            let schema = self.found.get(&framed.name)?.as_ref()?;
+            let (path, payload) = framing::message_path(schema.format(), framed.rest).ok()?;
+            let (mut old, mut new) =
+                (payload.to_vec(), schema.from_json_in(JsonStyle::Plain, &path, json).ok()?);
+            // A key must stay exact. A value may change the order of its fields and maps, and the spaces of its JSON.
+            if part == RecordPart::Value {
+                old.sort_unstable();
+                new.sort_unstable();
+            }
+            Some(old == new || part == RecordPart::Value && schema.format() == SchemaFormat::Json)
+        };
+        compare() == Some(true)
     }
 
     pub(super) fn read_part(
