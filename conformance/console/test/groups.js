@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
 import { HOSTILE, SHOWN_HOSTILE, consoleTest, follow, hasTexts, press, shows } from '../rig.js'
 
 /** Ten records: one five days old, the others three. */
@@ -93,3 +94,26 @@ consoleTest('groups: a user sees and does only what the ACLs allow', { only: 'th
     assert.equal((await cluster.fetch(`/console/group/${action}`, form, { authorization })).status, 403)
   assert.deepEqual(await committed(cluster, 'ann.g'), [8, 0])
 })
+
+consoleTest(
+  'groups: a share group with held and rejected records',
+  { only: 'one' },
+  async ({ page, cluster, open, check, t }) => {
+    await fill(cluster, 'jobs')
+    const work = ['queue', 'work', 'jobs', '-g', 'workers', '--from', 'beginning']
+    await cluster.ottla([...work, '-n', 1, '--', 'true'])
+    // Each command holds its record until the test ends.
+    const flag = cluster.write('holding', {})
+    const script = '[ "$OTTLA_QUEUE_OFFSET" = 1 ] && exit 65; while [ -e "$0" ]; do sleep 0.2; done'
+    const working = cluster.ottla([...work, '-n', 3, '-j', 2, '--', 'sh', '-c', script, flag])
+    t.after(() => (rmSync(flag), working))
+    await open('/console/groups?q=workers')
+    await shows(page.getByRole('table'), 'share')
+    await follow(page, 'workers')
+    const number = name => page.locator('.stats div').filter({ hasText: name }).locator('dd')
+    await hasTexts(number('Given up'), ['1'])
+    await hasTexts(number('Held by workers'), ['2'])
+    await hasTexts(number('Unread records'), ['8'])
+    await check()
+  },
+)

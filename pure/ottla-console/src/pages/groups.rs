@@ -57,6 +57,8 @@ pub struct GroupPage {
     pub coordinator: i32,
     pub assignor: ShownName,
     pub gaps: Vec<String>,
+    /// Only for a share group.
+    pub queue: Option<ShareGroupTotals>,
     pub by_topic: Vec<GroupTopicLine>,
     /// The first few hundred.
     pub member_list: Vec<MemberLine>,
@@ -65,6 +67,15 @@ pub struct GroupPage {
     pub may_reset: bool,
     #[serde(skip)]
     pub may_delete: bool,
+}
+
+/// The records of a share group by their state, as far as the leaders report them.
+#[derive(Default, Serialize)]
+pub struct ShareGroupTotals {
+    pub waiting: ShownCount,
+    pub held: ShownCount,
+    pub retried: ShownCount,
+    pub dead: ShownCount,
 }
 
 #[derive(Serialize)]

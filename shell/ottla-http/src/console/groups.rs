@@ -24,6 +24,7 @@ use crate::error::{HttpError, HttpResult};
 use crate::route::{HttpRoute, RouteRight};
 
 mod changes;
+mod queue;
 
 /// Topics that a row of the list names.
 const NAMED_TOPICS_MAX: usize = 3;
@@ -202,11 +203,16 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
             counted(endless, "partition")
         ));
     }
+    let queue = match group.is("share") {
+        true => Some(queue::totals(&call, &admin, group).await?),
+        false => None,
+    };
     Ok(GroupPage {
         line: visible.line(),
         coordinator: group.listing.coordinator,
         assignor: ShownName::of(&group.assignor),
         gaps,
+        queue,
         by_topic: topics(group),
         member_list: members(group),
         table: partitions(frame::table_query(&call, "name"), group),

@@ -76,10 +76,11 @@ async fn live(env: &OsEnv, readings: TopReadings, interval: Duration) -> Command
     let mut measuring = std::pin::pin!(measure(env, readings, interval, sender));
     let (mut screen, mut choice) =
         (FullScreen::enter().map_err(Failure::Io)?, ScreenChoice::default());
-    let mut keys = keys().map_err(Failure::Io)?;
+    let mut keys = keys(env);
     loop {
         screen.draw(|buffer| choice.draw(&boards.borrow(), buffer)).map_err(Failure::Io)?;
         tokio::select! {
+            biased;
             () = &mut measuring => break,
             _ = signals.next() => break,
             typed = keys.recv() => if !typed.is_some_and(|typed| choice.press(&typed)) { break },
@@ -117,14 +118,14 @@ async fn measure(
 }
 
 /// The bytes that the user types. The thread ends with the process, because nothing can interrupt its read.
-fn keys() -> std::io::Result<mpsc::Receiver<Vec<u8>>> {
+fn keys(env: &OsEnv) -> mpsc::Receiver<Vec<u8>> {
     let (sender, keys) = mpsc::channel(16);
-    std::thread::Builder::new().name("keys".to_owned()).spawn(move || {
+    drop(env.spawn_dedicated("keys", async move {
         while let Ok(typed) = text_input::read_some() {
-            if typed.is_empty() || sender.blocking_send(typed).is_err() {
+            if typed.is_empty() || sender.send(typed).await.is_err() {
                 return;
             }
         }
-    })?;
-    Ok(keys)
+    }));
+    keys
 }
