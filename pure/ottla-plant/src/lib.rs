@@ -306,6 +306,22 @@ plants! {
     DeadConsumerStays: "KAFKA-9752: a group waits for dead members",
     /// Partitions that a member is giving up count as free.
     RevokingForgotten: "KAFKA-16147: a partition with two owners",
+    /// The share coordinator prunes its log up to the newest snapshot of any key.
+    SharePrunedTooFar: "KIP-932: every key needs its last snapshot",
+    /// A snapshot of share state has only the start offset.
+    ShareSnapshotLacksRanges: "KIP-932: a snapshot replaces all earlier records",
+    /// An earlier state of a record wins over a later one.
+    ShareLowerRangeWins: "Kafka pull request 23074: a late write undid progress",
+    /// The number of finished records stays when the start offset moves.
+    ShareOldCountKept: "Kafka pull request 23112: a wrong lag",
+    /// An unfinished initialization of share state is not repeated.
+    ShareStaysInitializing: "KAFKA-19204: partitions stayed initializing",
+    /// A member that joins a share group resets its state.
+    ShareInitializedAgain: "KIP-932: a partition is initialized once",
+    /// The partitions of a member that has left a share group are not assigned again.
+    ShareDepartureUnnoticed: "KAFKA-20442: an empty group with unequal epochs",
+    /// A new coordinator does not expect heartbeats of the share members that it has loaded.
+    ShareDeadMemberStays: "KAFKA-9752: a group waits for dead members",
     /// The cleaner takes an aborted record for the last value of its key.
     AbortedKeyMapped: "Redpanda 6664: an aborted record shadowed a committed one",
     /// The cleaner compacts records of open transactions.

@@ -74,6 +74,7 @@ impl GroupShard {
                     StoredGroup::Consumer(known) => {
                         consumer::heartbeat::expect_all(step, id, known)
                     }
+                    StoredGroup::Share(_) if planted(Plant::ShareDeadMemberStays) => {}
                     StoredGroup::Share(known) => share::expect_all(step, id, known),
                 }
             }

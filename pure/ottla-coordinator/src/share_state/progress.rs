@@ -4,6 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use ottla_plant::{Plant, planted};
+
 /// The records of a partition that a share group has finished or tried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareProgress {
@@ -43,6 +45,7 @@ impl ShareProgress {
     /// Adds a write, whose ranges may overlap and have any order.
     pub(super) fn merge(&mut self, write: &Self) {
         self.complete_count = match write.start_offset.cmp(&self.start_offset) {
+            Ordering::Greater if planted(Plant::ShareOldCountKept) => self.complete_count,
             Ordering::Greater => write.complete_count,
             Ordering::Equal => self.complete_count.max(write.complete_count),
             Ordering::Less => self.complete_count,
@@ -82,7 +85,12 @@ fn flatten<'a>(ranges: impl Iterator<Item = &'a StateRange>, start: i64) -> Vec<
         if *depth == 0 {
             open.remove(&rank);
         }
-        let Some(&(count, state)) = open.keys().next_back().filter(|_| here < next) else {
+        let winner = if planted(Plant::ShareLowerRangeWins) {
+            open.keys().next()
+        } else {
+            open.keys().next_back()
+        };
+        let Some(&(count, state)) = winner.filter(|_| here < next) else {
             continue;
         };
         let (first_offset, last_offset) = (here as i64, (next - 1) as i64);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::image::MetadataImage;
+use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::operation::{self, StateAnswer, StateChange, StateQuestion};
@@ -118,7 +119,10 @@ impl ShareStateShard {
 
     /// The first record that a load needs.
     fn needed_from(&self) -> i64 {
-        self.keys.values().map(|logged| logged.snapshot_offset).min().unwrap_or(self.log_end)
+        let snapshots = self.keys.values().map(|logged| logged.snapshot_offset);
+        let first =
+            if planted(Plant::SharePrunedTooFar) { snapshots.max() } else { snapshots.min() };
+        first.unwrap_or(self.log_end)
     }
 
     /// New snapshots of the keys that hold the start of the log back. There are none while they would free less than
@@ -135,7 +139,10 @@ impl ShareStateShard {
     }
 }
 
-fn next_snapshot(stored: StoredShare) -> StoredShare {
+fn next_snapshot(mut stored: StoredShare) -> StoredShare {
+    if planted(Plant::ShareSnapshotLacksRanges) {
+        stored.progress.ranges.clear();
+    }
     StoredShare { snapshot_epoch: stored.snapshot_epoch.wrapping_add(1), ..stored }
 }
 

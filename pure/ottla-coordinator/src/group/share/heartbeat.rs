@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
+use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::share_group_heartbeat_response::{
     Assignment, TopicPartitions as AssignedTopic,
 };
@@ -49,6 +50,9 @@ pub(super) fn heartbeat(
     if before.is_some() {
         // The member is alive, even if its change cannot be written.
         step.timers.keep_changes();
+    }
+    if before.is_none() && planted(Plant::ShareInitializedAgain) {
+        draft.change_topics(step, &image, |topics| topics.initialized.clear());
     }
     let before = before.unwrap_or_default();
     let current = draft.advance(step, &image, &member_id, &before, beat);
@@ -149,7 +153,9 @@ impl ShareDraft {
         self.put(step, ShareChange::Current(member_id.clone(), None));
         self.put(step, ShareChange::Target(member_id.clone(), None));
         self.put(step, ShareChange::Profile(member_id.clone(), None));
-        self.begin_epoch_after(step, image, self.group.epoch);
+        if !planted(Plant::ShareDepartureUnnoticed) {
+            self.begin_epoch_after(step, image, self.group.epoch);
+        }
         step.timers
             .cancel(&Timer::ShareSession { group: self.id.clone(), member: member_id.clone() });
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::image::MetadataImage;
+use ottla_plant::{Plant, planted};
 use ottla_protocol::{Str, Uuid};
 
 use super::command::{StartOffsets, StateJob, StateJobOutcome};
@@ -108,6 +109,9 @@ impl ShareDraft {
         let missing = topics.filter_map(|topic| {
             let ready = self.group.topics.initialized.get(&topic.id);
             if ready.map_or(0, BTreeSet::len) >= topic.partitions.len() {
+                return None;
+            }
+            if planted(Plant::ShareStaysInitializing) && self.group.topics.has(&topic.id) {
                 return None;
             }
             let start_offset = if ready.is_some() { 0 } else { -1 };
