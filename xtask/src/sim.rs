@@ -11,14 +11,14 @@ pub(crate) const USAGE: &str = "usage: cargo xtask sim [OPTIONS]
 
   --seconds S       total time for all scenarios (60)
   --only NAME       one scenario: quorum, partition, controller, swarm-1, swarm-3, swarm-5, transactions,
-                    consumers, compaction-1, compaction-3, operator-1, operator-3, log-life, group-life,
-                    broker, log
+                    consumers, compaction-1, compaction-3, queues-1, queues-3, operator-1, operator-3,
+                    log-life, group-life, broker, log
   --start X         the first seed (0)
   --binary PATH     ottla-sim; built with --release by default
   --short           30 seconds in total";
 
 /// A scenario: its name, its arguments, and its share of the time.
-const SCENARIOS: [(&str, &[&str], u64); 16] = [
+const SCENARIOS: [(&str, &[&str], u64); 18] = [
     ("quorum", &["--height", "quorum"], 2),
     ("partition", &["--height", "partition"], 2),
     ("controller", &["--height", "controller"], 1),
@@ -29,6 +29,8 @@ const SCENARIOS: [(&str, &[&str], u64); 16] = [
     ("consumers", &["--height", "consumers", "--nodes", "3"], 2),
     ("compaction-1", &["--height", "compaction", "--nodes", "1"], 1),
     ("compaction-3", &["--height", "compaction", "--nodes", "3"], 3),
+    ("queues-1", &["--height", "queues", "--nodes", "1"], 1),
+    ("queues-3", &["--height", "queues", "--nodes", "3"], 3),
     ("operator-1", &["--height", "operator", "--nodes", "1"], 1),
     ("operator-3", &["--height", "operator", "--nodes", "3"], 6),
     ("log-life", &["--height", "log-life"], 1),

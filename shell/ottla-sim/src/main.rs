@@ -21,11 +21,12 @@ const USAGE: &str =
   --start S   first seed (0)
   --seed X    run only this seed, and print its figures
   --height H  scenario. swarm: whole clusters with all kinds of faults; transactions, consumers,
-              compaction: the same with transactional clients, groups of KIP-848, or the log cleaner;
+              compaction, queues: the same with transactional clients, groups of KIP-848, the log
+              cleaner, or the workers of a share group;
               operator: clusters whose operator replaces, restores and mixes up disks, and moves replicas;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
-  --nodes N   number of nodes for swarm, transactions, consumers, compaction and operator (1)
+  --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues and operator (1)
   --flush M   ottla.flush: wal (no record may be lost) or none (losses are reported)
   --plant P   activate this planted bug (with the feature `planted`)
   --each      print one line per seed for programs, and continue after a failure
@@ -135,6 +136,7 @@ fn parse(args: &[String]) -> Result<RunPlan, String> {
     if let Height::Swarm(of)
     | Height::Transactions(of)
     | Height::Consumers(of)
+    | Height::Queues(of)
     | Height::Operator(of)
     | Height::Compaction(of) = &mut plan.height
     {
@@ -194,10 +196,11 @@ fn height(word: &str) -> Result<Height, String> {
         "transactions" => Ok(Height::Transactions(1)),
         "consumers" => Ok(Height::Consumers(1)),
         "compaction" => Ok(Height::Compaction(1)),
+        "queues" => Ok(Height::Queues(1)),
         "operator" => Ok(Height::Operator(1)),
         _ => Err(format!(
-            "--height is swarm, transactions, consumers, compaction, operator, quorum, partition, \
-             controller, broker, log, log-life or group-life, not {word}"
+            "--height is swarm, transactions, consumers, compaction, queues, operator, quorum, \
+             partition, controller, broker, log, log-life or group-life, not {word}"
         )),
     }
 }

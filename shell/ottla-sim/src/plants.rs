@@ -41,6 +41,10 @@ pub enum PlantScenario {
     Consumers,
     /// One node that compacts its logs.
     Compaction,
+    /// One node with a share group.
+    QueueAlone,
+    /// Three nodes with a share group.
+    Queues,
     /// Three nodes and their operator.
     Operator,
 }
@@ -59,6 +63,8 @@ impl PlantScenario {
             PlantScenario::Transactions => "txns 3",
             PlantScenario::Consumers => "groups 3",
             PlantScenario::Compaction => "compact 1",
+            PlantScenario::QueueAlone => "queues 1",
+            PlantScenario::Queues => "queues 3",
             PlantScenario::Operator => "operator 3",
         }
     }
@@ -76,6 +82,7 @@ impl PlantScenario {
     fn run_scenario(self, seed: u64) -> Option<(String, String)> {
         let three =
             |focus| swarm::run_with(seed, 3, Flush::Wal, focus).violations.into_iter().next();
+        let one = |focus| swarm::run_with(seed, 1, Flush::Wal, focus).violations.into_iter().next();
         let first = match self {
             PlantScenario::LogLife | PlantScenario::LivingOn => {
                 log_life::run(seed).violations.into_iter().next()
@@ -93,15 +100,14 @@ impl PlantScenario {
             PlantScenario::Transactions => three(Focus::Transactions),
             PlantScenario::Consumers => three(Focus::Consumers),
             PlantScenario::Operator => three(Focus::Operator),
-            PlantScenario::Compaction => swarm::run_with(seed, 1, Flush::Wal, Focus::Compaction)
-                .violations
-                .into_iter()
-                .next(),
+            PlantScenario::Compaction => one(Focus::Compaction),
+            PlantScenario::QueueAlone => one(Focus::Queues),
+            PlantScenario::Queues => three(Focus::Queues),
         };
         first.map(|found| (found.promise.to_owned(), found.text))
     }
 
-    /// The scenario in which a planted bug of transactions, consumer groups, compaction or an operator's work has an effect.
+    /// The scenario in which a planted bug of transactions, consumer groups, compaction, queues or an operator's work has an effect.
     fn focused_on(plant: Plant) -> Option<PlantScenario> {
         match plant {
             Plant::GroupAnsweredEarly
@@ -139,6 +145,10 @@ impl PlantScenario {
             | Plant::AbortedRecordsKept
             | Plant::CleanedNotSynced => Some(PlantScenario::Compaction),
             Plant::MoveHidesGap | Plant::LastBrokerLeavesSilently => Some(PlantScenario::Operator),
+            Plant::ShareAcceptAnsweredEarly | Plant::ShareWriteErrorIgnored => {
+                Some(PlantScenario::Queues)
+            }
+            _ if plant.name().starts_with("Share") => Some(PlantScenario::QueueAlone),
             _ => None,
         }
     }

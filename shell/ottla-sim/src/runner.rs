@@ -36,6 +36,8 @@ pub enum Height {
     Consumers(u8),
     /// The same with compaction and transactions.
     Compaction(u8),
+    /// The same with the workers of a share group.
+    Queues(u8),
     /// A cluster whose operator replaces, restores and mixes up disks, and moves replicas.
     Operator(u8),
 }
@@ -53,6 +55,7 @@ impl Height {
             Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
+            Height::Queues(nodes) => format!("queues --nodes {nodes}"),
             Height::Operator(nodes) => format!("operator --nodes {nodes}"),
             Height::Consumers(nodes) => format!("consumers --nodes {nodes}"),
         }
@@ -132,6 +135,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),
         Height::Compaction(nodes) => swarm(nodes, Focus::Compaction),
+        Height::Queues(nodes) => swarm(nodes, Focus::Queues),
         Height::Operator(nodes) => swarm(nodes, Focus::Operator),
     };
     catch_unwind(AssertUnwindSafe(run_scenario)).unwrap_or_else(|panic| {

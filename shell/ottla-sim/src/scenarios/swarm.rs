@@ -16,6 +16,7 @@ mod directories;
 mod files;
 mod operator;
 mod owned;
+mod queue;
 mod rebuilt;
 mod replicas;
 mod settled;
@@ -129,6 +130,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         diary: Diary::default(),
         seen: Mutex::default(),
         table: Mutex::default(),
+        queue: Mutex::default(),
         stopping: AtomicBool::new(false),
         lives: AtomicU64::new(0),
         fleeting_ids: Mutex::default(),
@@ -150,7 +152,8 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     if let Err(text) = sim.block_on(run.run_all()) {
         run.setup.diary.wrong(sim.now(), "the end", &text);
     }
-    let mut violations = run.setup.diary.judge().violations;
+    let mut violations = std::mem::take(&mut run.setup.queue.lock().violations);
+    violations.extend(run.setup.diary.judge().violations);
     if run.trouble.is_flipped {
         // The flipped bit may have destroyed records, so only contradictions count.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
@@ -159,7 +162,8 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         // `Kept` judges the losses instead, record by record.
         violations.retain(|violation| !["lost", "one_value"].contains(&violation.promise));
     }
-    let [acknowledged, observed, read_back] = run.setup.diary.counts();
+    let (records, jobs) = (run.setup.diary.counts(), run.setup.queue.lock().counts());
+    let [acknowledged, observed, read_back] = [0, 1, 2].map(|at| records[at] + jobs[at]);
     SwarmOutcome {
         violations,
         choice: choice.to_string(),
@@ -183,8 +187,10 @@ impl SwarmRun<'_> {
         }
         self.until_all_serve(START_LIMIT).await.map_err(|text| format!("first start: {text}"))?;
         self.make_topics().await?;
+        self.make_queue().await?;
         let randoms = [&mut self.random, &mut self.later, &mut self.focused];
-        let tasks = work::begin(&self.clients, &self.setup, randoms);
+        let mut tasks = work::begin(&self.clients, &self.setup, randoms);
+        tasks.extend(queue::begin(&self.clients, &self.setup, &mut self.focused));
         self.trouble.make(&mut self.cluster).await;
         self.trouble.cure_all(&mut self.cluster);
         self.operate().await?;

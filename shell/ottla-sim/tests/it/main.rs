@@ -4,6 +4,7 @@ mod broker;
 mod client;
 mod controller;
 mod log;
+mod queues;
 mod scripted_log;
 mod scripted_node;
 mod swarm;

@@ -5,6 +5,7 @@ use ottla_config::keys::ottla::METADATA_VERSIONS;
 use ottla_env::sim::Random;
 
 use super::deeds::OperatorWork;
+use super::queue::QueueWork;
 use crate::passing::{Passing, is_chosen};
 
 /// Percentage of clusters that begin at an older metadata version.
@@ -139,6 +140,8 @@ pub enum Focus {
     Consumers,
     /// A compacted topic and transactions. The log cleaner works all the time, also on the internal topics.
     Compaction,
+    /// The workers of a share group.
+    Queues,
     /// An operator who works on disks, settings and replicas, and makes mistakes.
     Operator,
 }
@@ -233,6 +236,7 @@ pub(super) struct Choice {
     pub(super) consumers: u64,
     pub(super) compaction: Option<CompactionWork>,
     pub(super) operator: Option<OperatorWork>,
+    pub(super) queue: Option<QueueWork>,
 }
 
 /// How replicas move between log directories.
@@ -297,6 +301,7 @@ impl Choice {
             consumers: 0,
             compaction: None,
             operator: None,
+            queue: None,
         };
         // This draws no number, so that older seeds keep their other options.
         let large_write_bytes = [1, 3_000, 128 << 10, 128 << 10][(choice.trouble_ms % 4) as usize];
@@ -324,6 +329,10 @@ impl Choice {
             self.work.clear();
             self.moves = None;
             self.has_stranger = false;
+        }
+        if focus == Focus::Queues {
+            // An upgrade of the metadata version does not switch these groups on.
+            return Choice { queue: Some(QueueWork::new(random)), begins_at: None, ..self };
         }
         let has_both = random.chance(20);
         if focus == Focus::Compaction {
@@ -408,6 +417,9 @@ impl std::fmt::Display for Choice {
         }
         if let Some(operator) = &self.operator {
             write!(f, ", {operator:?}")?;
+        }
+        if let Some(queue) = &self.queue {
+            write!(f, ", {queue:?}")?;
         }
         if self.consumers > 0 {
             write!(f, ", {} consumers", self.consumers)?;

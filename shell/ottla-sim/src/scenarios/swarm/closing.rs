@@ -22,6 +22,7 @@ use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{Str, Uuid};
 
 use super::diary::name_of;
+use super::queue::{DEAD_LETTERS, JOBS};
 use super::settled::Places;
 use super::work::{self, CONSUMERS, GROUP, SHORT, TABLE, place, upgrader};
 use super::{CALM_LIMIT, SwarmRun, files, replicas};
@@ -42,6 +43,7 @@ impl SwarmRun<'_> {
         self.until_upgraded(&env, calm_since).await?;
         let partitions = self.until_in_order(&env, calm_since).await?;
         self.probe(&env, &partitions).await?;
+        let calm_since = self.close_queue(calm_since).await?;
         let admin = Admin::new(work::connect(&env, &self.setup.bootstrap));
         self.until_decided(&admin, calm_since).await?;
         self.until_group_is_stable(&admin, calm_since).await?;
@@ -428,9 +430,11 @@ fn disorder(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Option<Stri
     None
 }
 
-/// Partitions of the topics that clients write to, except the compacted one.
+/// Partitions of the topics that clients write to, except the compacted one and those of the queue.
 fn partitions(reported: &[BTreeMap<(Str, i32), ReportedPartition>]) -> Vec<TopicPartition> {
     let keys = reported.first().into_iter().flat_map(BTreeMap::keys);
-    let ours = keys.filter(|(topic, _)| !topic.starts_with("__") && &**topic != TABLE);
+    let ours = keys.filter(|(topic, _)| {
+        !topic.starts_with("__") && ![TABLE, JOBS, DEAD_LETTERS].contains(&&**topic)
+    });
     ours.map(|(topic, index)| TopicPartition::new(topic.clone(), *index)).collect()
 }

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::choice::{Choice, CompactionWork, Moves};
 use super::deeds::OperatorWork;
+use super::queue::QueueWork;
 use crate::node::{Flush, PORT};
 
 /// First log directory of a node.
@@ -56,6 +57,7 @@ pub(super) struct SwarmCluster<'a> {
     moves: Option<Moves>,
     compaction: Option<CompactionWork>,
     operator: Option<OperatorWork>,
+    queue: Option<QueueWork>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -86,6 +88,7 @@ impl<'a> SwarmCluster<'a> {
             moves,
             compaction,
             operator: choice.operator.clone(),
+            queue: choice.queue,
             brokers,
             members,
             addresses,
@@ -328,6 +331,7 @@ impl<'a> SwarmCluster<'a> {
             ]);
         }
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
+        settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         settings.extend(self.operator.iter().flat_map(OperatorWork::settings));

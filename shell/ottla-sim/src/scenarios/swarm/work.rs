@@ -35,6 +35,7 @@ pub(super) use observer::ObservedLogs;
 
 use super::choice::{Choice, ClientWork};
 use super::diary::Diary;
+use super::queue::QueueHistory;
 
 /// A topic that all clients write and read.
 pub(super) const STEADY: &str = "steady";
@@ -84,6 +85,7 @@ pub(super) struct SwarmSetup {
     pub(super) seen: Mutex<ObservedLogs>,
     /// The writes to `TABLE`.
     pub(super) table: Mutex<LastValues>,
+    pub(super) queue: Mutex<QueueHistory>,
     /// Clients must begin nothing new.
     pub(super) stopping: AtomicBool,
     /// Counts deletions and creations of `FLEETING`. It may be missing while the number is odd.
@@ -97,7 +99,7 @@ pub(super) struct SwarmSetup {
 }
 
 impl SwarmSetup {
-    fn is_stopping(&self) -> bool {
+    pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
 
@@ -273,7 +275,7 @@ pub(super) fn place(topic: &str, partition: i32) -> RecordPlace<&str> {
 }
 
 /// Generic, because the compiler can prove `Send` only if the environment's type is unknown.
-fn spawn<E: Env>(
+pub(super) fn spawn<E: Env>(
     env: &E,
     name: &'static str,
     future: impl Future<Output = ()> + Send + 'static,
@@ -282,7 +284,7 @@ fn spawn<E: Env>(
 }
 
 /// Waits for a random time.
-async fn pause<E: Env>(env: &E, random: &mut Random, most_ms: u64) {
+pub(super) async fn pause<E: Env>(env: &E, random: &mut Random, most_ms: u64) {
     let nanos = random.below(most_ms * 1_000_000);
     env.sleep(Duration::from_nanos(nanos)).await;
 }

@@ -17,6 +17,7 @@ use crate::wire::RawConnection;
 /// The newest version that names topics by name.
 const METADATA_NEWEST: i16 = 12;
 const FIND_COORDINATOR_NEWEST: i16 = 5;
+const FIND_SHARE_COORDINATOR: i16 = 6;
 const API_VERSIONS_NEWEST: i16 = 4;
 
 /// A kind of coordinator, as FindCoordinator numbers it.
@@ -24,6 +25,7 @@ const API_VERSIONS_NEWEST: i16 = 4;
 pub(in super::super) enum Coordinates {
     Group = 0,
     Transaction = 1,
+    Share = 2,
 }
 
 /// Connections to the nodes, by node id. A broken one is opened again.
@@ -84,20 +86,34 @@ impl<E: Env> Caller<E> {
             ..FindCoordinatorRequest::default()
         };
         let node = self.any_node();
-        let response = self.call(node, &request, FIND_COORDINATOR_NEWEST).await?;
+        let newest = if kind == Coordinates::Share {
+            FIND_SHARE_COORDINATOR
+        } else {
+            FIND_COORDINATOR_NEWEST
+        };
+        let response = self.call(node, &request, newest).await?;
         let found = response.coordinators.into_iter().next()?;
         (found.error_code == 0).then_some(found.node_id)
     }
 
     /// The topic's id and the leaders of its partitions, as any node says.
     pub(in super::super) async fn topic(&mut self, name: &str) -> Option<(Uuid, Vec<i32>)> {
+        let node = self.any_node();
+        self.topic_at(node, name).await
+    }
+
+    /// The same, as one node says.
+    pub(in super::super) async fn topic_at(
+        &mut self,
+        node: i32,
+        name: &str,
+    ) -> Option<(Uuid, Vec<i32>)> {
         let topic = MetadataRequestTopic { name: Some(Str::copy_from(name)), ..Default::default() };
         let request = MetadataRequest {
             topics: Some(vec![topic]),
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let node = self.any_node();
         let response = self.call(node, &request, METADATA_NEWEST).await?;
         let topic = response.topics.into_iter().next().filter(|topic| topic.error_code == 0)?;
         let mut partitions = topic.partitions;

@@ -1,0 +1,118 @@
+//! A share group whose workers accept, release, reject, renew, stall and die, with and without Ottla's extras.
+//!
+//! The workers note every request in a history of their own. It is judged against the topic and its dead letters.
+
+mod options;
+mod history;
+mod promises;
+mod feeder;
+mod session;
+mod worker;
+mod drained;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::{Admin, NewTopic};
+use ottla_env::sim::{Random, SimEnv};
+use ottla_env::{Env, Task};
+use ottla_protocol::ErrorCode;
+
+pub(super) use history::QueueHistory;
+pub(super) use options::QueueWork;
+
+use super::SwarmRun;
+use super::work::caller::Caller;
+use super::work::{SwarmSetup, spawn};
+
+/// The topic, and the topic of its dead letters.
+pub(super) const JOBS: &str = "jobs";
+pub(super) const DEAD_LETTERS: &str = "dlq.jobs";
+/// The share group.
+const WORKERS: &str = "workers";
+/// Headers with the time at which a record is due, and at which it expires.
+const DUE_HEADER: &str = "deliver-at";
+const EXPIRY_HEADER: &str = "expires-at";
+
+impl SwarmRun<'_> {
+    pub(super) async fn make_queue(&self) -> Result<(), String> {
+        let Some(queue) = self.setup.choice.queue else { return Ok(()) };
+        let admin = self.admin();
+        let failed = |error| format!("the queue cannot be made: {error}");
+        admin
+            .create_topic(&NewTopic::new(JOBS).partitions(queue.partitions), false)
+            .await
+            .map_err(failed)?;
+        if !queue.has_late_dead_letters {
+            make_dead_letters(&admin).await?;
+        }
+        let settings = queue.group_settings().into_iter();
+        let changes = Vec::from_iter(
+            settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into())),
+        );
+        admin.alter_configs(&Resource::Group(WORKERS.into()), &changes, false).await.map_err(failed)
+    }
+}
+
+async fn make_dead_letters(admin: &Admin<SimEnv>) -> Result<(), String> {
+    let configs = vec![("errors.deadletterqueue.group.enable".into(), "true".into())];
+    match admin
+        .create_topic(&NewTopic { configs, ..NewTopic::new(DEAD_LETTERS).partitions(1) }, false)
+        .await
+    {
+        Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
+            Err(format!("topic {DEAD_LETTERS}: {error}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Starts the clients of the queue, if the run has one.
+pub(super) fn begin(
+    clients: &[SimEnv],
+    setup: &Arc<SwarmSetup>,
+    random: &mut Random,
+) -> Vec<(&'static str, Task)> {
+    let Some(queue) = setup.choice.queue else { return Vec::new() };
+    let mut next =
+        || (clients[random.index(clients.len())].clone(), Random::new(random.next_u64()));
+    let (env, random) = next();
+    let mut tasks =
+        vec![spawn(&env, "feeder", feeder::run(env.clone(), setup.clone(), queue, random))];
+    for _ in 0..queue.workers {
+        let (env, random) = next();
+        tasks.push(spawn(&env, "worker", worker::run(env.clone(), setup.clone(), queue, random)));
+    }
+    for node in (1..).take(setup.nodes.len()).filter(|_| setup.nodes.len() > 1) {
+        let (env, random) = next();
+        tasks.push(spawn(
+            &env,
+            "leader watcher",
+            watch_role(env.clone(), setup.clone(), node, random),
+        ));
+    }
+    tasks
+}
+
+/// Notes when a broker knows that it does not lead a partition. After that it must load the state anew.
+async fn watch_role<E: Env>(env: E, setup: Arc<SwarmSetup>, node: i32, mut random: Random) {
+    const PAUSE: Duration = Duration::from_millis(300);
+    let mut caller = Caller::new(&env, &setup, &mut random);
+    while !setup.is_stopping() {
+        let asked = env.now();
+        let leaders = caller.topic_at(node, JOBS).await.map(|(_, leaders)| leaders);
+        for (partition, _) in
+            (0..).zip(leaders.unwrap_or_default()).filter(|(_, leader)| *leader != node)
+        {
+            setup
+                .queue
+                .lock()
+                .followed
+                .entry((node, partition))
+                .or_default()
+                .push((asked, env.now()));
+        }
+        env.sleep(PAUSE).await;
+    }
+}

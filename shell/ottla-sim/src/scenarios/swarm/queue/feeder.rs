@@ -1,0 +1,68 @@
+//! Writes the records of the queue. The topic at the end says which of them exist.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{Producer, ProducerOptions, ProducerRecord};
+use ottla_env::Env;
+use ottla_env::sim::Random;
+use ottla_protocol::records::Compression;
+
+use super::super::work::{SwarmSetup, connect, pause};
+use super::options::QueueWork;
+use super::{DUE_HEADER, EXPIRY_HEADER, JOBS};
+
+/// About so many bursts of records are spread over the time of the faults.
+const BURSTS: u64 = 50;
+const BURST_MAX: u64 = 10;
+const KEYS: u64 = 6;
+/// Latest time in a header.
+const AHEAD_MS_MAX: u64 = 5_000;
+
+pub(super) async fn run<E: Env>(
+    env: E,
+    setup: Arc<SwarmSetup>,
+    queue: QueueWork,
+    mut random: Random,
+) {
+    let mut number = 0;
+    while !setup.is_stopping() {
+        let options = ProducerOptions {
+            compression: [Compression::None, Compression::Lz4][random.index(2)],
+            delivery_timeout: Duration::from_secs(10),
+            ..ProducerOptions::default()
+        };
+        let Ok(producer) = Producer::new(connect(&env, &setup.bootstrap), options) else { return };
+        let mut is_fine = true;
+        while is_fine && !setup.is_stopping() {
+            let mut deliveries = Vec::new();
+            for _ in 0..random.between(1, BURST_MAX) {
+                number += 1;
+                let sent = producer.send(job(number, env.wall_ms(), queue, &mut random)).await;
+                let Ok(delivery) = sent else { break };
+                deliveries.push(delivery);
+            }
+            for delivery in deliveries {
+                is_fine &= delivery.await.is_ok();
+            }
+            pause(&env, &mut random, 2 * setup.choice.trouble_ms / BURSTS).await;
+        }
+        producer.close().await;
+    }
+}
+
+/// Headers are there also if the group ignores them.
+fn job(number: u64, now_ms: i64, queue: QueueWork, random: &mut Random) -> ProducerRecord {
+    let mut record =
+        ProducerRecord::new(JOBS, format!("job{number} {}", "x".repeat(random.index(60))));
+    record.partition = Some(random.below(queue.partitions as u64) as i32);
+    record.key = random.chance(80).then(|| random.below(KEYS).to_string().into());
+    for (name, percent) in [(DUE_HEADER, 30), (EXPIRY_HEADER, 15)] {
+        if random.chance(percent) {
+            let time = now_ms + random.below(AHEAD_MS_MAX).cast_signed();
+            let text = if random.chance(5) { "soon".to_owned() } else { time.to_string() };
+            record.headers.push((name.into(), Some(text.into())));
+        }
+    }
+    record
+}

@@ -1,0 +1,93 @@
+//! All that the workers of a queue asked and were told. A request took effect between its two times.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_client::ShareAck;
+use ottla_env::MonoTime;
+use ottla_judge::Violation;
+
+/// A partition and an offset.
+pub(super) type JobPlace = (i32, i64);
+
+#[derive(Default)]
+pub(in super::super) struct QueueHistory {
+    /// The deliveries of each record, in the order of their answers.
+    pub(super) deliveries: BTreeMap<JobPlace, Vec<JobDelivery>>,
+    /// For each session, when its last request with a good answer was sent. It was open until then.
+    pub(super) open_until: Vec<MonoTime>,
+    /// The times of the fetches that failed. They may have acquired records that nobody saw.
+    pub(super) blind_fetches: Vec<(MonoTime, MonoTime)>,
+    /// For a broker and a partition, the times of the requests in whose answer it was not the leader.
+    pub(super) followed: BTreeMap<(i32, i32), Vec<(MonoTime, MonoTime)>>,
+    /// From this time on all brokers agree on the leaders.
+    pub(super) agreed_since: Option<MonoTime>,
+    /// The topic at the end.
+    pub(super) jobs: BTreeMap<JobPlace, StoredJob>,
+    pub(in super::super) violations: Vec<Violation>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct JobDelivery {
+    pub(super) session: usize,
+    pub(super) broker: i32,
+    pub(super) count: i16,
+    pub(super) asked: MonoTime,
+    pub(super) got: MonoTime,
+    /// The start of the value; `None` if the answer lacked the record.
+    pub(super) name: Option<String>,
+    pub(super) acks: Vec<SentAck>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SentAck {
+    pub(super) kind: ShareAck,
+    pub(super) sent: MonoTime,
+    pub(super) fate: AckFate,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AckFate {
+    Confirmed(MonoTime),
+    /// It has had no effect.
+    Refused,
+    /// It may take effect at any time, or never.
+    Unknown,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct StoredJob {
+    pub(super) name: String,
+    pub(super) key: Option<Bytes>,
+    pub(super) made: MonoTime,
+    /// `None` if it has no delay, or the brokers' clocks may be wrong.
+    pub(super) due: Option<MonoTime>,
+    /// The earliest time at which a broker may take it for expired.
+    pub(super) expires: Option<MonoTime>,
+    /// The name in its dead letter, if it has one.
+    pub(super) dead_letter: Option<String>,
+}
+
+impl QueueHistory {
+    /// Numbers of confirmed acknowledgements, of deliveries, and of records at the end.
+    pub(in super::super) fn counts(&self) -> [usize; 3] {
+        let deliveries = || self.deliveries.values().flatten();
+        let acks = deliveries().flat_map(|delivery| &delivery.acks);
+        [
+            acks.filter(|ack| ack.confirmed().is_some()).count(),
+            deliveries().count(),
+            self.jobs.len(),
+        ]
+    }
+}
+
+impl SentAck {
+    pub(super) fn confirmed(&self) -> Option<MonoTime> {
+        if let AckFate::Confirmed(at) = self.fate { Some(at) } else { None }
+    }
+
+    /// Whether it is an accept or a reject that may have counted.
+    pub(super) fn may_finish(&self) -> bool {
+        matches!(self.kind, ShareAck::Accept | ShareAck::Reject) && self.fate != AckFate::Refused
+    }
+}

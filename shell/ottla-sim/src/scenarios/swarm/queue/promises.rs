@@ -1,0 +1,199 @@
+//! The promises of a queue (KIP-932, KIP-1191, KIP-1222, and Ottla's extras).
+//!
+//! Acquiring a record writes nothing. So a new leader knows no locks, and a leader that was replaced without noticing
+//! still delivers. Each check reports only what no such change can explain.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::ShareAck;
+use ottla_env::MonoTime;
+use ottla_judge::Violation;
+
+use super::history::{JobDelivery, JobPlace, QueueHistory, StoredJob};
+use super::options::QueueWork;
+
+/// Returns the broken promises. With `is_drained`, every record must be finished.
+pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) -> Vec<Violation> {
+    let (mut found, judge) = (Vec::new(), QueueJudge { history, queue });
+    let mut report = |place: &JobPlace, promise, text: Option<String>| {
+        let text = text.map(|text| format!("offset {} of partition {}: {text}", place.1, place.0));
+        found.extend(text.map(|text| Violation { promise, text }));
+    };
+    for (place, deliveries) in &history.deliveries {
+        let job = history.jobs.get(place);
+        let other = deliveries
+            .iter()
+            .find(|one| job.is_none_or(|job| one.name.as_ref() != Some(&job.name)));
+        report(place, "invented", other.map(|one| format!("{one:?} is not {job:?}")));
+        report(place, "redelivered", judge.after_finish(place.0, deliveries));
+        let beyond = deliveries.iter().find(|one| !(1..=queue.delivery_limit).contains(&one.count));
+        report(place, "redelivered", beyond.map(|one| format!("{one:?} is beyond the limit")));
+        if let Some((promise, text)) = judge.too_soon(deliveries) {
+            report(place, promise, Some(text));
+        }
+    }
+    // The records that the group owes, by partition and key.
+    let mut by_key: BTreeMap<_, Vec<&JobPlace>> = BTreeMap::new();
+    for (place, job) in history.jobs.iter().filter(|(place, _)| judge.is_owed(place)) {
+        let deliveries = judge.deliveries(place);
+        let early =
+            deliveries.iter().find(|one| job.due.is_some_and(|due| one.got + ROUNDING < due));
+        report(place, "early", early.map(|one| format!("{one:?} comes before {job:?} is due")));
+        report(
+            place,
+            "two_holders",
+            job.dead_letter.is_none().then(|| stranger_heard(deliveries)).flatten(),
+        );
+        report(place, "job_lost", is_drained.then(|| judge.unaccounted(place, job)).flatten());
+        if let Some(key) = job.key.as_ref().filter(|_| queue.orders_by_key) {
+            let earlier = by_key.entry((place.0, key)).or_default();
+            report(
+                place,
+                "key_order",
+                deliveries.first().and_then(|first| judge.overtaken(earlier, first)),
+            );
+            earlier.push(place);
+        }
+    }
+    found
+}
+
+/// Brokers count whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(3);
+/// A request that got no answer takes effect within this time, if at all: no fault lasts longer.
+const STRAY_MAX: Duration = Duration::from_secs(20);
+
+struct QueueJudge<'a> {
+    history: &'a QueueHistory,
+    queue: QueueWork,
+}
+
+impl QueueJudge<'_> {
+    fn deliveries(&self, place: &JobPlace) -> &[JobDelivery] {
+        self.history.deliveries.get(place).map_or(&[], Vec::as_slice)
+    }
+
+    /// A group that begins at the latest offset owes all records from its first delivery on.
+    fn is_owed(&self, place: &JobPlace) -> bool {
+        !self.queue.begins_at_latest
+            || self.history.deliveries.range((place.0, 0)..=*place).next().is_some()
+    }
+
+    /// Number of fetches that may have acquired records unseen in this time.
+    fn blind_fetches(&self, from: MonoTime, to: MonoTime) -> usize {
+        let all = self.history.blind_fetches.iter();
+        all.filter(|(sent, _)| from <= *sent + STRAY_MAX && *sent <= to).count()
+    }
+
+    /// No record is delivered after a confirmed accept or reject, except by a former leader that has not noticed its end.
+    fn after_finish(&self, partition: i32, deliveries: &[JobDelivery]) -> Option<String> {
+        deliveries.iter().find_map(|done| {
+            let at =
+                done.acks.iter().filter(|ack| ack.may_finish()).find_map(|ack| ack.confirmed())?;
+            let must_know = |later: &JobDelivery| {
+                let mut followed =
+                    self.history.followed.get(&(later.broker, partition)).into_iter().flatten();
+                later.broker == done.broker
+                    || self.history.agreed_since.is_some_and(|since| since <= later.asked)
+                    || followed.any(|(asked, got)| at < *asked && *got < later.asked)
+            };
+            let later = deliveries.iter().find(|later| later.asked > at && must_know(later))?;
+            Some(format!("{later:?} follows {done:?}"))
+        })
+    }
+
+    /// A record is not delivered while it is locked, nor during its back-off.
+    fn too_soon(&self, deliveries: &[JobDelivery]) -> Option<(&'static str, String)> {
+        let of_one_broker = deliveries.chunk_by(|one, next| one.broker == next.broker).next()?;
+        of_one_broker.iter().zip(&of_one_broker[1..]).find_map(|(one, next)| {
+            // A leader that has loaded the state anew does not count the earlier delivery, but may count one unseen.
+            let mut blind = self.history.blind_fetches.iter();
+            if next.count != one.count + 1
+                || blind.any(|(sent, end)| one.asked <= *end && *sent <= next.got)
+            {
+                return None;
+            }
+            let (free, got) = (self.held_until(one, next.got), next.got + ROUNDING);
+            let promise = match got < free {
+                true => "two_holders",
+                false => (got < free + self.queue.backoff(one.count)).then_some("early")?,
+            };
+            Some((promise, format!("{next:?} follows {one:?}, which was held until {free:?}")))
+        })
+    }
+
+    /// The earliest end of a lock, by the acknowledgements that were sent before a time.
+    fn held_until(&self, delivery: &JobDelivery, before: MonoTime) -> MonoTime {
+        let mut until = delivery.asked + self.queue.lock();
+        for ack in delivery.acks.iter().filter(|ack| ack.sent < before) {
+            until = match ack.kind {
+                ShareAck::Renew if ack.confirmed().is_some() => ack.sent + self.queue.lock(),
+                ShareAck::Renew => until,
+                _ => until.min(ack.sent),
+            };
+        }
+        until.min(self.history.open_until[delivery.session]).max(delivery.asked)
+    }
+
+    /// Whether the broker may have given up a record by then: at its delivery limit, or at the end of its life.
+    fn may_have_died(&self, place: &JobPlace, job: &StoredJob, by: MonoTime) -> bool {
+        let counts =
+            self.deliveries(place).iter().filter(|one| one.asked <= by).map(|one| one.count);
+        let seen = usize::try_from(counts.max().unwrap_or(0)).unwrap_or(0);
+        seen + self.blind_fetches(job.made, by) >= self.queue.delivery_limit.unsigned_abs().into()
+            || job.expires.is_some_and(|expires| expires <= by + ROUNDING)
+    }
+
+    /// Every record is accepted or is a dead letter, and every dead letter has a cause.
+    fn unaccounted(&self, place: &JobPlace, job: &StoredJob) -> Option<String> {
+        const END: MonoTime = MonoTime(u64::MAX / 2);
+        let deliveries = self.deliveries(place);
+        let was_sent = |kind| {
+            deliveries
+                .iter()
+                .flat_map(|one| &one.acks)
+                .any(|ack| ack.kind == kind && ack.may_finish())
+        };
+        let fault = match &job.dead_letter {
+            None if was_sent(ShareAck::Accept) => return None,
+            None => "was not accepted and is no dead letter",
+            Some(name) if *name != job.name => "has the dead letter of another record",
+            Some(_) if was_sent(ShareAck::Reject) || self.may_have_died(place, job, END) => {
+                return None;
+            }
+            Some(_) => "is a dead letter without a cause",
+        };
+        Some(format!("{job:?} {fault}: {deliveries:?}"))
+    }
+
+    /// A record is first delivered when all earlier records of its key may be finished.
+    fn overtaken(&self, earlier: &[&JobPlace], first: &JobDelivery) -> Option<String> {
+        let is_open = |place: &JobPlace| {
+            let mut acks = self.deliveries(place).iter().flat_map(|one| &one.acks);
+            !acks.any(|ack| ack.may_finish() && ack.sent <= first.got)
+                && !self.may_have_died(place, &self.history.jobs[place], first.got)
+        };
+        let open = earlier.iter().find(|place| is_open(place))?;
+        Some(format!("{first:?} overtakes offset {}: {:?}", open.1, self.deliveries(open)))
+    }
+}
+
+/// A leader that has given a record to another worker refuses the acknowledgement of the first, unless the record is
+/// finished.
+fn stranger_heard(deliveries: &[JobDelivery]) -> Option<String> {
+    deliveries.iter().find_map(|one| {
+        let (ack, at) = one.acks.iter().rev().find_map(|ack| Some((ack, ack.confirmed()?)))?;
+        let others = || deliveries.iter().filter(|other| !std::ptr::eq(*other, one));
+        if others().flat_map(|other| &other.acks).any(|ack| ack.may_finish() && ack.sent <= at) {
+            return None;
+        }
+        let has_taken = |other: &&JobDelivery| {
+            other.broker == one.broker && other.asked > one.got && other.got < ack.sent
+        };
+        Some(format!("{one:?} is acknowledged after {:?}", others().find(has_taken)?))
+    })
+}
+
+#[cfg(test)]
+mod tests;
