@@ -21,7 +21,7 @@ sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
 from harness import Node, free_addresses
 
-PAGES = ["first-application", "groups", "transactions", "retention", "acknowledgements", "upgrades"]
+PAGES = ["first-application", "groups", "transactions", "retention", "acknowledgements", "upgrades", "queues"]
 BLOCK = re.compile(r"^```(\w+) ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 SECONDS_MAX = 90

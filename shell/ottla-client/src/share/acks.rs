@@ -9,13 +9,13 @@ use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 
-use super::record::{AckOutcome, LockedRecord, PartitionId, ShareAck};
+use super::record::{AckOutcome, LockedRecord, ShareAck, SharePartitionId};
 use crate::error::Result;
 use crate::topic_partition::TopicPartition;
 
 /// Acknowledgements by partition, each in the order of the calls.
 #[derive(Debug, Default)]
-pub(super) struct AckQueue(BTreeMap<PartitionId, Vec<QueuedAck>>);
+pub(super) struct AckQueue(BTreeMap<SharePartitionId, Vec<QueuedAck>>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct QueuedAck {
@@ -58,7 +58,7 @@ impl AckQueue {
         self.0.is_empty()
     }
 
-    pub(super) fn push(&mut self, partition: PartitionId, ack: QueuedAck) {
+    pub(super) fn push(&mut self, partition: SharePartitionId, ack: QueuedAck) {
         self.0.entry(partition).or_default().push(ack);
     }
 
@@ -118,7 +118,7 @@ impl AckQueue {
     pub(super) fn settle(
         &mut self,
         sent: AckQueue,
-        result_of: impl Fn(PartitionId) -> Result<()>,
+        result_of: impl Fn(SharePartitionId) -> Result<()>,
     ) -> Vec<AckOutcome> {
         let mut outcomes = Vec::new();
         for (partition, mut acks) in sent.0 {

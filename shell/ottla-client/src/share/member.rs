@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::ShareConsumerOptions;
-use super::record::PartitionId;
+use super::record::SharePartitionId;
 use crate::client::{Client, CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
 
@@ -36,7 +36,7 @@ struct MemberStanding {
     /// 0 while the member is not in the group.
     epoch: i32,
     coordinator: Option<i32>,
-    assigned: Arc<BTreeSet<PartitionId>>,
+    assigned: Arc<BTreeSet<SharePartitionId>>,
     failure: Option<Error>,
     active_at: MonoTime,
 }
@@ -77,7 +77,7 @@ impl<E: Env> ShareMembership<E> {
     }
 
     /// The subscribed topics, and the assigned partitions.
-    pub(super) fn assignment(&self) -> (Vec<Str>, Arc<BTreeSet<PartitionId>>) {
+    pub(super) fn assignment(&self) -> (Vec<Str>, Arc<BTreeSet<SharePartitionId>>) {
         let standing = self.member.standing.lock();
         (standing.topics.iter().cloned().collect(), standing.assigned.clone())
     }

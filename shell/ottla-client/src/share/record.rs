@@ -59,14 +59,14 @@ pub struct AckOutcome {
 }
 
 /// A topic's id and a partition's number.
-pub(super) type PartitionId = (Uuid, i32);
+pub(super) type SharePartitionId = (Uuid, i32);
 
 /// Where a lock was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LockOrigin {
     pub(super) broker: i32,
     pub(super) session: u64,
-    pub(super) partition: PartitionId,
+    pub(super) partition: SharePartitionId,
     /// Records with the same number were locked together, so they expire together.
     pub(super) lock: u64,
 }

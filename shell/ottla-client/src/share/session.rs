@@ -9,11 +9,11 @@ use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::Str;
 
 use super::acks::AckQueue;
-use super::record::PartitionId;
+use super::record::SharePartitionId;
 use crate::connection::Connection;
 
 /// Partitions with the names of their topics.
-pub(super) type NamedPartitions = BTreeMap<PartitionId, Str>;
+pub(super) type NamedPartitions = BTreeMap<SharePartitionId, Str>;
 
 pub(super) struct LeaderSession<E: Env> {
     /// Tells this session from earlier ones with the same broker.

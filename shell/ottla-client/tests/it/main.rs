@@ -5,6 +5,7 @@
 mod admin;
 mod copiers;
 mod groups;
+mod share;
 mod surveys;
 mod transactions;
 mod world;

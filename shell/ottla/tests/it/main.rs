@@ -15,6 +15,7 @@ mod monitoring;
 mod node;
 mod mistakes;
 mod perf;
+mod queues;
 mod readers;
 mod portable;
 mod released;

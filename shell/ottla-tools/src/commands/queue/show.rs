@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use ottla_client::admin::{ShareGroupDescription, ShareGroupOffset};
-use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use ottla_client::{Admin, Isolation, OffsetSpec, Target, TopicPartition};
 use ottla_env::os::OsEnv;
+use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_queue::QueueCounts;
 use serde_json::{Value, json};
 
 use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, table};
@@ -67,6 +69,8 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
 struct QueueReport {
     group: ShareGroupDescription,
     offsets: ShareOffsets,
+    /// Held, waiting and retried records. Only a leader of Ottla tells them.
+    live: BTreeMap<TopicPartition, [u64; 3]>,
     settings: Vec<(Str, Str)>,
     /// The topic, and its offsets that no redrive has passed. Other groups may use the topic too.
     dead_letters: Option<(Str, Option<i64>)>,
@@ -84,13 +88,51 @@ pub(super) async fn describe(admin: Admin<OsEnv>, flags: &DescribeQueue) -> Comm
         let count = count_dead_letters(&admin, &name, &topic).await.map_err(warn).ok();
         dead_letters = Some((topic, count));
     }
-    let report = QueueReport { group, offsets, settings, dead_letters };
+    let live = live_counts(&admin, &name, &offsets).await.map_err(warn).unwrap_or_default();
+    let report = QueueReport { group, offsets, live, settings, dead_letters };
     output::print(&match flags.output {
         Format::Text => report.text(),
         Format::Json => format!("{:#}\n", report.json()),
         Format::Jsonl => format!("{}\n", report.json()),
     });
     Ok(Exit::Done)
+}
+
+async fn live_counts(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    offsets: &ShareOffsets,
+) -> CommandResult<BTreeMap<TopicPartition, [u64; 3]>> {
+    let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| one.topic.clone())));
+    let cluster = admin.client().metadata(Some(&topics)).await?;
+    let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    for one in offsets.keys() {
+        if let (Some(topic), Some((leader, _))) =
+            (cluster.topic(&one.topic), cluster.leader(&one.topic, one.partition))
+        {
+            by_leader.entry(leader).or_default().push((topic.id, one));
+        }
+    }
+    let unknown_tagged_fields = vec![QueueCounts::field(&[])];
+    let request = DescribeGroupsRequest {
+        groups: vec![group.clone()],
+        unknown_tagged_fields,
+        ..Default::default()
+    };
+    let mut live = BTreeMap::new();
+    for (leader, partitions) in by_leader {
+        let answer = admin.client().retry(Target::Broker(leader), &request, |_| Ok(())).await?;
+        let Some(told) = QueueCounts::among(&answer.unknown_tagged_fields) else { continue };
+        let told = BTreeMap::from_iter(told.iter().map(|one| ((one.topic_id, one.partition), one)));
+        for (id, one) in partitions {
+            // A leader counts only while the group has a session with it.
+            let counts = told.get(&(id, one.partition));
+            live.extend(
+                counts.map(|counts| (one.clone(), [counts.held, counts.waiting(), counts.retried])),
+            );
+        }
+    }
+    Ok(live)
 }
 
 async fn count_dead_letters(admin: &Admin<OsEnv>, group: &str, topic: &Str) -> CommandResult<i64> {
@@ -139,9 +181,23 @@ impl QueueReport {
         let partitions = self.offsets.iter().map(|(one, offset)| {
             let members = counts.get(one).unwrap_or(&0).to_string();
             let (start, lag) = (number(offset.start), number(offset.lag));
-            vec![one.topic.to_string(), one.partition.to_string(), start, lag, members]
+            let [held, waiting, retried] =
+                [0, 1, 2].map(|at| number(self.live.get(one).map(|live| live[at])));
+            vec![
+                one.topic.to_string(),
+                one.partition.to_string(),
+                start,
+                lag,
+                held,
+                waiting,
+                retried,
+                members,
+            ]
         });
-        section(&["TOPIC", "PARTITION", "START", "UNFINISHED", "MEMBERS"], partitions.collect());
+        section(
+            &["TOPIC", "PARTITION", "START", "UNFINISHED", "HELD", "WAITING", "RETRIED", "MEMBERS"],
+            partitions.collect(),
+        );
         let members = members.iter().map(|one| {
             let names = [&one.member_id, &one.client_id, &one.host].map(ToString::to_string);
             [&names[..], &[one.assignment.len().to_string()]].concat()
@@ -156,11 +212,16 @@ impl QueueReport {
     fn json(&self) -> Value {
         let counts = self.members_by_partition();
         let partitions = self.offsets.iter().map(|(one, offset)| {
+            let [held, waiting, retried] =
+                [0, 1, 2].map(|at| self.live.get(one).map(|live| live[at]));
             json!({
                 "topic": &*one.topic,
                 "partition": one.partition,
                 "start_offset": offset.start,
                 "unfinished": offset.lag,
+                "held": held,
+                "waiting": waiting,
+                "retried": retried,
                 "members": counts.get(one).unwrap_or(&0),
             })
         });
@@ -195,6 +256,6 @@ fn total_lag(offsets: &ShareOffsets) -> Option<i64> {
     offsets.values().filter_map(|offset| offset.lag).reduce(i64::saturating_add)
 }
 
-fn number(number: Option<i64>) -> String {
+fn number(number: Option<impl ToString>) -> String {
     number.map_or("-".to_owned(), |number| number.to_string())
 }

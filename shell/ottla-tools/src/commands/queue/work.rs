@@ -86,7 +86,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
     consumer.subscribe([&topic]);
     let (end_sender, mut ends) = mpsc::unbounded_channel();
     let env = admin.client().env().clone();
-    let mut worker = QueueWorker {
+    let mut worker = CommandWorker {
         flags,
         renew_at: env.now(),
         env,
@@ -102,7 +102,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
         ending: None,
     };
     worker.work(&mut signals, &mut ends).await;
-    let QueueWorker { consumer, mut tally, ending, .. } = worker;
+    let CommandWorker { consumer, mut tally, ending, .. } = worker;
     tokio::select! {
         biased;
         outcomes = consumer.close() => tally.count(&outcomes),
@@ -116,9 +116,9 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
 }
 
 /// The number of a job, and how its command ended: `None` at the time limit.
-type JobEnd = (usize, Option<io::Result<ExitStatus>>);
+type CommandEnd = (usize, Option<io::Result<ExitStatus>>);
 
-struct QueueWorker<'a> {
+struct CommandWorker<'a> {
     flags: &'a WorkFlags,
     env: OsEnv,
     admin: Admin<OsEnv>,
@@ -127,7 +127,7 @@ struct QueueWorker<'a> {
     consumer: ShareConsumer<OsEnv>,
     running: BTreeMap<usize, (LockedRecord, Task)>,
     /// Each running job sends one message.
-    end_sender: mpsc::UnboundedSender<JobEnd>,
+    end_sender: mpsc::UnboundedSender<CommandEnd>,
     started: usize,
     renew_at: MonoTime,
     must_commit: bool,
@@ -144,11 +144,11 @@ struct AckTally {
     unconfirmed: u64,
 }
 
-impl QueueWorker<'_> {
+impl CommandWorker<'_> {
     async fn work(
         &mut self,
         signals: &mut ShutdownSignals,
-        ends: &mut mpsc::UnboundedReceiver<JobEnd>,
+        ends: &mut mpsc::UnboundedReceiver<CommandEnd>,
     ) {
         let (env, mut was_signalled) = (self.env.clone(), false);
         while !self.running.is_empty() || self.free_places() > 0 {
@@ -231,7 +231,7 @@ impl QueueWorker<'_> {
         self.running.insert(number, (record, task));
     }
 
-    fn settle(&mut self, (number, ended): JobEnd) {
+    fn settle(&mut self, (number, ended): CommandEnd) {
         let Some((record, _)) = self.running.remove(&number) else { return };
         self.must_commit = true;
         let program = self.flags.command[0].to_string_lossy();

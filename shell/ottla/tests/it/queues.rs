@@ -1,0 +1,109 @@
+//! `ottla queue` against a node, with real commands as its jobs.
+
+use crate::shell::BashSession;
+
+const START: &str =
+    "exec ottla server -d data -l 127.0.0.1:0 -s group.share.min.record.lock.duration.ms=1000";
+
+/// Runs a script against a node with the topics `jobs` and `dlq.jobs`, and compares its whole output.
+#[track_caller]
+fn prints(script: &str, expected: &str) {
+    let prepare = "export OTTLA_BOOTSTRAP=$B
+        ottla topic create jobs > /dev/null
+        ottla topic create dlq.jobs -c errors.deadletterqueue.group.enable=true > /dev/null
+        setting() { ottla config set \"$@\" --group jobs-workers > /dev/null; }";
+    let ended = BashSession::new("", START).run(&format!("{prepare}\n{script}"));
+    assert_eq!((ended.code, &*ended.out), (Some(0), expected), "{ended:?}");
+}
+
+#[test]
+fn the_exit_code_decides_and_a_dead_letter_comes_back_once() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.jobs share.delivery.count.limit=2
+        printf '0\n65\n1\n' | ottla produce jobs -H from=test
+        ottla queue work jobs --exit -- sh -c 'c=$(cat); echo $c $OTTLA_QUEUE_DELIVERY; exit $c' 2> log
+        tail -1 log
+        ottla consume dlq.jobs -n 2 > /dev/null
+        ottla queue redrive jobs-workers --dry-run
+        ottla queue redrive jobs-workers -n 1
+        ottla queue redrive jobs-workers
+        ottla queue redrive jobs-workers
+        ottla queue work jobs --exit -i jsonl -- grep -o '"headers":.*\]'
+        ottla queue describe jobs-workers | head -2"#,
+        r#"0 1
+65 1
+1 1
+1 2
+1 accepted, 2 released, 1 rejected, 0 not confirmed
+dead letters to send back: 2
+dead letters sent back: 1
+dead letters sent back: 1
+dead letters sent back: 0
+"headers":[{"key":"from","value":"test"}]
+"headers":[{"key":"from","value":"test"}]
+share group jobs-workers, state Empty, coordinator 1, members 0, unfinished 0
+dead letters in dlq.jobs: 0
+"#,
+    );
+}
+
+#[test]
+fn a_large_record_is_input_and_need_not_be_read() {
+    prints(
+        r#"for _ in 1 2; do head -c 900000 /dev/zero | tr '\0' '$'; echo; done | ottla produce jobs
+        ottla queue work jobs -n 1 -- wc -c | tr -d ' '
+        ottla queue work jobs --exit -- true 2>&1"#,
+        "900000\n1 accepted, 0 released, 0 rejected, 0 not confirmed\n",
+    );
+}
+
+#[test]
+fn a_command_outlasts_its_lock_but_not_its_time_limit() {
+    prints(
+        r#"setting share.record.lock.duration.ms=3000
+        echo a | ottla produce jobs
+        ottla queue work jobs -n 1 --time-limit 10ms -- sleep 600 2>&1
+        ottla queue work jobs -j 2 --exit -- sh -c 'sleep 4; echo $OTTLA_QUEUE_DELIVERY' 2>&1"#,
+        "jobs-0 offset 0, delivery 1: killed at the time limit; released
+0 accepted, 1 released, 0 rejected, 0 not confirmed
+2
+1 accepted, 0 released, 0 rejected, 0 not confirmed
+",
+    );
+}
+
+#[test]
+fn a_signal_waits_for_the_running_commands() {
+    prints(
+        r#"printf 'a\nb\nc\n' | ottla produce jobs
+        mkfifo began0 began1 go0 go1 log
+        job='echo > began$OTTLA_QUEUE_OFFSET; read _ < go$OTTLA_QUEUE_OFFSET'
+        ottla queue work jobs -j 2 -- sh -c "$job" 2> log &
+        exec 3< log
+        read _ < began0; read _ < began1
+        ottla queue describe jobs-workers | grep ^jobs | tr -s " "
+        kill $!
+        read line <&3; echo "$line"
+        echo > go0; echo > go1
+        cat <&3; wait $!
+        ottla queue work jobs --exit -- sh -c 'echo $(cat) $OTTLA_QUEUE_DELIVERY'"#,
+        "jobs 0 0 3 2 0 0 1
+waiting for the running commands; a second signal kills them
+2 accepted, 0 released, 0 rejected, 0 not confirmed
+c 1
+",
+    );
+}
+
+#[test]
+fn a_command_that_cannot_run_costs_one_delivery() {
+    prints(
+        r#"printf 'a\nb\n' | ottla produce jobs
+        ottla queue work jobs -- ./missing || echo $?
+        ottla queue work jobs -- sh -c ./missing || echo $?
+        ottla queue work missing -- true || echo $?
+        ottla queue redrive jobs-workers || echo $?
+        ottla queue work jobs --exit -- sh -c 'echo $(cat) $OTTLA_QUEUE_DELIVERY'"#,
+        "1\n1\n5\n5\na 3\nb 1\n",
+    );
+}
