@@ -123,20 +123,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     let clients: Vec<SimEnv> = (1..=CLIENTS).map(|n| cluster::client(&sim, n)).collect();
     let troubled = [Random::new(random.next_u64()), passing];
     let trouble = SwarmTrouble::new(&sim, &choice, &cluster, CLIENTS, troubled);
-    let setup = Arc::new(SwarmSetup {
-        choice: choice.clone(),
-        bootstrap: cluster.bootstrap(),
-        nodes: cluster.addresses().to_vec(),
-        diary: Diary::default(),
-        seen: Mutex::default(),
-        table: Mutex::default(),
-        queue: Mutex::default(),
-        stopping: AtomicBool::new(false),
-        lives: AtomicU64::new(0),
-        fleeting_ids: Mutex::default(),
-        grown: AtomicI32::new(1),
-        level: AtomicI16::new(0),
-    });
+    let setup = setup(&choice, &cluster);
     let mut run = SwarmRun {
         sim: &sim,
         setup,
@@ -177,6 +164,23 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
         steps: sim.steps(),
         trace_hash: sim.trace_hash(),
     }
+}
+
+fn setup(choice: &Choice, cluster: &SwarmCluster<'_>) -> Arc<SwarmSetup> {
+    Arc::new(SwarmSetup {
+        choice: choice.clone(),
+        bootstrap: cluster.bootstrap(),
+        nodes: cluster.addresses().to_vec(),
+        diary: Diary::default(),
+        seen: Mutex::default(),
+        table: Mutex::default(),
+        queue: Mutex::default(),
+        stopping: AtomicBool::new(false),
+        lives: AtomicU64::new(0),
+        fleeting_ids: Mutex::default(),
+        grown: AtomicI32::new(1),
+        level: AtomicI16::new(0),
+    })
 }
 
 impl SwarmRun<'_> {
