@@ -2,7 +2,7 @@
 
 use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_protocol::messages::streams_group_heartbeat_request::{
-    CopartitionGroup, Subtopology, TopicInfo,
+    CopartitionGroup, Subtopology, TaskIds, TopicInfo,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -100,6 +100,8 @@ fn internal_topics_get_their_sizes_from_the_topology() {
 fn a_topology_that_can_never_run_is_refused() {
     let mut beyond = joined(part("0", &["two"]));
     beyond.copartition_groups[0].source_topics.push(1);
+    let mut repeated = joined(part("0", &["two"]));
+    repeated.copartition_groups = vec![repeated.copartition_groups[0].clone(); 20_001];
     let rows = [
         vec![part("0", &["__consumer_offsets"])],
         vec![part("0", &["no spaces"])],
@@ -111,6 +113,9 @@ fn a_topology_that_can_never_run_is_refused() {
         vec![linked("0", &[], &[("r", -1)], &[])],
         vec![linked("0", &[], &[("r", i32::MAX)], &[])],
         vec![part("0", &["two"; 20_001])],
+        vec![repeated],
+        vec![part("0", &["two"]), part("1", &["two"])],
+        vec![Subtopology { subtopology_id: Str::from("0".repeat(256)), ..part("", &["two"]) }],
     ];
     for (row, parts) in rows.into_iter().enumerate() {
         assert_eq!(outcome(parts), "error 130", "row {row}");
@@ -233,6 +238,23 @@ fn a_deleted_group_can_begin_with_another_topology() {
     assert_eq!(delete(&mut streams), ErrorCode::None);
     assert_eq!(*streams.world.shard.hard(), Default::default());
     assert_eq!(statuses(&streams.beat(&mut b)), [1]);
+}
+
+#[test]
+fn tasks_that_no_topology_can_have_are_refused_before_the_group_is_looked_up() {
+    let rows = [
+        (255, 1, ErrorCode::GroupIdNotFound),
+        (256, 1, ErrorCode::InvalidRequest),
+        (1, 200_001, ErrorCode::InvalidRequest),
+    ];
+    for (id_bytes, count, expected) in rows {
+        let (subtopology_id, partitions) = (Str::from("0".repeat(id_bytes)), (0..count).collect());
+        let tasks = vec![TaskIds { subtopology_id, partitions, ..Default::default() }];
+        let mut thread = StreamsThread { epoch: 1, ..StreamsThread::new("a", "a") };
+        let answer =
+            StreamsWorld::bare().beat_with(&mut thread, |beat| beat.standby_tasks = Some(tasks));
+        assert_eq!(error(answer.error_code), expected, "{id_bytes} bytes, {count} tasks");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Checks of heartbeats, with Kafka's codes and texts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::topic_name;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
@@ -10,12 +10,16 @@ use ottla_protocol::{ErrorCode, Str};
 use super::draft::refuse;
 use super::layout::TaskLayout;
 use super::member::{AWAY_EPOCH, TaskProgress};
-use super::task::ReportedTasks;
+use super::task::{ReportedTasks, TASKS_MAX};
 use crate::group::consumer::GroupRefusal;
 
 /// Limits for a topology. Large applications have a few hundred of each.
 const SUBTOPOLOGIES_MAX: usize = 2_000;
 const TOPICS_MAX: usize = 20_000;
+/// Each task is compared by the id of its subtopology. Kafka Streams uses numbers.
+const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
+/// A member may still have the tasks of topics that were replaced.
+const REPORTED_TASKS_MAX: usize = 2 * TASKS_MAX;
 
 /// Checks the request by itself.
 pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
@@ -49,6 +53,12 @@ pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<()
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     if lists.iter().any(|list| list.is_some() != request.active_tasks.is_some()) {
         return invalid("If one task-type is non-null, all must be non-null.");
+    }
+    let reported = || lists.into_iter().flatten().flatten();
+    if reported().any(|ids| ids.subtopology_id.len() > SUBTOPOLOGY_ID_BYTES_MAX)
+        || reported().map(|ids| ids.partitions.len()).sum::<usize>() > REPORTED_TASKS_MAX
+    {
+        return invalid("The member reports tasks that no topology can have.");
     }
     match request.topology {
         Some(_) => invalid("Topology can only be provided when (re-)joining."),
@@ -117,17 +127,35 @@ fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
     if topology.epoch < 0 {
         return unusable("Topology epoch must be non-negative.".to_owned());
     }
-    let mut ids = BTreeSet::new();
+    // An index takes two bytes in the request, and a whole name in memory.
+    let groups = topology.subtopologies.iter().flat_map(|part| &part.copartition_groups);
+    let sizes = groups.map(|one| one.source_topics.len() + one.repartition_source_topics.len());
+    if sizes.map(|size| size.max(1)).sum::<usize>() > TOPICS_MAX {
+        return unusable(format!("The copartition groups may name {TOPICS_MAX} topics in all."));
+    }
+    let (mut ids, mut readers) = (BTreeSet::new(), BTreeMap::new());
     for part in &topology.subtopologies {
         if !ids.insert(&part.subtopology_id) {
             return unusable(format!("Subtopology {} is listed twice.", part.subtopology_id));
         }
         check_subtopology(part)?;
+        // Two tasks would share the offset of a partition, and one topic could make any number of tasks.
+        let repartitioned = part.repartition_source_topics.iter().map(|topic| &topic.name);
+        for name in part.source_topics.iter().chain(repartitioned) {
+            if *readers.entry(name).or_insert(&part.subtopology_id) != &part.subtopology_id {
+                return unusable(format!("Topic {name} is read by two subtopologies."));
+            }
+        }
     }
     Ok(())
 }
 
 fn check_subtopology(part: &Subtopology) -> Result<(), GroupRefusal> {
+    if part.subtopology_id.len() > SUBTOPOLOGY_ID_BYTES_MAX {
+        return unusable(format!(
+            "The id of a subtopology may have {SUBTOPOLOGY_ID_BYTES_MAX} bytes."
+        ));
+    }
     if let Some(topic) = part.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
         return unusable(format!(
             "Changelog topic {} must have an undefined partition count, but it is set to {}.",
