@@ -29,7 +29,7 @@ pub enum QueueCommand {
     /// you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
     /// OTTLA_QUEUE_OFFSET and OTTLA_QUEUE_DELIVERY. Ctrl-C waits for running commands; a second one kills them.
     Work(work::WorkFlags),
-    /// Send a share group's dead letters back to their topics, each of them once.
+    /// Send a share group's dead letters back to their topics. The next run sends only new ones.
     Redrive(redrive::RedriveFlags),
 }
 

@@ -1,6 +1,8 @@
 //! `ottla queue redrive`: sends dead letters back. A consumer group keeps the place in the dead letters' topic.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use clap::Args;
@@ -75,6 +77,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
         producer,
         originals,
         origins: BTreeSet::new(),
+        begun: BTreeSet::new(),
         sent: 0,
         gone: 0,
     };
@@ -98,7 +101,10 @@ struct Redriving<'a> {
     expiry_header: Option<Str>,
     producer: Producer<OsEnv>,
     originals: OriginalRecords,
-    origins: BTreeSet<(TopicPartition, i64)>,
+    /// With a hash of the copy, because a new topic of the same name has the same offsets.
+    origins: BTreeSet<(TopicPartition, i64, u64)>,
+    /// The partitions of the dead letters' topic from which a letter was sent.
+    begun: BTreeSet<i32>,
     sent: u64,
     gone: u64,
 }
@@ -114,14 +120,10 @@ impl Redriving<'_> {
                 _ = signals.next() => return Ok(Exit::Interrupted),
                 polled = letters.poll(POLL) => polled?,
             };
-            let deliveries = self.send(letters, &polled).await?;
-            for delivery in deliveries {
-                delivery.await?;
-                self.sent += 1;
-            }
-            if !self.flags.dry_run {
-                letters.commit().await?;
-            }
+            let sent = self.send(letters, &polled).await;
+            let committed = if self.flags.dry_run { Ok(()) } else { letters.commit().await };
+            sent?;
+            committed?;
         }
         Ok(Exit::Done)
     }
@@ -130,29 +132,58 @@ impl Redriving<'_> {
         self.flags.num.is_none_or(|most| self.sent + (under_way as u64) < most)
     }
 
+    /// Leaves the consumer before the first letter of each partition that is still to be sent, also after a failure.
     async fn send(
         &mut self,
         letters: &mut Consumer<OsEnv>,
         polled: &[ConsumedRecord],
-    ) -> CommandResult<Vec<Delivery>> {
-        let (mut deliveries, mut paused) = (Vec::new(), BTreeSet::new());
+    ) -> CommandResult<()> {
+        let place = |letter: &ConsumedRecord| TopicPartition::new(&letter.topic, letter.partition);
+        let (mut deliveries, mut left, mut result) = (Vec::new(), Vec::new(), Ok(()));
         for letter in polled {
-            let partition = TopicPartition::new(&letter.topic, letter.partition);
-            if letter.offset >= self.ends[&partition] || !self.has_room(deliveries.len()) {
-                // It is left for the next time, so it must not be committed.
-                if paused.insert(partition.clone()) {
-                    letters.seek(&partition, letter.offset)?;
-                    letters.pause(&partition)?;
-                }
+            let is_due = letter.offset < self.ends[&place(letter)];
+            if result.is_err() || !is_due || !self.has_room(deliveries.len()) {
+                left.push(letter);
                 continue;
             }
-            match self.revive(letter).await? {
-                Some(_) if self.flags.dry_run => self.sent += 1,
-                Some(record) => deliveries.push(self.producer.send(record).await?),
-                None => {}
+            match self.begin(letter).await {
+                Ok(delivery) => deliveries.extend(delivery.map(|delivery| (letter, delivery))),
+                Err(failure) => {
+                    left.push(letter);
+                    result = Err(failure);
+                }
             }
         }
-        Ok(deliveries)
+        for (letter, delivery) in deliveries {
+            match delivery.await {
+                Ok(_) => self.sent += 1,
+                Err(error) => {
+                    left.push(letter);
+                    result = result.and(Err(error.into()));
+                }
+            }
+        }
+        left.sort_by_key(|letter| Reverse(letter.offset));
+        for letter in left {
+            letters.seek(&place(letter), letter.offset)?;
+            letters.pause(&place(letter))?;
+        }
+        result
+    }
+
+    /// Returns the delivery of the letter's record if it is still under way.
+    async fn begin(&mut self, letter: &ConsumedRecord) -> CommandResult<Option<Delivery>> {
+        let Some(record) = self.revive(letter).await? else { return Ok(None) };
+        if !self.flags.dry_run {
+            let delivery = self.producer.send(record).await?;
+            if !self.begun.insert(letter.partition) {
+                return Ok(Some(delivery));
+            }
+            // This letter may have stopped the last run. If it fails again, those behind it must not be sent again.
+            delivery.await?;
+        }
+        self.sent += 1;
+        Ok(None)
     }
 
     /// The record to send for a dead letter. `None` for one of another group, a double, or one whose record is gone.
@@ -161,7 +192,9 @@ impl Redriving<'_> {
         if self.origins.len() >= ORIGINS_MAX {
             self.origins.clear();
         }
-        if !self.origins.insert((partition.clone(), offset)) {
+        let mut copy = DefaultHasher::new();
+        (&letter.key, &letter.value).hash(&mut copy);
+        if !self.origins.insert((partition.clone(), offset, copy.finish())) {
             return Ok(None);
         }
         let has_copy = letter.key.is_some() || letter.value.is_some();
