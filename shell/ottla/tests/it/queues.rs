@@ -107,3 +107,22 @@ fn a_command_that_cannot_run_costs_one_delivery() {
         "1\n1\n5\n5\na 3\nb 1\n",
     );
 }
+
+#[test]
+fn a_redrive_tells_topics_of_one_name_apart_and_keeps_its_place_when_it_fails() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true
+        reject() { ottla produce $1; ottla queue work $1 -g jobs-workers --exit -- sh -c 'exit 65' 2> /dev/null; }
+        echo old | reject jobs
+        ottla consume dlq.jobs --from beginning -n 1 > /dev/null
+        ottla topic delete jobs > /dev/null
+        ottla topic create jobs other > /dev/null
+        echo new | reject jobs
+        echo last | reject other
+        ottla consume dlq.jobs --from beginning -n 3 > /dev/null
+        ottla topic delete other > /dev/null
+        for _ in 1 2; do ottla queue redrive jobs-workers --timeout 3 2> /dev/null || echo $?; done
+        ottla consume jobs --from beginning --exit"#,
+        "dead letters sent back: 2\n5\ndead letters sent back: 0\n5\nnew\nold\nnew\n",
+    );
+}
