@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use ottla_protocol::json::Value;
 
 use crate::play;
-use crate::script::{RequestScript, ScriptStep};
+use crate::script::{RequestScript, ScriptStep, ScriptTopic};
 use crate::venue::Venue;
 
 const THREADS: usize = 8;
@@ -20,10 +20,11 @@ pub(crate) type Played = BTreeMap<String, Result<Vec<Value>, String>>;
 
 /// Plays all scripts. `who` names the broker in progress messages.
 pub(crate) fn play_all(scripts: &[&RequestScript], venue: &Venue, who: &str) -> Played {
-    if let Err(error) = wake(venue) {
+    let run = run_name(who);
+    let has_shares = scripts.iter().any(|script| script.is_about_shares());
+    if let Err(error) = wake(venue, &run, has_shares) {
         return scripts.iter().map(|script| (script.name.clone(), Err(error.clone()))).collect();
     }
-    let run = run_name();
     let next = AtomicUsize::new(0);
     let played = Mutex::new(Played::new());
     std::thread::scope(|scope| {
@@ -51,10 +52,12 @@ pub(crate) fn play_all(scripts: &[&RequestScript], venue: &Venue, who: &str) -> 
     played.into_inner().unwrap_or_else(|broken| broken.into_inner())
 }
 
-/// Four letters that change from run to run, so that runs against the same broker do not share names.
-fn run_name() -> String {
+/// Four letters that change from run to run, so that runs against the same broker do not share names. The two
+/// sides differ too: playing Kafka against itself shows whether a script is steady.
+fn run_name(who: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
-    let mut rest = now / 100 % 26u128.pow(4);
+    let side = u128::from(who == "kafka") * 26u128.pow(4) / 2;
+    let mut rest = (now / 100 + side) % 26u128.pow(4);
     let mut name = String::new();
     for _ in 0..4 {
         name.push(char::from(b'a' + (rest % 26) as u8));
@@ -64,7 +67,8 @@ fn run_name() -> String {
 }
 
 /// Requests offsets of many groups until no coordinator is loading. Only then has Kafka created the topic for offsets.
-fn wake(venue: &Venue) -> Result<(), String> {
+/// With `has_shares` it does the same for the state of share groups.
+fn wake(venue: &Venue, run: &str, has_shares: bool) -> Result<(), String> {
     if venue.is_cluster() {
         return Ok(());
     }
@@ -97,7 +101,23 @@ fn wake(venue: &Venue) -> Result<(), String> {
             &[("/groups/0/errorCode", 0.into())],
         ));
     }
-    let script =
-        RequestScript { name: "wake".to_owned(), subject: None, topics: BTreeMap::new(), steps };
-    play::play(&script, venue, &format!("{}-", run_name())).map(drop)
+    let mut topics = BTreeMap::new();
+    if has_shares {
+        topics.insert("t".to_owned(), ScriptTopic { partitions: 1, ..ScriptTopic::default() });
+        steps.push(step(
+            "FindCoordinator",
+            serde_json::json!({"keyType": 2, "coordinatorKeys": ["g:AAAAAAAAAAAAAAAAAAAABQ:0"]}),
+            &known[..1],
+        ));
+        let asked = serde_json::json!([{"topicId": "$id.t", "partitions": [{"partition": 0}]}]);
+        steps.extend(keys.iter().map(|group| {
+            step(
+                "ReadShareGroupStateSummary",
+                serde_json::json!({"groupId": group, "topics": asked}),
+                &[("/results/0/partitions/0/errorCode", 0.into())],
+            )
+        }));
+    }
+    let script = RequestScript { name: "wake".to_owned(), subject: None, topics, steps };
+    play::play(&script, venue, &format!("{run}-")).map(drop)
 }

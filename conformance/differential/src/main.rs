@@ -3,6 +3,7 @@
 
 mod codec;
 mod batch;
+mod form;
 mod script;
 mod connection;
 mod venue;
@@ -38,6 +39,22 @@ const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
 ];
+/// Further settings for the families `share-*` and `streams-*`, which have a node of their own. Assignments come at
+/// once, locks may be short, and a script can deny itself a right on its own names.
+const QUEUES: [&str; 12] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+    "share.coordinator.state.topic.num.partitions=5",
+    "group.consumer.assignment.interval.ms=0",
+    "group.share.assignment.interval.ms=0",
+    "group.share.assignor.offload.enable=false",
+    "group.share.max.size=4",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.streams.assignment.interval.ms=0",
+    "group.streams.assignor.offload.enable=false",
+    "group.streams.initial.rebalance.delay.ms=0",
+    "group.streams.max.size=4",
+];
 
 fn main() -> ExitCode {
     match options::parse(std::env::args().skip(1)).and_then(|options| run(&options)) {
@@ -58,7 +75,7 @@ fn run(options: &DifferentialOptions) -> Result<bool, String> {
         true => folder.join(name).join("cluster"),
         false => folder.join(name),
     };
-    let all = script::load(&place("scripts"))?;
+    let all = script::load(&place("scripts"), &folder.join("forms"))?;
     let chosen: Vec<&RequestScript> =
         all.iter().filter(|script| options.wants(&script.name)).collect();
     if options.list {
@@ -115,16 +132,24 @@ fn play_ottla(options: &DifferentialOptions, chosen: &[&RequestScript]) -> Resul
         ));
     }
     let binary = ottla_binary(options.binary.as_ref())?;
-    let (acls, others): (Vec<_>, Vec<_>) =
-        chosen.iter().partition(|script| script.family() == "acls");
     let mut played = Played::new();
-    for (scripts, more) in [(others, &[][..]), (acls, &AUTHORIZER[..])] {
+    for more in [&[][..], &AUTHORIZER, &QUEUES] {
+        let scripts: Vec<&RequestScript> =
+            chosen.iter().copied().filter(|script| further_settings(script) == more).collect();
         if !scripts.is_empty() {
             let node = SingleNode::temporary(&binary, &[&SETTINGS[..], more].concat())?;
             played.extend(crowd::play_all(&scripts, &Venue::new(&node.address, None), "ottla"));
         }
     }
     Ok(played)
+}
+
+fn further_settings(script: &RequestScript) -> &'static [&'static str] {
+    match script.family() {
+        "acls" => &AUTHORIZER,
+        family if script.is_about_shares() || family.starts_with("streams-") => &QUEUES,
+        _ => &[],
+    }
 }
 
 /// Records Kafka's answers. Removes those of scripts that do not exist.

@@ -249,7 +249,9 @@ impl ScriptStage<'_> {
         if step.quiet {
             return Ok(named_value("quiet", Value::Bool(true)));
         }
-        Ok(self.anonymous(outcome))
+        let outcome = self.anonymous(outcome);
+        let part = step.only.as_ref().and_then(|at| outcome.get(key.name())?.pointer(at));
+        Ok(part.map(|part| named_value("only", part.clone())).unwrap_or(outcome))
     }
 
     fn connection(&mut self, on: &str) -> Result<&mut ScriptConnection, String> {

@@ -6,8 +6,10 @@ use std::path::Path;
 use ottla_protocol::ApiKey;
 use ottla_protocol::json::{Map, Value};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::codec;
+use crate::form::{self, ScriptForms};
 
 /// How files write null, which TOML does not have.
 pub(crate) const NULL: &str = "<null>";
@@ -30,9 +32,14 @@ impl RequestScript {
     pub(crate) fn family(&self) -> &str {
         self.name.split('/').next().unwrap_or(&self.name)
     }
+
+    /// Whether the script needs the coordinator of share groups' state.
+    pub(crate) fn is_about_shares(&self) -> bool {
+        self.family().starts_with("share-")
+    }
 }
 
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScriptTopic {
     #[serde(default = "one")]
@@ -90,6 +97,8 @@ pub(crate) struct ScriptStep {
     pub(crate) until: BTreeMap<String, Value>,
     /// JSON pointer to a list. Elements that do not belong to the script are removed from it.
     pub(crate) mine: Option<String>,
+    /// JSON pointer to the only part of the answer that is compared.
+    pub(crate) only: Option<String>,
     /// Does not compare the answer.
     pub(crate) quiet: bool,
     /// Runs the step only in these versions of the tested API.
@@ -114,7 +123,7 @@ struct ScriptFile {
 struct ScriptState {
     /// The state in which the steps begin.
     after: Option<String>,
-    steps: Vec<ScriptStep>,
+    steps: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -132,25 +141,19 @@ struct ScriptEntry {
     steps: Value,
 }
 
-/// Loads all scripts from the files in `folder`, in the order of the file names.
-pub(crate) fn load(folder: &Path) -> Result<Vec<RequestScript>, String> {
-    let at = |error: std::io::Error| format!("{}: {error}", folder.display());
-    let mut paths = Vec::new();
-    for entry in std::fs::read_dir(folder).map_err(at)? {
-        paths.push(entry.map_err(at)?.path());
-    }
-    paths.sort();
+/// Loads all scripts from the files in `folder`, in the order of the file names. `forms` is the folder of
+/// their forms.
+pub(crate) fn load(folder: &Path, forms: &Path) -> Result<Vec<RequestScript>, String> {
+    let forms: Vec<(String, ScriptForms)> = read_all(forms)?;
+    let forms: ScriptForms = forms.into_iter().flat_map(|(_, forms)| forms).collect();
     let mut scripts = Vec::new();
-    for path in paths.iter().filter(|path| path.extension().is_some_and(|end| end == "toml")) {
-        let family = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let text = std::fs::read_to_string(path).map_err(at)?;
-        let file: ScriptFile =
-            toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    for (family, file) in read_all::<ScriptFile>(folder)? {
         if file.states.is_empty() {
-            scripts.extend(file.scripts(&family, &[])?);
+            scripts.extend(file.scripts(&family, &[], &forms)?);
         }
         for state in file.states.keys() {
-            scripts.extend(file.scripts(&format!("{family}/{state}"), &file.steps_to(state)?)?);
+            let first = file.steps_to(state, &forms)?;
+            scripts.extend(file.scripts(&format!("{family}/{state}"), &first, &forms)?);
         }
     }
     let mut names: Vec<&str> = scripts.iter().map(|script| script.name.as_str()).collect();
@@ -161,12 +164,40 @@ pub(crate) fn load(folder: &Path) -> Result<Vec<RequestScript>, String> {
     }
 }
 
+/// Reads the TOML files of a folder, with their names, in the order of the names.
+fn read_all<T: DeserializeOwned>(folder: &Path) -> Result<Vec<(String, T)>, String> {
+    let at = |error: std::io::Error| format!("{}: {error}", folder.display());
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(at)? {
+        paths.push(entry.map_err(at)?.path());
+    }
+    paths.sort();
+    let mut files = Vec::new();
+    for path in paths.iter().filter(|path| path.extension().is_some_and(|end| end == "toml")) {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let text = std::fs::read_to_string(path).map_err(at)?;
+        let file = toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        files.push((name, file));
+    }
+    Ok(files)
+}
+
+fn parse_steps(steps: Value, forms: &ScriptForms) -> Result<Vec<ScriptStep>, String> {
+    let steps = with_nulls(form::expand(forms, steps)?);
+    serde_json::from_value(steps).map_err(|error| error.to_string())
+}
+
 impl ScriptFile {
     /// All scripts of the file, each with the steps `first` before its own.
-    fn scripts(&self, prefix: &str, first: &[ScriptStep]) -> Result<Vec<RequestScript>, String> {
+    fn scripts(
+        &self,
+        prefix: &str,
+        first: &[ScriptStep],
+        forms: &ScriptForms,
+    ) -> Result<Vec<RequestScript>, String> {
         let mut scripts = Vec::new();
         for entry in &self.script {
-            let expanded = entry.expand(prefix, &mut scripts);
+            let expanded = entry.expand(prefix, forms, &mut scripts);
             expanded.map_err(|error| format!("{prefix}/{}: {error}", entry.name))?;
         }
         for script in &mut scripts {
@@ -175,11 +206,12 @@ impl ScriptFile {
         Ok(scripts)
     }
 
-    fn steps_to(&self, state: &str) -> Result<Vec<ScriptStep>, String> {
+    fn steps_to(&self, state: &str, forms: &ScriptForms) -> Result<Vec<ScriptStep>, String> {
         let (mut name, mut steps) = (state, Vec::new());
         for _ in 0..=self.states.len() {
             let one = self.states.get(name).ok_or_else(|| format!("unknown state {name}"))?;
-            let quiet = one.steps.iter().map(|step| ScriptStep { quiet: true, ..step.clone() });
+            let own = parse_steps(one.steps.clone(), forms)?;
+            let quiet = own.into_iter().map(|step| ScriptStep { quiet: true, ..step });
             steps = quiet.chain(steps).collect();
             let Some(before) = &one.after else { return Ok(steps) };
             name = before;
@@ -189,7 +221,12 @@ impl ScriptFile {
 }
 
 impl ScriptEntry {
-    fn expand(&self, family: &str, scripts: &mut Vec<RequestScript>) -> Result<(), String> {
+    fn expand(
+        &self,
+        family: &str,
+        forms: &ScriptForms,
+        scripts: &mut Vec<RequestScript>,
+    ) -> Result<(), String> {
         let key = match &self.api {
             None => None,
             Some(name) => Some(codec::api(name).ok_or_else(|| format!("unknown API {name}"))?),
@@ -211,8 +248,9 @@ impl ScriptEntry {
             }
         };
         for (case, value) in &cases {
+            let steps = parse_steps(with_case(self.steps.clone(), value)?, forms)?;
             for version in &versions {
-                scripts.push(self.script(family, key, case, value, *version)?);
+                scripts.push(self.script(family, key, case, steps.clone(), *version)?);
             }
         }
         Ok(())
@@ -223,16 +261,13 @@ impl ScriptEntry {
         family: &str,
         key: Option<ApiKey>,
         case: &str,
-        value: &Value,
+        steps: Vec<ScriptStep>,
         version: Option<i16>,
     ) -> Result<RequestScript, String> {
         let mark = match (version, &self.versions) {
             (Some(version), Some(_)) => format!("@v{version}"),
             _ => String::new(),
         };
-        let steps = with_case(with_nulls(self.steps.clone()), value)?;
-        let steps: Vec<ScriptStep> =
-            serde_json::from_value(steps).map_err(|error| error.to_string())?;
         let mut kept = Vec::new();
         for step in steps {
             let counts = match (&step.versions, version) {
