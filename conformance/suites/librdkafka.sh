@@ -5,7 +5,8 @@ set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 verb=$1 dir=$2
 shift 2
-version=4.10.0+2.12.1
+# librdkafka-share.sh sets the variables that have a default here.
+version=${RDKAFKA_SYS:-4.10.0+2.12.1}
 lib=$dir/rdkafka-sys-$version/librdkafka
 
 prepare() {
@@ -21,7 +22,7 @@ prepare() {
   crate=$(find "${CARGO_HOME:-$HOME/.cargo}/registry/cache" -name "rdkafka-sys-$version.crate" | head -1)
   tar xzf "$crate" -C "$dir"
   cd "$lib"
-  ./configure --disable-gssapi --disable-curl --disable-zstd --disable-lz4-ext --CFLAGS=-O1
+  ./configure --disable-gssapi --disable-curl --disable-zstd --disable-lz4-ext --CFLAGS="${OPTIMIZE:--O1}"
   make -j"$(nproc)" libs
   make -j"$(nproc)" -C tests test-runner
   tools
@@ -79,7 +80,7 @@ run() {
   printf 'bootstrap.servers=%s\ntest.topic.random=true\ntest.timeout.multiplier=2\nbroker.address.family=v4\n' \
     "$address" >"$dir/test.conf"
   export KAFKA_PATH=$dir/kafka BROKERS=$address RDKAFKA_TEST_CONF=$dir/test.conf \
-    LD_LIBRARY_PATH=$lib/src:$lib/src-cpp TEST_KAFKA_VERSION=4.0.0
+    LD_LIBRARY_PATH=$lib/src:$lib/src-cpp TEST_KAFKA_VERSION=${TEST_KAFKA_VERSION:-4.0.0}
   local number
   for number in $(numbers); do
     [ $# = 0 ] || [[ " $* " == *" $number"* ]] || continue

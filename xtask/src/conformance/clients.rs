@@ -109,6 +109,14 @@ pub(crate) const CLIENTS: [ConformanceClient; 20] = [
         nodes: 1,
     },
     ConformanceClient {
+        name: "queues",
+        folder: "queues",
+        install: "test -x ../python/.venv/bin/python -a -d ../java/target/libs || \
+            { echo 'run the clients confluent-kafka and java first' >&2; false; }",
+        run: "./run",
+        nodes: 1,
+    },
+    ConformanceClient {
         name: "kafka-streams",
         folder: "java",
         install: JAVA,
