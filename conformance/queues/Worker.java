@@ -24,6 +24,7 @@ public class Worker {
     public static void main(String[] args) throws Exception {
         Map<String, Worker> workers = new HashMap<>();
         BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
+        System.out.println("ready");
         for (String line; (line = commands.readLine()) != null; ) {
             String[] words = line.split(" ");
             Worker worker = workers.computeIfAbsent(words[1], Worker::new);

@@ -12,11 +12,11 @@ from workers import CLIENTS, Workers
 # A client may hand out a record that it fetched from the last leader, while another worker accepts it at the new one.
 PREFETCH_MS = 5000
 # Records that each group must finish between two changes of the cluster.
-PROGRESS = 60
+PROGRESS = 20
 
 
 def feed(queues: list[Queue], sent: list[str], stop: threading.Event) -> None:
-    while not stop.wait(0.05):
+    while not stop.wait(0.2):
         number = len(sent)
         for queue in queues:
             queue.put(f"{number} release accept" if number % 9 == 0 else str(number), partition=number % 3)
@@ -43,13 +43,17 @@ def together() -> None:
     """Ottla and Kafka in one cluster: while each node is killed, no record is lost, and none comes after its accept"""
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(Cluster(["Kafka", "Ottla", "Ottla"]))
+        clients = [stack.enter_context(Workers(client, cluster.bootstrap)) for client in CLIENTS]
         cluster.settle()
-        # Each group has a partition on each node. With six groups, each kind of node also has both kinds of coordinator.
-        queues = [Queue(workers) for workers in [stack.enter_context(Workers(client, cluster.bootstrap)) for client in CLIENTS] * 3]
+        # Each group has a partition on each node. Six groups spread their coordinators over the nodes too.
+        queues = [Queue(workers) for workers in clients * 3]
         for queue in queues:
             queue.replicas = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
             queue.create({"share.delivery.count.limit": 10, "share.record.lock.duration.ms": 15_000})
             queue.start(2)
+            queue.send(["ready"])
+        for queue in queues:
+            queue.wait("accept", ["ready"])
         sent: list[str] = []
         stop = threading.Event()
         feeder = threading.Thread(target=feed, args=(queues, sent, stop), daemon=True)

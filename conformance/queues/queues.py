@@ -93,7 +93,7 @@ class Queue:
         try:
             until(kind, lambda: wanted <= set(self.ids(kind)))
         except TimeoutError:
-            raise TimeoutError(f"not {kind}: {sorted(wanted - set(self.ids(kind)))[:9]}") from None
+            raise TimeoutError(f"{self.workers.client} in {self.name}: not {kind}: {sorted(wanted - set(self.ids(kind)))[:9]}") from None
 
     def deliveries(self, id: str) -> list[int]:
         return [event.deliveries for event in self.events("got", id)]
@@ -160,7 +160,7 @@ def run_all(checks: Sequence[tuple[str, Callable[[], None]]]) -> bool:
         errors = [(name, pool.submit(check)) for name, check in checks]
         for name, done in errors:
             error = done.exception()
-            print(f"not ok {name}: {type(error).__name__} {error}"[:400] if error else f"ok {name}", flush=True)
+            print(f"not ok {name}: {type(error).__name__} {error}"[:400].replace("\n", " ") if error else f"ok {name}", flush=True)
             if error and os.environ.get("VERBOSE"):
                 traceback.print_exception(error)
     return not any(done.exception() for _, done in errors)

@@ -53,6 +53,7 @@ def work(name: str, topic: str, settings: dict[str, str], stop: threading.Event)
 
 def main() -> None:
     stops: dict[str, threading.Event] = {}
+    os.write(1, b"ready\n")
     for line in sys.stdin:
         verb, name, *rest = line.split()
         stop = stops.setdefault(name, threading.Event())

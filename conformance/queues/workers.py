@@ -1,6 +1,6 @@
 """A process with the share consumers of one client, and the events that they report.
 
-The process reads `start NAME TOPIC KEY=VALUE...` and `stop NAME`. The value of a record tells a worker what to do: an id, and
+The process prints `ready`, and reads `start NAME TOPIC KEY=VALUE...` and `stop NAME`. The value of a record tells a worker what to do: an id, and
 then one step for each delivery; the last step repeats. The steps are `accept` (the default), `release`, `reject`, and four that
 accept later: `slow` (50 ms), `stall` (18 s), `hold` (when the worker stops) and `renew` (18 s with renewals; only Java).
 
@@ -43,6 +43,7 @@ class Workers:
         program = [*JAVA, str(HERE / "Worker.java")] if client == "Java" else [sys.executable, str(HERE / "worker.py")]
         self.client, self.bootstrap = client, bootstrap
         self.process = subprocess.Popen([*program, bootstrap], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=ERRORS, bufsize=0)
+        assert self.process.stdout and self.process.stdout.readline() == b"ready\n", f"the workers of {client} did not start"
         # By group.
         self.events: dict[str, list[Event]] = collections.defaultdict(list)
         threading.Thread(target=self.listen, daemon=True).start()
@@ -56,7 +57,7 @@ class Workers:
                 self.events[worker.split("/")[0]].append(event)
 
     def order(self, *words: str) -> None:
-        assert self.process.stdin
+        assert self.process.stdin and self.process.poll() is None, "the process of the workers has ended"
         self.process.stdin.write(" ".join(words).encode() + b"\n")
 
     def kill(self) -> None:

@@ -41,7 +41,8 @@ const AUTHORIZER: [&str; 2] = [
 ];
 /// Further settings for the families `share-*` and `streams-*`, which have a node of their own. Assignments come at
 /// once, locks may be short, and a script can deny itself a right on its own names.
-const QUEUES: [&str; 12] = [
+const QUEUES: [&str; 13] = [
+    "node.id=0",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
     "share.coordinator.state.topic.num.partitions=5",
