@@ -19,7 +19,16 @@ from collections.abc import Iterator
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[1] / "harness/python"))
 import idle
-from harness import KafkaNode, Node, free_addresses, kafka_jars, raw, until, voter_settings
+
+from harness import (
+    KafkaNode,
+    Node,
+    free_addresses,
+    kafka_jars,
+    raw,
+    until,
+    voter_settings,
+)
 
 KAFKA_VERSION = "4.4.0"
 # The key of each measure, its name, and its goal.

@@ -11,7 +11,14 @@ from confluent_kafka.admin import AdminClient
 from queues import until
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
-from harness import CLUSTER_ID, KafkaNode, Node, free_addresses, kafka_jars, voter_settings
+from harness import (
+    CLUSTER_ID,
+    KafkaNode,
+    Node,
+    free_addresses,
+    kafka_jars,
+    voter_settings,
+)
 
 KAFKA_VERSION = "4.4.0"
 

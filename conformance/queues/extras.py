@@ -115,7 +115,7 @@ def redrive(queue: Queue) -> Iterator[None]:
     yield
     queue.send(["after reject"], key=b"k", headers={"trace": b"1"})
     for letter in queue.dead_letters(["before reject", "after reject"]).values():
-        same((letter.key(), list(letter.headers() or [])[0]), (b"k", ("trace", b"1")))
+        same((letter.key(), dict(letter.headers() or []).get("trace")), (b"k", b"1"))
     command = [harness.ottla_binary(), "queue", "redrive", queue.name, "--bootstrap-server", queue.workers.bootstrap]
     done = subprocess.run(command, capture_output=True, text=True, timeout=harness.LIMIT_SECONDS, check=False)
     assert done.returncode == 0, done.stderr
