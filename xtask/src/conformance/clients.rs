@@ -35,7 +35,7 @@ pub(crate) const SETTINGS: [&str; 2] =
     ["group.streams.min.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=500"];
 
 /// All clients, in the order of the table.
-pub(crate) const CLIENTS: [ConformanceClient; 20] = [
+pub(crate) const CLIENTS: [ConformanceClient; 21] = [
     ConformanceClient {
         name: "kafkajs",
         folder: "kafkajs",
