@@ -434,20 +434,21 @@ pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result
 
 /// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
 fn call_roll<D: Disk>(disk: &D, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
-    let mut call = RollCall { found: Vec::new(), unreadable: Vec::new() };
+    let (mut found, mut unreadable) = (Vec::new(), Vec::new());
     for one in std::mem::take(options) {
         match FoundDir::look(disk, &one.path).map_err(|error| error.advised(disk)) {
-            Ok(found) => {
-                call.found.push(found);
+            Ok(dir) => {
+                found.push(dir);
                 options.push(one);
             }
             Err(error @ OpenError::Disk { .. }) if !options.is_empty() => {
                 report_offline(&one.path, &error);
-                call.unreadable.push(one.path);
+                unreadable.push(one.path);
             }
             Err(error) => return Err(error),
         }
     }
+    let call = RollCall::new(found, unreadable);
     options.first().map_or(Ok(()), |first| call.judge(first))?;
     Ok(call)
 }

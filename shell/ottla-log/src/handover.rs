@@ -33,7 +33,7 @@ mod segments;
 mod zookeeper;
 
 pub(crate) use adopt::{adopt, read_folder};
-pub(crate) use export::export;
+pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};

@@ -346,11 +346,11 @@ fn each_batch<D: Disk>(
     folder: &Path,
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
-    for (base_offset, _) in log_files(disk, folder)? {
-        let (path, mut goes_on) = (folder.join(name(base_offset, SegmentFileKind::Log)), true);
+    for (path, size) in aside::segments(disk, folder)? {
+        let mut goes_on = true;
         let scanned = disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
             let damage = scan(
-                &FileView { file: &file, size: file.len()? },
+                &FileView { file: &file, size: size.min(file.len()?) },
                 0,
                 |position, header, batch| {
                     goes_on = visit(header, batch);

@@ -32,7 +32,11 @@ impl OsDisk {
     pub fn create_private_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut file =
             fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        io::Write::write_all(&mut file, bytes)
+        io::Write::write_all(&mut file, bytes)?;
+        // The caller may go on to remove the original.
+        file.sync_all()?;
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        self.sync_dir(folder.unwrap_or(Path::new(".")))
     }
 }
 

@@ -77,6 +77,22 @@ pub(crate) fn finish<D: Disk>(disk: &D, note: &AsideNote) -> Result<(), DiskErro
     write_note(disk, folder, &AsideNote { unfinished: None, ..note.clone() })
 }
 
+/// Path and size of each segment of a set-aside log, also before [`finish`].
+pub(crate) fn segments<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(PathBuf, u64)>, DiskError> {
+    let path = |base_offset| folder.join(name(base_offset, SegmentFileKind::Log));
+    let Some(kept) = read_note(disk, folder)?.and_then(|note| note.unfinished) else {
+        let files = log_files(disk, folder)?.into_iter();
+        return Ok(files.map(|(base_offset, size)| (path(base_offset), size)).collect());
+    };
+    let mut segments = Vec::new();
+    for segment in kept.iter().filter(|segment| segment.size > 0) {
+        let first = folder.join(&segment.file);
+        let is_there = disk.try_exists(&first).map_err(DiskError::at("look at", &first))?;
+        segments.push((if is_there { first } else { path(segment.base_offset) }, segment.size));
+    }
+    Ok(segments)
+}
+
 /// The set-aside logs among the `entries` of a directory. Changes nothing.
 pub(crate) fn list<D: Disk>(
     disk: &D,

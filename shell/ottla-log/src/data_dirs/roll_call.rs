@@ -23,6 +23,7 @@ use crate::checkpoint;
 use crate::data_dir::{check_owner, read_identity};
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::kafka_dir::{META_PROPERTIES, ROSTER};
 use crate::options::DataDirOptions;
@@ -48,6 +49,8 @@ pub(super) struct FoundDir {
     pub(super) run: Option<LastRun>,
     pub(super) has_checkpoint: bool,
     pub(super) has_quorum_state: bool,
+    /// Apache Kafka has used the directory since Ottla exported it.
+    pub(super) has_kafka_run: bool,
 }
 
 impl FoundDir {
@@ -57,9 +60,11 @@ impl FoundDir {
             disk.try_exists(&path).map_err(DiskError::at("look at", &path))
         };
         let identity = read_identity(disk, path)?;
+        let roster = Roster::read(disk, path)?;
         Ok(FoundDir {
             path: path.to_path_buf(),
-            roster: Roster::read(disk, path)?,
+            has_kafka_run: roster.is_some() && handover::has_kafka_run(disk, path)?,
+            roster,
             run: if identity.is_some() { LastRun::read(disk, path)? } else { None },
             id: identity.as_ref().and_then(|identity| identity.directory_id),
             identity,
@@ -73,10 +78,18 @@ impl FoundDir {
 /// reports them.
 pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
     let look = |path: &&Path| FoundDir::look(disk, path).unwrap_or_default();
-    RollCall { found: paths.iter().map(look).collect(), unreadable: Vec::new() }.metadata_home()
+    RollCall::new(paths.iter().map(look).collect(), Vec::new()).metadata_home()
 }
 
 impl RollCall {
+    pub(super) fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> RollCall {
+        // Kafka may have given the node other directories.
+        if found.iter().any(|dir| dir.has_kafka_run) {
+            found.iter_mut().for_each(|dir| dir.roster = None);
+        }
+        RollCall { found, unreadable }
+    }
+
     /// The newest roster.
     pub(super) fn roster(&self) -> Option<&Roster> {
         let rosters = self.found.iter().rev().filter_map(|dir| dir.roster.as_ref());

@@ -8,7 +8,7 @@ use ottla_protocol::Uuid;
 
 use super::folder::DiskFolder;
 use crate::error::DiskError;
-use crate::kafka_dir::META_PROPERTIES;
+use crate::kafka_dir::{META_PROPERTIES, ROSTER};
 
 const FILE: &str = "ottla.directory.id";
 
@@ -21,11 +21,18 @@ pub(crate) fn keep<D: Disk>(disk: &D, root: &Path, new: Uuid) -> Result<Uuid, Di
     }
 }
 
-/// Removes the id from `meta.properties`, if Ottla has added it.
-pub(super) fn hide<D: Disk>(root: &DiskFolder<'_, D>) -> Result<(), DiskError> {
-    let line = format!("directory.id={}\n", root.text(FILE)?);
-    match root.text(META_PROPERTIES)?.split_once(&line) {
-        Some((before, after)) => root.write(META_PROPERTIES, [before, after].concat().as_bytes()),
-        None => Ok(()),
+/// Removes the id from each `meta.properties` to which Ottla has added it.
+pub(super) fn hide<D: Disk>(roots: &[DiskFolder<'_, D>]) -> Result<(), DiskError> {
+    let mut hidden = Vec::new();
+    for root in roots {
+        let line = format!("directory.id={}\n", root.text(FILE)?);
+        let text = root.text(META_PROPERTIES)?;
+        hidden
+            .extend(text.split_once(&line).map(|(before, after)| (root, [before, after].concat())));
     }
+    if !hidden.is_empty() {
+        // The roster knows directories by these ids.
+        roots.iter().try_for_each(|root| root.remove(ROSTER).and_then(|()| root.sync()))?;
+    }
+    hidden.iter().try_for_each(|(root, text)| root.write(META_PROPERTIES, text.as_bytes()))
 }

@@ -1,6 +1,7 @@
 //! Turns a clean checkpoint into the files that Apache Kafka leaves at an orderly stop. The checkpoint stays true until
 //! it is removed.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
@@ -8,6 +9,7 @@ use ottla_protocol::Uuid;
 
 use super::folder::{DiskFolder, lock};
 use super::{FENCE, METADATA_FOLDER, UNDER_WAY, added_id, is_on_trial, refusal, segments};
+use crate::aside::log_files;
 use crate::checkpoint::{FILE_NAME, PartitionRecord, SegmentRecord};
 use crate::epochs::EpochCache;
 use crate::error::DiskError;
@@ -18,6 +20,8 @@ use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{
     self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, epoch_checkpoint, partition_metadata,
 };
+use crate::loss::{self, LossStage};
+use crate::partition::Surplus;
 use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 
@@ -32,9 +36,18 @@ pub(crate) fn export<D: Disk>(disk: &D, roots: &[PathBuf]) -> Result<usize, Open
     // Last, because a write-ahead log is valid only with its id. A node that stays may have raised its features, and
     // then the metadata refers to these ids.
     if roots.len() > 1 && is_on_trial(disk, &roots[0])? {
-        roots.iter().try_for_each(|root| added_id::hide(&DiskFolder::new(disk, root)))?;
+        let roots: Vec<_> = roots.iter().map(|root| DiskFolder::new(disk, root)).collect();
+        added_id::hide(&roots)?;
     }
     Ok(logs)
+}
+
+/// Whether Kafka has used an exported directory. Its start removes the mark of the export, and its stop writes another.
+pub(crate) fn has_kafka_run<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
+    let root = DiskFolder::new(disk, root);
+    Ok(!root.has(FILE_NAME)?
+        && root.has(kafka_dir::RECOVERY_POINT_CHECKPOINT)?
+        && root.text(kafka_dir::CLEAN_SHUTDOWN)? != CLEAN_SHUTDOWN_TEXT)
 }
 
 fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
@@ -54,6 +67,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
         return Err(refusal(path, what));
     }
     if let Some(records) = &records {
+        refuse_surplus(disk, path, records)?;
         root.mark(UNDER_WAY)?;
         for record in records {
             partition(&root.make(&record.id.to_string())?, record)?;
@@ -66,8 +80,6 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
                 root.remove_folder(&name)?;
             }
         }
-        // Kafka may give the node other directories.
-        root.remove(kafka_dir::ROSTER)?;
         root.sync()?;
         root.remove(FILE_NAME)?;
     }
@@ -79,6 +91,30 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     root.remove(UNDER_WAY)?;
     root.sync()?;
     Ok(records.map_or(0, |records| records.len()))
+}
+
+/// The export removes the files that a log does not list. Those that a person has added while the node ran must stay.
+fn refuse_surplus<D: Disk>(
+    disk: &D,
+    root: &Path,
+    records: &[PartitionRecord],
+) -> Result<(), OpenError> {
+    let mut gaps: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for loss in loss::read(disk, root)?.into_iter().filter(|one| one.stage != LossStage::Fetching) {
+        gaps.entry(loss.id).or_default().push(loss.offsets);
+    }
+    for record in records.iter().filter(|record| record.id.topic_id != Uuid::ONE) {
+        let folder = root.join(record.id.to_string());
+        let gaps = gaps.remove(&record.id).unwrap_or_default();
+        let files = log_files(disk, &folder)?;
+        let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false);
+        if let Some((base_offset, _)) = surplus.files.first() {
+            let what = "it was added while the node ran, so its records are not part of the log. Start Ottla, which takes \
+                        it in or sets it aside, stop it, and run `ottla storage export`";
+            return Err(refusal(folder.join(name(*base_offset, SegmentFileKind::Log)), what));
+        }
+    }
+    Ok(())
 }
 
 fn partition<D: Disk>(

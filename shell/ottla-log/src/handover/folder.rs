@@ -8,6 +8,8 @@ use ottla_env::{Disk, File, LockError, Metadata, OpenOptions};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{DiskError, SYNC};
 use crate::fault::OpenError;
+use crate::kafka_dir::PARTITION_METADATA;
+use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 
 /// Largest file that is read as a whole.
@@ -150,6 +152,32 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         files.retain(goes);
         files.iter().rev().try_for_each(|file| self.remove(&file.name()))?;
         if files.is_empty() { Ok(()) } else { self.sync() }
+    }
+
+    /// Moves the logs of these segments into a new `-stray` folder beside this one, durably.
+    pub(super) fn set_aside(&self, bases: &[i64]) -> Result<(), DiskError> {
+        let own = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let (Ok(own), Some(root)) = (dir_name::parse(&own), self.path.parent()) else {
+            return Ok(());
+        };
+        let mut logs = Vec::new();
+        for name in bases.iter().map(|base| names::name(*base, SegmentFileKind::Log)) {
+            logs.extend(self.look(&name)?.filter(|log| log.len > 0).map(|log| (name, log)));
+        }
+        let Some((_, first)) = logs.first() else { return Ok(()) };
+        // The first log moves last, so a repetition finds the same folder.
+        let unique = format!("{:016x}{:016x}", bases[0], first.modified_ms);
+        let stray = dir_name::suffixed(&own.topic, own.partition, &unique, DirRole::Stray);
+        let stray = DiskFolder::new(self.disk, root).make(&stray)?;
+        if let Some(topic_id) = self.read(PARTITION_METADATA)? {
+            stray.write(PARTITION_METADATA, &topic_id)?;
+        }
+        for (name, _) in logs.iter().rev() {
+            self.call("rename", name, |path| self.disk.rename(path, &stray.path.join(name)))?;
+        }
+        stray.sync()?;
+        tracing::warn!(path = %stray.path.display(), "set aside the segments behind the damage");
+        self.sync()
     }
 
     pub(super) fn remove_folder(&self, name: &str) -> Result<(), DiskError> {

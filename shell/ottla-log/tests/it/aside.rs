@@ -8,7 +8,7 @@ use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use ottla_log::{
     AppendError, AppendOptions, AsideLog, AsideReason, DataDir, DataDirOptions, PartitionLog,
-    RemovalReason,
+    RemovalReason, inspect,
 };
 use ottla_protocol::records::{batches, records};
 
@@ -78,6 +78,16 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
                 LossPlan::seeded(prefix as u64).in_flight(),
             ] {
                 let (sim, disk) = (Sim::new(1), recording.state_at(prefix, &plan));
+                // The operator reads it before a start has finished the folder.
+                for aside in inspect::aside_logs(&disk, &options.path).unwrap() {
+                    let mut offsets = Vec::new();
+                    inspect::read_aside(&disk, &aside, |header, _| {
+                        offsets.push(header.base_offset);
+                        true
+                    })
+                    .unwrap();
+                    assert!(offsets.into_iter().eq(0..count.into()), "{count}, effect {prefix}");
+                }
                 let (dir, _) =
                     DataDir::open(sim.node_on("n", disk.clone()), options.clone()).unwrap();
                 let live: Vec<u8> = dir.partitions().iter().flat_map(numbers).collect();

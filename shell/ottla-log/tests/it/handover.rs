@@ -295,3 +295,45 @@ fn a_directory_from_before_kafka_3_7_goes_back_without_an_id() {
     DataDirs::open(&sim.node_on("n", disk.clone()), options(), true).unwrap();
     assert_eq!(id(&disk), Some(added));
 }
+
+#[test]
+fn segments_behind_the_damage_in_an_unflushed_log_are_set_aside() {
+    let disk = kafkas_disk("killed");
+    disk.replace_file(Path::new("/data/recovery-point-offset-checkpoint"), b"wrong").unwrap();
+    let logs = files(&disk, "load-1", ".log");
+    disk.flip_bit(&logs[0], 65, 0).unwrap();
+    let later: Vec<_> = logs[1..].iter().map(|log| read(&disk, log)).collect();
+    let (_sim, dirs) = open(&disk).unwrap();
+    let [aside] = &dirs.aside()[..] else { panic!("{:?}", dirs.aside()) };
+    let kept = logs[1..].iter().map(|log| read(&disk, &aside.path.join(log.file_name().unwrap())));
+    assert!(kept.eq(later));
+    assert!(aside.topic == "load" && !aside.topic_id.is_zero());
+}
+
+#[test]
+fn a_stop_on_trial_keeps_a_segment_that_was_added_meanwhile() {
+    let disk = kafkas_disk("stopped");
+    let (sim, dirs) = open(&disk).unwrap();
+    let last = files(&disk, "load-1", ".log").pop().unwrap();
+    let added = last.with_file_name("00000000000000009000.log");
+    let mut records = batch(&[b"added"], 5).to_vec();
+    records[..8].copy_from_slice(&9000_i64.to_be_bytes());
+    disk.replace_file(&added, &records).unwrap();
+    sim.block_on(dirs.close());
+    assert_eq!(read(&disk, &added), records);
+    let (sim, dirs) = open(&disk.after(&LossPlan::kill())).unwrap();
+    assert_eq!(dirs.aside().iter().map(|log| log.offsets.start).collect::<Vec<_>>(), [9000]);
+    sim.block_on(dirs.close());
+    assert!(!sim.disk("n").try_exists(Path::new(FENCE)).unwrap());
+}
+
+#[test]
+fn an_exported_node_misses_a_directory_unless_kafka_has_run() {
+    let (disk, _) = used_by_ottla();
+    export(&disk, options()).unwrap();
+    disk.remove_dir_all(Path::new("/data-2")).unwrap();
+    let error = found(&disk).unwrap_err();
+    assert!(error.contains("Mount its disk"), "{error}");
+    disk.remove_file(Path::new("/data/.kafka_cleanshutdown")).unwrap();
+    assert!(found(&disk).unwrap().contains_key("load-1"));
+}
