@@ -173,7 +173,9 @@ pub(super) async fn open<E: Env>(
     if latest < offsets.log_start {
         return Err(RaftStartError::Gap { log_start: offsets.log_start, snapshot_end: latest });
     }
-    if latest > offsets.log_end {
+    // A former leader's log may be longer than the snapshot, with records that were never committed.
+    let is_foreign = |at| latest > log.committed && !log.view(&found).contains(at);
+    if latest > offsets.log_end || found.last().copied().is_some_and(is_foreign) {
         // The previous process died after it copied this snapshot and before it restarted the log.
         restart(env, data_dir, log, latest).await?;
     }

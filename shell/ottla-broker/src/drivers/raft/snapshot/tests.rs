@@ -166,3 +166,25 @@ fn a_new_snapshot_leaves_the_copy_of_a_later_one_alone() {
         assert!(!env.disk().try_exists(&part(end - 1)).unwrap(), "an abandoned copy");
     });
 }
+
+/// Goal: a node that died between the copy of a snapshot and the restart of its log keeps no records that the snapshot
+/// contradicts. A snapshot of its own history leaves the log alone.
+#[test]
+fn a_start_replaces_a_log_that_its_snapshot_contradicts() {
+    for later_epochs in [0, 1] {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let before = raft.log.partition.offsets();
+            let at = OffsetAndEpoch::new(before.log_end - 1, 1 + later_epochs);
+            assert!(raft.log.committed < at.offset);
+            let whole = write::encode(at, 0, None, &[topic(1)]).unwrap();
+            env.disk().replace_file(&raft.folder.join(name(at)), &whole).unwrap();
+            assert_eq!(open(&env, &raft.data_dir, &raft.log, &raft.folder).await.unwrap(), [at]);
+            let after = raft.log.partition.offsets();
+            let expected = [(0, before.log_end), (at.offset, at.offset)][later_epochs as usize];
+            assert_eq!((after.log_start, after.log_end), expected);
+        });
+    }
+}
