@@ -12,6 +12,8 @@ use crate::uuid::Uuid;
 
 /// Usual least size of a chunk. Copying fewer bytes is cheaper.
 const CHUNK_MIN: usize = 1024;
+/// Room for the small values between chunks.
+const TAIL_BYTES: usize = 512;
 
 #[derive(Debug)]
 pub struct Encoder {
@@ -178,6 +180,10 @@ impl Encoder {
             self.seal();
             self.chunks_len += bytes.len();
             self.chunks.push(bytes.clone());
+            // The rest of the tail would otherwise grow anew, a few bytes at a time.
+            if self.tail.capacity() < TAIL_BYTES / 8 {
+                self.tail.reserve(TAIL_BYTES);
+            }
         }
     }
 

@@ -45,7 +45,7 @@ impl Checksum {
     fn join(&mut self, crc: u32, len: usize) {
         let len = u32::try_from(len).expect("a group is smaller than 4 GiB");
         for (powers, digit) in POWERS.iter().zip(len.to_le_bytes()) {
-            if digit > 0 {
+            if digit > 0 && self.0 != 0 {
                 self.0 = multiply(self.0, powers[usize::from(digit)]);
             }
         }
