@@ -2,6 +2,7 @@
 //
 // transact and copy run until standard input ends. For each line of it they print the figures since the line before, as JSON.
 // keys NUMBER writes each of so many keys twice, and ends the segment.
+// tick PARTITION sends 100 records a second with the defaults, and prints a line for each acknowledgement.
 
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -36,6 +37,7 @@ public class JavaLoads {
             keys(servers, topic, Integer.parseInt(args[3]));
             return;
         }
+        if (load.equals("tick")) tick(servers, topic, Integer.parseInt(args[3]));
         for (int index = 0; index < PARTITIONS; index++) {
             var partition = new TopicPartition(topic, index);
             var producer = producer(servers, Map.of("transactional.id", partition.toString()));
@@ -45,6 +47,17 @@ public class JavaLoads {
         var input = new BufferedReader(new InputStreamReader(System.in));
         while (input.readLine() != null) report();
         System.exit(0);
+    }
+
+    static void tick(String servers, String topic, int partition) throws InterruptedException {
+        var bytes = new ByteArraySerializer();
+        var producer = new KafkaProducer<>(Map.<String, Object>of("bootstrap.servers", servers), bytes, bytes);
+        while (true) {
+            producer.send(new ProducerRecord<>(topic, partition, null, new byte[100]), (done, error) -> {
+                if (error == null) System.out.println();
+            });
+            Thread.sleep(10);
+        }
     }
 
     /** Each transaction writes to two partitions. */

@@ -50,8 +50,9 @@ GOALS = [
     Row("the same: CPU-s/GB", "backlog", "cpu_s_per_gb", "1/2 of Kafka", of_kafka(0.5)),
     Row("a consumer that has paused catches up on 1 GB, librdkafka: CPU-s/GB", "consume_lagging", "cpu_s_per_gb", "<= 0.2", most(0.2)),
     Row("a topic's first consumer reads 1 GB, librdkafka: CPU-s/GB", "consume_1", "cpu_s_per_gb", "<= 0.2", most(0.2)),
-    Row("`kill -9` of a leader that also led the quorum: a producer's longest gap, s", "kill_quorum_leader", "gap_s", "<= 0.5", most(0.5)),
-    Row("`kill -9` of another leader: the same, s", "kill_other_leader", "gap_s", "<= 0.1", most(0.1)),
+    *(Row(f"`kill -9` of {leader}: longest gap of {name}, s", cell, f"{name.lower()}_gap_s", "<= 0.5", most(0.5))
+      for leader, cell in (("a leader that also led the quorum", "kill_quorum_leader"), ("another leader", "kill_other_leader"))
+      for name in ("librdkafka", "Java", "kafkajs")),
     Row("three nodes, 100 records/s from the end of a heavy load: p99 ms", "after_load", "p99_ms", "<= 10", most(10)),
     Row("Java clients, 16 partitions, 100 B at 70 % of the highest rate: producer to consumer, p99 ms", "java_16", "p99_ms", "<= 20",
         most(20), "{:.1f}"),

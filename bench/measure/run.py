@@ -15,7 +15,7 @@ import machine
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Figures that are printed after each cell.
-TOLD = ["cpu_s_per_gb", "mb_per_s", "us_per_request", "disk_bytes_per_byte", "gap_s", "p50_ms", "p99_ms", "acknowledged_ms",
+TOLD = ["cpu_s_per_gb", "mb_per_s", "us_per_request", "disk_bytes_per_byte", "librdkafka_gap_s", "p50_ms", "p99_ms", "acknowledged_ms",
         "acknowledged_s", "start_s", "bytes_per_partition", "records_per_s", "records_per_cpu_s", "calm_p99_ms", "rebalance_ms",
         "produce_mb_per_s", "read_mb_per_s", "foreign_share"]
 

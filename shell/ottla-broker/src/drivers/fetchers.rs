@@ -26,12 +26,15 @@ mod members;
 
 mod trouble;
 
+mod doubts;
+
 mod line;
 
 mod absorb;
 
 mod run;
 
+pub(crate) use doubts::LeaderDoubts;
 use members::Members;
 
 /// The fetchers of this node.
@@ -43,6 +46,7 @@ pub(crate) struct Fetchers<E: Env> {
     meters: Arc<NodeMeters>,
     image: Mutex<Arc<MetadataImage>>,
     state: Mutex<FetcherState<E>>,
+    pub(crate) doubts: LeaderDoubts,
 }
 
 /// Identifies a fetcher: the leader's id, and the fetcher's number among those of this leader.
@@ -75,7 +79,8 @@ impl<E: Env> Fetchers<E> {
             stopped: false,
         };
         let (image, state) = (Mutex::default(), Mutex::new(state));
-        Arc::new(Self { env, data_dirs, config, node_wide, meters, image, state })
+        let doubts = LeaderDoubts::default();
+        Arc::new(Self { env, data_dirs, config, node_wide, meters, image, state, doubts })
     }
 
     /// Applies a new image: leaders' addresses, changed partitions, and the number of fetchers.

@@ -12,7 +12,7 @@ use ottla_metadata::image::MetadataImage;
 use parking_lot::Mutex;
 
 use super::NodeHandles;
-use super::fetchers::Fetchers;
+use super::fetchers::{Fetchers, LeaderDoubts};
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{DataDirs, LogError};
 use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
@@ -48,6 +48,10 @@ impl<E: Env> ReplicaDriver<E> {
             Fetchers::new(env.clone(), data_dirs.clone(), config.clone(), node_wide, meters);
         let (proofs, invalid_keys) = (Mutex::new(Some(RemovalProofs::default())), Mutex::default());
         Arc::new(Self { env, data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
+    }
+
+    pub(crate) fn doubts(&self) -> &LeaderDoubts {
+        &self.fetchers.doubts
     }
 
     /// Stops all fetchers.

@@ -2,12 +2,14 @@
 //!
 //! - If a topic does not exist and may be auto-created, the answer waits for the new topic. Kafka answers
 //!   UNKNOWN_TOPIC_OR_PARTITION at first, and the client has to ask again.
+//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a successor.
 //! - An empty list (v0) or null (v1+) asks for all topics.
 //! - v10+ (KIP-516): answers have topic ids. v12+: requests can name topics by id.
 //! - v8+ (KIP-430): the client can ask for the authorized operations. v13 (KIP-1102): answers have a top-level error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_metadata::controller::{NewInternalTopic, Refusal};
@@ -35,6 +37,9 @@ use crate::node::Node;
 const BY_ID: i16 = 12;
 /// First version that can return LISTENER_NOT_FOUND.
 const LISTENER_ERROR: i16 = 6;
+/// Pause between two looks at a leader that is in doubt.
+const DOUBT_PAUSE: Duration = Duration::from_millis(5);
+const DOUBT_PAUSES_MAX: u32 = 60;
 
 /// The client's view of the cluster, and the version of its request.
 #[derive(Clone, Copy)]
@@ -75,7 +80,7 @@ pub(crate) async fn handle<E: Env>(
     {
         refusals = create_missing(node, context, topics, access).await;
     }
-    let image = node.metadata.image();
+    let image = settled_image(node).await;
     let view = ListenerView { image: &image, listener: &context.listener };
     let client = MetadataClient { view, version };
     let mut topics: Vec<MetadataResponseTopic> = match &asked {
@@ -105,6 +110,21 @@ pub(crate) async fn handle<E: Env>(
         response.cluster_authorized_operations = operations::CLUSTER;
     }
     response
+}
+
+/// The image, once it has the successors of a leader that has just died. Clients ask the moment their connection breaks,
+/// and librdkafka waits up to two seconds if it is told the dead leader again.
+async fn settled_image<E: Env>(node: &Node<E>) -> Arc<MetadataImage> {
+    let doubts = node.replica.doubts();
+    // One doubt may follow another.
+    for _ in 0..DOUBT_PAUSES_MAX {
+        let image = node.metadata.image();
+        if !doubts.concern(&image, || node.env.now()) {
+            return image;
+        }
+        node.env.sleep(DOUBT_PAUSE).await;
+    }
+    node.metadata.image()
 }
 
 fn answer<E: Env>(
@@ -264,13 +284,16 @@ fn missing(code: ErrorCode, name: Option<Str>, topic_id: Uuid) -> MetadataRespon
 }
 
 fn found(client: MetadataClient<'_>, topic: &TopicImage) -> MetadataResponseTopic {
-    let partitions = topic.partitions.iter();
+    let mut partitions = Vec::with_capacity(topic.partitions.len());
+    for (index, found) in topic.partitions.iter() {
+        partitions.push(partition(client, *index, found));
+    }
     MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.clone()),
         topic_id: topic.id,
         is_internal: topic.is_internal(),
-        partitions: partitions.map(|(index, found)| partition(client, *index, found)).collect(),
+        partitions,
         topic_authorized_operations: operations::NOT_ASKED,
         ..Default::default()
     }

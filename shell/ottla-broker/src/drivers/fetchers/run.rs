@@ -18,6 +18,7 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
     let mut line = LeaderConnection::closed();
     let mut changes = members.watch();
     let meter = fetchers.meters.new_fetcher();
+    let mut is_answering = false;
     loop {
         // Changes from here on cause another round.
         changes.mark_unchanged();
@@ -42,12 +43,18 @@ pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members
             None => line.close(),
             Some(Ok((response, version))) => {
                 line.trouble.answer(leader);
+                if !std::mem::replace(&mut is_answering, true) {
+                    fetchers.doubts.end(leader);
+                }
                 let lag =
                     super::absorb::absorb(&fetchers, leader, &mut line, &plan, response, version)
                         .await;
                 meter.fetched(lag);
             }
             Some(Err(error)) => {
+                if std::mem::take(&mut is_answering) {
+                    fetchers.doubts.begin(leader, fetchers.env.now());
+                }
                 line.close();
                 let now_ms = fetchers.node_wide.now_ms();
                 line.trouble.no_answer(leader, &error, now_ms);

@@ -57,6 +57,26 @@ fn writes_go_on_soon_after_a_process_died() {
     }
 }
 
+/// Goal: a client that asks just after its leader died is told the successor.
+#[test]
+fn metadata_does_not_name_a_leader_that_has_just_died() {
+    for victim in 0..3 {
+        Cluster::combined(220).run(async |cluster| {
+            let nodes = cluster.start().await;
+            time_to_write(cluster, &producer(cluster, &nodes).await).await;
+            let mut client = cluster.connect(&nodes[(victim + 1) % 3]).await;
+            cluster.kill(victim);
+            cluster.revive(victim);
+            // The news of a closed connection travels like any packet.
+            cluster.client.sleep(Duration::from_millis(2)).await;
+            let answer = metadata(&mut client, &["t"]).await;
+            for partition in &answer.topics[0].partitions {
+                assert!(![-1, victim as i32 + 1].contains(&partition.leader_id), "{partition:?}");
+            }
+        });
+    }
+}
+
 /// The epoch of the metadata quorum, which `at` must lead.
 async fn quorum_epoch(cluster: &Cluster, at: usize) -> i32 {
     let partition = PartitionData { partition_index: 0, ..Default::default() };
