@@ -49,7 +49,7 @@ pub(super) struct FoundDir {
     pub(super) run: Option<LastRun>,
     pub(super) has_checkpoint: bool,
     pub(super) has_quorum_state: bool,
-    /// Apache Kafka has used the directory since Ottla exported it.
+    /// Apache Kafka has used the directory last.
     pub(super) has_kafka_run: bool,
 }
 
@@ -60,11 +60,10 @@ impl FoundDir {
             disk.try_exists(&path).map_err(DiskError::at("look at", &path))
         };
         let identity = read_identity(disk, path)?;
-        let roster = Roster::read(disk, path)?;
         Ok(FoundDir {
             path: path.to_path_buf(),
-            has_kafka_run: roster.is_some() && handover::has_kafka_run(disk, path)?,
-            roster,
+            has_kafka_run: handover::has_kafka_run(disk, path)?,
+            roster: Roster::read(disk, path)?,
             run: if identity.is_some() { LastRun::read(disk, path)? } else { None },
             id: identity.as_ref().and_then(|identity| identity.directory_id),
             identity,
@@ -84,7 +83,8 @@ pub fn metadata_home<D: Disk>(disk: &D, paths: &[&Path]) -> Option<usize> {
 impl RollCall {
     pub(super) fn new(mut found: Vec<FoundDir>, unreadable: Vec<PathBuf>) -> RollCall {
         // Kafka may have given the node other directories.
-        if found.iter().any(|dir| dir.has_kafka_run) {
+        if found.iter().any(|dir| dir.has_kafka_run) && !found.iter().any(|dir| dir.has_checkpoint)
+        {
             found.iter_mut().for_each(|dir| dir.roster = None);
         }
         RollCall { found, unreadable }

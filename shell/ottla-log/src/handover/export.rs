@@ -108,9 +108,10 @@ fn refuse_surplus<D: Disk>(
         let gaps = gaps.remove(&record.id).unwrap_or_default();
         let files = log_files(disk, &folder)?;
         let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false);
-        if let Some((base_offset, _)) = surplus.files.first() {
-            let what = "it was added while the node ran, so its records are not part of the log. Start Ottla, which takes \
-                        it in or sets it aside, stop it, and run `ottla storage export`";
+        let longer = surplus.longer.map(|segment| &segment.base_offset);
+        if let Some(base_offset) = surplus.files.first().map(|(base, _)| base).or(longer) {
+            let what = "it got records while the node ran that are not part of the log. Start Ottla, which takes \
+                        them in or sets them aside, stop it, and run `ottla storage export`";
             return Err(refusal(folder.join(name(*base_offset, SegmentFileKind::Log)), what));
         }
     }

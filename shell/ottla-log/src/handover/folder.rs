@@ -14,6 +14,7 @@ use crate::segment::names::{self, FileStage, SegmentFileKind};
 
 /// Largest file that is read as a whole.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+const COPY_BYTES: usize = 1 << 20;
 
 /// A data directory, or the folder of a partition.
 pub(super) struct DiskFolder<'a, D> {
@@ -154,8 +155,9 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         if files.is_empty() { Ok(()) } else { self.sync() }
     }
 
-    /// Moves the logs of these segments into a new `-stray` folder beside this one, durably.
-    pub(super) fn set_aside(&self, bases: &[i64]) -> Result<(), DiskError> {
+    /// Moves the logs of the segments behind a damaged one into a new `-stray` folder beside this one, durably. The
+    /// folder also gets a copy of the damaged log, under a name that no reader takes for a segment.
+    pub(super) fn set_aside(&self, damaged: i64, bases: &[i64]) -> Result<(), DiskError> {
         let own = self.path.file_name().unwrap_or_default().to_string_lossy();
         let (Ok(own), Some(root)) = (dir_name::parse(&own), self.path.parent()) else {
             return Ok(());
@@ -172,12 +174,35 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         if let Some(topic_id) = self.read(PARTITION_METADATA)? {
             stray.write(PARTITION_METADATA, &topic_id)?;
         }
+        let damaged = names::name(damaged, SegmentFileKind::Log);
+        self.copy(&damaged, &stray.path.join(format!("{damaged}.damaged")))?;
         for (name, _) in logs.iter().rev() {
-            self.call("rename", name, |path| self.disk.rename(path, &stray.path.join(name)))?;
+            let to = stray.path.join(name);
+            match self.call("rename", name, |path| self.disk.rename(path, &to)) {
+                // This folder is a link to another disk. The caller removes the original.
+                Err(error) if error.source.kind() == io::ErrorKind::CrossesDevices => {
+                    self.copy(name, &to)?;
+                }
+                renamed => renamed?,
+            }
         }
         stray.sync()?;
         tracing::warn!(path = %stray.path.display(), "set aside the segments behind the damage");
         self.sync()
+    }
+
+    fn copy(&self, name: &str, to: &Path) -> Result<(), DiskError> {
+        self.call("copy", name, |path| {
+            let from = self.disk.open(path, &OpenOptions::read_only())?;
+            let to = self.disk.open(to, &OpenOptions::read_write_create())?;
+            let size = from.len()?;
+            for position in (0..size).step_by(COPY_BYTES) {
+                let mut piece = vec![0; COPY_BYTES.min((size - position) as usize)];
+                from.read_exact_at(&mut piece, position)?;
+                to.write_all_at(&piece, position)?;
+            }
+            to.sync_all()
+        })
     }
 
     pub(super) fn remove_folder(&self, name: &str) -> Result<(), DiskError> {

@@ -78,7 +78,7 @@ impl KafkaLog {
                     "cuts off the end of a log that Kafka had not flushed, as Kafka does after a crash"
                 );
                 // Before the cut, which removes the evidence that these files must go.
-                folder.set_aside(&bases[index + 1..])?;
+                folder.set_aside(base_offset, &bases[index + 1..])?;
                 folder.remove_where(|file| file.base_offset > base_offset)?;
             }
             scanned.save(folder)?;

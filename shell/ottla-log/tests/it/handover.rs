@@ -302,11 +302,13 @@ fn segments_behind_the_damage_in_an_unflushed_log_are_set_aside() {
     disk.replace_file(Path::new("/data/recovery-point-offset-checkpoint"), b"wrong").unwrap();
     let logs = files(&disk, "load-1", ".log");
     disk.flip_bit(&logs[0], 65, 0).unwrap();
+    let damaged = read(&disk, &logs[0]);
     let later: Vec<_> = logs[1..].iter().map(|log| read(&disk, log)).collect();
     let (_sim, dirs) = open(&disk).unwrap();
     let [aside] = &dirs.aside()[..] else { panic!("{:?}", dirs.aside()) };
     let kept = logs[1..].iter().map(|log| read(&disk, &aside.path.join(log.file_name().unwrap())));
     assert!(kept.eq(later));
+    assert_eq!(read(&disk, &aside.path.join("00000000000000000000.log.damaged")), damaged);
     assert!(aside.topic == "load" && !aside.topic_id.is_zero());
 }
 
@@ -325,6 +327,17 @@ fn a_stop_on_trial_keeps_a_segment_that_was_added_meanwhile() {
     assert_eq!(dirs.aside().iter().map(|log| log.offsets.start).collect::<Vec<_>>(), [9000]);
     sim.block_on(dirs.close());
     assert!(!sim.disk("n").try_exists(Path::new(FENCE)).unwrap());
+}
+
+#[test]
+fn a_stop_on_trial_keeps_records_that_were_appended_to_a_file_meanwhile() {
+    let disk = kafkas_disk("stopped");
+    let (sim, dirs) = open(&disk).unwrap();
+    let last = files(&disk, "load-1", ".log").pop().unwrap();
+    let longer = [&read(&disk, &last)[..], &batch(&[b"added"], 5)].concat();
+    disk.replace_file(&last, &longer).unwrap();
+    sim.block_on(dirs.close());
+    assert_eq!(read(&disk, &last), longer);
 }
 
 #[test]
