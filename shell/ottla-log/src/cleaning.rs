@@ -141,6 +141,10 @@ struct SegmentWriter<E: Env> {
 impl<E: Env> PartitionLog<E> {
     /// Begins a round of cleaning. `None` if the log needs none now.
     pub fn clean(self: &Arc<Self>, limits: &CleaningLimits) -> Option<Cleaning<E>> {
+        // Files that come back need the tombstones and the markers behind them.
+        if self.awaits_records() {
+            return None;
+        }
         let env = self.env();
         let now_ms = env.wall_ms();
         let RoundStart { number, range, segments, aborted, config } = self.begin_round(now_ms)?;

@@ -111,7 +111,10 @@ async fn knock(client: &Client<OsEnv>) -> ottla_client::Result<()> {
     let connecting = Client::connect_with(env.clone(), options, client.security().clone());
     match env.timeout(KNOCK_MAX, connecting).await {
         Ok(Err(error)) if !error.is_retriable() => Err(error),
-        Ok(Err(error)) => Ok(tracing::warn!("the mirror waits: {error}")),
+        Ok(Err(error)) => {
+ tracing::warn!("the mirror waits: {error}");
+ Ok(())
+}
         _ => Ok(()),
     }
 }

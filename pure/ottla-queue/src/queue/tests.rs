@@ -168,7 +168,7 @@ impl QueueBench {
     }
 
     /// Returns the start, the number of finished records and the ranges of the write.
-    fn store(&mut self) -> (i64, i32, Vec<(i64, i64, i8, i16)>) {
+    fn store(&mut self) -> (i64, i32, Vec<WrittenRange>) {
         let write = self.queue.begin_write().unwrap();
         self.queue.end_write(true);
         let ranges = write.state_batches.iter();
@@ -181,3 +181,6 @@ impl QueueBench {
         self.queue.counts().start_offset
     }
 }
+
+/// First offset, last offset, state and deliveries.
+type WrittenRange = (i64, i64, i8, i16);

@@ -120,7 +120,7 @@ impl GroupCourse {
         // The time from one commit to another has no error from the rhythm of the commits.
         let pairs = self.points.iter().zip(self.points.iter().skip(1));
         let mut commits = pairs.filter(|(one, next)| one.sum != next.sum).map(|(_, next)| next);
-        let (first, last) = match (commits.next(), commits.last()) {
+        let (first, last) = match (commits.next(), commits.next_back()) {
             (Some(from), Some(to)) if last.at_ms - to.at_ms < SPAN_MIN_MS => (from, to),
             _ => (first, last),
         };

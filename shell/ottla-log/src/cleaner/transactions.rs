@@ -86,6 +86,11 @@ impl TransactionTrack {
     /// Enters the aborted transactions that begin before the end of a batch. The reader may have begun behind some of
     /// them.
     fn advance(&mut self, header: &BatchHeader) {
+        // The marker may have been in a segment that is missing.
+        let has_ended = |open: &OpenAborted| open.transaction.last_offset < header.base_offset;
+        if self.open_aborted.get(&header.producer_id).is_some_and(has_ended) {
+            self.open_aborted.remove(&header.producer_id);
+        }
         while let Some(transaction) = self.aborted.get(self.next).copied() {
             if transaction.first_offset > header.last_offset() {
                 return;
@@ -93,8 +98,34 @@ impl TransactionTrack {
             self.next += 1;
             if transaction.last_offset >= header.base_offset {
                 let open = OpenAborted { transaction, has_records: false };
-                self.open_aborted.entry(transaction.producer_id).or_insert(open);
+                if self.open_aborted.get(&transaction.producer_id).is_none_or(has_ended) {
+                    self.open_aborted.insert(transaction.producer_id, open);
+                }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::{BatchBuilder, BatchOptions, batches};
+
+    use super::*;
+
+    #[test]
+    fn an_aborted_transaction_ends_although_its_marker_is_missing() {
+        let options = BatchOptions { producer_id: 7, transactional: true, ..Default::default() };
+        let mut batch = BatchBuilder::new(options);
+        batch.push_at(0, 0, None, None, std::iter::empty());
+        let (header, _) = batches(&batch.build()).next().unwrap().unwrap();
+        let aborted = AbortedTransaction {
+            producer_id: 7,
+            first_offset: 0,
+            last_offset: 5,
+            last_stable_offset: 6,
+        };
+        let mut track = TransactionTrack::new(vec![aborted]);
+        let passed = [0, 6].map(|base_offset| track.pass_data(&BatchHeader { base_offset, ..header }));
+        assert_eq!(passed, [true, false]);
     }
 }

@@ -73,7 +73,8 @@ pub(crate) fn compare<D: Disk>(
             folder: root.join(record.id.to_string()),
             changes: changes.unwrap_or(&unchanged),
             has_entries: changes.is_some(),
-            looks_at_all: changes.is_some() || !gaps.is_empty(),
+            // A folder from before a compaction differs only in its older segments.
+            looks_at_all: changes.is_some() || !gaps.is_empty() || record.cleaned_end > 0,
             files: Vec::new(),
             is_longer: Cell::new(false),
             gaps,

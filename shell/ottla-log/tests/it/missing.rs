@@ -401,7 +401,17 @@ fn the_cleaner_may_join_the_segments_around_a_gap() {
     let bytes = disk.read_file(&second, 1 << 20).unwrap();
     disk.remove_file(&second).unwrap();
     let node = Node::start(&disk);
-    let (log, lost) = (node.log(), node.lost());
+    let lost = node.lost();
+    node.log().set_config(compacted());
+    for _ in 0..2 {
+        node.sim.advance(Duration::from_secs(5));
+        let cleaned = clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
+        assert!(cleaned.is_none(), "the cleaner waits until the loss is accepted");
+    }
+    let disk = node.stop(Stop::InOrder);
+    inspect::accept(&disk, Path::new("/a"), None).unwrap();
+    let node = Node::start(&disk);
+    let log = node.log();
     log.set_config(ottla_log::LogConfig { segment_bytes: 1 << 20, ..compacted() });
     // After a start, the first round waits for a checkpoint.
     for _ in 0..2 {
@@ -412,7 +422,7 @@ fn the_cleaner_may_join_the_segments_around_a_gap() {
     assert!(!disk.try_exists(&segment(lost[0].1)).unwrap(), "the first segment spans the gap");
     disk.replace_file(&second, &bytes).unwrap();
     let node = Node::start(&disk);
-    assert_eq!((numbers(&node.log()), node.lost()), (all_but(20, &lost), lost.clone()));
+    assert_eq!((numbers(&node.log()), node.log().gap_starts()), (all_but(20, &lost), vec![lost[0].0]));
     let aside = numbers_aside(&disk, &node.dirs.aside()[0]);
     assert!(aside.into_iter().map(i64::from).eq(lost[0].0..lost[0].1));
 }

@@ -231,3 +231,18 @@ fn a_segment_with_only_deleted_records_may_be_missing_after_a_crash() {
         assert_eq!((numbers(&node.log()), node.lost()), (kept, vec![]), "{removed:?}");
     }
 }
+
+#[test]
+fn a_folder_from_before_a_compaction_keeps_its_records() {
+    let keys = || (0..40).map(|number| if number % 4 == 0 { number } else { 255 });
+    let node = with_keys(keys());
+    node.sim.advance(Duration::from_secs(3));
+    let (all, backup) = (numbers(&node.log()), node.disk.after(&LossPlan::kill()));
+    clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(5));
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (all, vec![]));
+}
