@@ -112,9 +112,9 @@ async fn knock(client: &Client<OsEnv>) -> ottla_client::Result<()> {
     match env.timeout(KNOCK_MAX, connecting).await {
         Ok(Err(error)) if !error.is_retriable() => Err(error),
         Ok(Err(error)) => {
- tracing::warn!("the mirror waits: {error}");
- Ok(())
-}
+            tracing::warn!("the mirror waits: {error}");
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

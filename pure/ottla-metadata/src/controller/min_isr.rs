@@ -72,9 +72,7 @@ pub(super) fn forget_eligible(
     soft: &ControllerSoftState,
     records: &mut Vec<MetadataRecord>,
 ) {
-    if !image.features.has_eligible_leader_replicas() {
-        return;
-    }
+    // Also while the feature is off: the lists count again once it is on.
     let cleared = records.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == *MIN_INSYNC_REPLICAS => {
             let topic_name = match config.resource_type == ResourceType::Topic.code() {

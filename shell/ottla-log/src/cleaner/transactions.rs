@@ -125,7 +125,8 @@ mod tests {
             last_stable_offset: 6,
         };
         let mut track = TransactionTrack::new(vec![aborted]);
-        let passed = [0, 6].map(|base_offset| track.pass_data(&BatchHeader { base_offset, ..header }));
+        let passed =
+            [0, 6].map(|base_offset| track.pass_data(&BatchHeader { base_offset, ..header }));
         assert_eq!(passed, [true, false]);
     }
 }

@@ -422,7 +422,10 @@ fn the_cleaner_may_join_the_segments_around_a_gap() {
     assert!(!disk.try_exists(&segment(lost[0].1)).unwrap(), "the first segment spans the gap");
     disk.replace_file(&second, &bytes).unwrap();
     let node = Node::start(&disk);
-    assert_eq!((numbers(&node.log()), node.log().gap_starts()), (all_but(20, &lost), vec![lost[0].0]));
+    assert_eq!(
+        (numbers(&node.log()), node.log().gap_starts()),
+        (all_but(20, &lost), vec![lost[0].0])
+    );
     let aside = numbers_aside(&disk, &node.dirs.aside()[0]);
     assert!(aside.into_iter().map(i64::from).eq(lost[0].0..lost[0].1));
 }

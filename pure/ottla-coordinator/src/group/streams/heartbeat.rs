@@ -144,9 +144,11 @@ impl StreamsDraft {
     ) -> Result<Arc<AppTopology>, GroupRefusal> {
         match (&self.group.topology, asked.map(topology::value_of)) {
             (None, Some(value)) => self.put(StreamsRecord::Topology(Some(value))),
-            (Some(own), Some(value)) if value.epoch >= own.epoch && **own != AppTopology::of(&value) => {
-                    let message = "Topology updates are not supported yet.".to_owned();
-                    return refuse(ErrorCode::InvalidRequest, message);
+            (Some(own), Some(value))
+                if value.epoch >= own.epoch && **own != AppTopology::of(&value) =>
+            {
+                let message = "Topology updates are not supported yet.".to_owned();
+                return refuse(ErrorCode::InvalidRequest, message);
             }
             _ => {}
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
-use ottla_metadata::image::MetadataImage;
+use ottla_metadata::image::{MetadataImage, RECOVERING};
 use ottla_protocol::Uuid;
 
 use super::ReplicaDriver;
@@ -34,7 +34,10 @@ impl RemovalProofs {
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
-                MetadataRecord::PartitionChange(record) if record.replicas.is_some() => {
+                // After an unclean election, the removed replica may have the only copy of some records.
+                MetadataRecord::PartitionChange(record)
+                    if record.replicas.is_some() && record.leader_recovery_state != RECOVERING =>
+                {
                     let key = (record.topic_id, record.partition_id);
                     let now = image.topics.partition(key.0, key.1);
                     if let Some(now) = now.filter(|now| !now.replicas.contains(&node_id)) {
@@ -143,6 +146,14 @@ mod tests {
                 PartitionChangeRecord { topic_id, partition_id: 0, replicas, ..Default::default() };
             Some(change.into())
         };
+        let unclean = PartitionChangeRecord {
+            topic_id: ID,
+            partition_id: 0,
+            replicas: Some(vec![1]),
+            leader_recovery_state: RECOVERING,
+            ..Default::default()
+        };
+        assert_eq!(fate(Some(unclean.into()), true, 5), Some(SetAside(AsideReason::NotAssigned)));
         assert_eq!(fate(None, true, 5), None);
         assert_eq!(fate(deleted(), true, 5), Some(Delete(RemovalReason::TopicDeleted)));
         assert_eq!(fate(deleted(), false, 5), Some(SetAside(AsideReason::NotInMetadata)));
