@@ -218,4 +218,13 @@ fn turning_on_eligible_leader_replicas() {
     );
     assert_eq!(outcome(world.run(alter(2, "t", Some("1")))), None);
     assert_eq!(world.partition("t", 0).eligible_leader_replicas, [0; 0]);
+
+    // The lists would count again once the feature is back.
+    world.beat(2);
+    world.topic_with("u", &[&[0, 2]], &[("min.insync.replicas", "2")]);
+    world.lose(&[2]);
+    assert_eq!(world.partition("u", 0).eligible_leader_replicas, [2]);
+    assert_eq!(update(&mut world, &[(feature, 0, SAFE)]).0, ErrorCode::None);
+    assert_eq!(outcome(world.run(alter(2, "u", Some("1")))), None);
+    assert_eq!(world.partition("u", 0).eligible_leader_replicas, [0; 0]);
 }
