@@ -44,6 +44,8 @@ pub(super) struct OsEnvInner {
     runtime: Handle,
     origin: ClockZero,
     pool: ThreadPool,
+    /// Each dedicated thread holds a clone.
+    threads: Arc<()>,
 }
 
 impl OsEnv {
@@ -56,7 +58,8 @@ impl OsEnv {
     /// Outside a tokio runtime.
     pub fn new() -> io::Result<OsEnv> {
         let pool = ThreadPool::start(BLOCKING_THREADS)?;
-        let inner = OsEnvInner { runtime: Handle::current(), origin: ClockZero::now(), pool };
+        let (runtime, origin) = (Handle::current(), ClockZero::now());
+        let inner = OsEnvInner { runtime, origin, pool, threads: Arc::default() };
         Ok(OsEnv { inner: Arc::new(inner), disk: OsDisk, failure: NodeFailure::new() })
     }
 
@@ -78,8 +81,9 @@ impl OsEnv {
         let runtime = self.inner.runtime.clone();
         let stop_request = stop.clone();
         let guard = self.failure.guard(name);
+        let counted = Arc::clone(&self.inner.threads);
         let body = move || {
-            let _guard = guard;
+            let (_counted, _guard) = (counted, guard);
             let _context = runtime.enter();
             if block_on_until(future, &stop_request) {
                 let _ = ended.send(());
@@ -119,12 +123,17 @@ fn run_boxed(workers: Option<usize>, main: BoxedMain<'_>) -> io::Result<()> {
     }
     builder.on_thread_park(limits::collect_before_sleep);
     let runtime = builder.enable_all().thread_name("ottla-net").build()?;
-    let output = runtime.block_on(async {
-        main(OsEnv::new()?).await;
-        Ok(())
-    });
-    runtime.shutdown_timeout(RUNTIME_STOP_LIMIT);
-    output
+    let has_threads = runtime.block_on(async {
+        let env = OsEnv::new()?;
+        main(env.clone()).await;
+        io::Result::Ok(Arc::strong_count(&env.inner.threads) > 1)
+    })?;
+    match has_threads {
+        // The timer of a dedicated thread would panic without its runtime, which thus ends with the process.
+        true => std::mem::forget(runtime),
+        false => runtime.shutdown_timeout(RUNTIME_STOP_LIMIT),
+    }
+    Ok(())
 }
 
 impl Env for OsEnv {

@@ -237,3 +237,19 @@ fn the_tests_of_files_pass_the_portable_way() {
     let report = String::from_utf8_lossy(&ran.stdout);
     assert!(ran.status.success() && !report.contains(" 0 passed"), "{report}");
 }
+
+#[test]
+fn a_dedicated_thread_can_sleep_after_the_run_has_ended() {
+    let ((go, told), (slept, has_slept)) =
+        (tokio::sync::oneshot::channel(), std::sync::mpsc::channel());
+    run(Some(1), |env| async move {
+        drop(env.clone().spawn_dedicated("sleeper", async move {
+            told.await.unwrap();
+            env.sleep(Duration::from_millis(1)).await;
+            slept.send(()).unwrap();
+        }));
+    })
+    .unwrap();
+    go.send(()).unwrap();
+    assert_eq!(has_slept.recv(), Ok(()));
+}

@@ -220,10 +220,12 @@ impl<D: Disk> ComparedLog<'_, D> {
         let (segment, end) = (&record.segments[at], end_of(record, at));
         let (cut, is_last) =
             (self.changes.cut_from.unwrap_or(i64::MAX), at + 1 == record.segments.len());
-        if segment.size == 0 || cut <= segment.base_offset {
+        // A segment that the cleaner has emptied has records again in an older folder.
+        let is_cleaned = !is_last && segment.base_offset < record.cleaned_end;
+        if segment.size == 0 && !is_cleaned || cut <= segment.base_offset {
             return Ok(true);
         }
-        let Some(path) = self.path_of(segment) else { return Ok(false) };
+        let Some(path) = self.path_of(segment) else { return Ok(segment.size == 0) };
         // An empty segment may follow, whose absence would not give an older folder away.
         let is_newest = record.segments[at + 1..].iter().all(|later| later.size == 0);
         if cut < end || !(is_newest || self.looks_at_all) {

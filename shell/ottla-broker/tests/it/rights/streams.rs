@@ -35,6 +35,7 @@ fn a_status_says_why_an_internal_topic_is_missing() {
             ("listeners", &listeners),
             ("offsets.topic.replication.factor", "1"),
             ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.assignment.interval.ms", "0"),
         ];
         let broker = cluster.try_start(1, &settings).await.unwrap();
         let mut admin = cluster.connect(&broker).await;

@@ -177,7 +177,7 @@ fn a_start_replaces_a_log_that_its_snapshot_contradicts() {
         sim.block_on(async {
             let raft = quorum_of_one(&env).await;
             let before = raft.log.partition.offsets();
-            let at = OffsetAndEpoch::new(before.log_end - 1, 1 + later_epochs);
+            let at = OffsetAndEpoch::new(before.log_end, 1 + later_epochs);
             assert!(raft.log.committed < at.offset);
             let whole = write::encode(at, 0, None, &[topic(1)]).unwrap();
             env.disk().replace_file(&raft.folder.join(name(at)), &whole).unwrap();
