@@ -175,7 +175,7 @@ impl<E: Env> PartitionRegistry<E> {
             let partition = match known {
                 Some(partition) if is_here => partition,
                 Some(partition) => {
-                    self.remove(&partition, state.leader_recovery_state == image::RECOVERING)?;
+                    self.remove(&partition)?;
                     assigned.push(Assigned::Gone(partition));
                     continue;
                 }
@@ -276,19 +276,8 @@ impl<E: Env> PartitionRegistry<E> {
         Ok(HostedPartition::new(log, Arc::clone(&self.node_wide)))
     }
 
-    /// After an unclean election, this replica may have the only copy of some records.
-    fn remove(&self, partition: &HostedPartition<E>, is_unclean: bool) -> Result<(), LogError> {
-        if is_unclean {
-            let why = AsideReason::NotAssigned;
-            match self.data_dirs.set_aside(partition.topic_id(), partition.index(), why) {
-                // A later start finds the log again.
-                Err(LogError::Refused { .. }) => {}
-                Err(LogError::Failed(_)) if !partition.log.dir_index().is_first() => {}
-                outcome => outcome?,
-            }
-        } else {
-            self.delete(partition, RemovalReason::ReplicaRemoved)?;
-        }
+    fn remove(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {
+        self.delete(partition, RemovalReason::ReplicaRemoved)?;
         partition.close(ErrorCode::NotLeaderOrFollower);
         Ok(())
     }

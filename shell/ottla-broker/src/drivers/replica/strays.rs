@@ -18,6 +18,8 @@ pub(super) struct RemovalProofs {
     topics: BTreeSet<Uuid>,
     /// Each with the leader epoch at its removal.
     replicas: BTreeMap<PartitionKey, i32>,
+    /// The leader epoch of the last unclean election. An older log may have the only copy of its records.
+    unclean: BTreeMap<PartitionKey, i32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,13 +36,13 @@ impl RemovalProofs {
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
-                // After an unclean election, the removed replica may have the only copy of some records.
-                MetadataRecord::PartitionChange(record)
-                    if record.replicas.is_some() && record.leader_recovery_state != RECOVERING =>
-                {
+                MetadataRecord::PartitionChange(record) => {
                     let key = (record.topic_id, record.partition_id);
-                    let now = image.topics.partition(key.0, key.1);
-                    if let Some(now) = now.filter(|now| !now.replicas.contains(&node_id)) {
+                    let Some(now) = image.topics.partition(key.0, key.1) else { continue };
+                    if record.leader_recovery_state == RECOVERING {
+                        self.unclean.insert(key, now.leader_epoch);
+                    }
+                    if record.replicas.is_some() && !now.replicas.contains(&node_id) {
                         self.replicas.insert(key, now.leader_epoch);
                     }
                 }
@@ -57,7 +59,9 @@ impl RemovalProofs {
         id: &TopicIdPartition,
         last_epoch: Option<i32>,
     ) -> Option<StrayFate> {
-        let removed_in = self.replicas.get(&(id.topic_id, id.partition));
+        let key = (id.topic_id, id.partition);
+        let is_passed_over = last_epoch.is_some_and(|last| self.unclean.get(&key) > Some(&last));
+        let removed_in = self.replicas.get(&key).filter(|_| !is_passed_over);
         Some(match image.topics.partition(id.topic_id, id.partition) {
             Some(state) if state.replicas.contains(&node_id) => return None,
             // A log with a later epoch was a replica again, which this metadata does not know.
@@ -150,10 +154,11 @@ mod tests {
             topic_id: ID,
             partition_id: 0,
             replicas: Some(vec![1]),
+            leader: 1,
             leader_recovery_state: RECOVERING,
             ..Default::default()
         };
-        assert_eq!(fate(Some(unclean.into()), true, 5), Some(SetAside(AsideReason::NotAssigned)));
+        assert_eq!(fate(Some(unclean.into()), true, 4), Some(SetAside(AsideReason::NotAssigned)));
         assert_eq!(fate(None, true, 5), None);
         assert_eq!(fate(deleted(), true, 5), Some(Delete(RemovalReason::TopicDeleted)));
         assert_eq!(fate(deleted(), false, 5), Some(SetAside(AsideReason::NotInMetadata)));
