@@ -10,8 +10,18 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness/python"))
-from harness import CLUSTER_ID, KafkaNode, Node, free_addresses, kafka_jars, ottla_binary, until, voter_settings
 from harness.streams import StreamsThread, settle
+
+from harness import (
+    CLUSTER_ID,
+    KafkaNode,
+    Node,
+    free_addresses,
+    kafka_jars,
+    ottla_binary,
+    until,
+    voter_settings,
+)
 
 UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND = 25, 69
 

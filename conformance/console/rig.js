@@ -91,6 +91,8 @@ async function check(page) {
     await page.setViewportSize({ width, height: usual.height })
     await page.emulateMedia({ colorScheme })
     const faults = await page.evaluate(async () => {
+      // A row that has just arrived would still fade from the colour of the other theme.
+      for (const animation of document.getAnimations()) animation.cancel()
       // The rows of a table are alike, and axe-core takes long for each.
       const context = { exclude: ['tbody tr:nth-child(n+9)'] }
       const { violations } = await window.axe.run(context, { resultTypes: ['violations'], preload: false })

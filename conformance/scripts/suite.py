@@ -37,8 +37,9 @@ from collections.abc import Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
-from harness import Node, free_addresses, voter_settings
 from harness.streams import StreamsThread, settle
+
+from harness import Node, free_addresses, voter_settings
 
 HERE = pathlib.Path(__file__).resolve().parent
 CLASSES = {
