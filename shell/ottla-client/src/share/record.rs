@@ -61,7 +61,7 @@ pub struct AckOutcome {
 /// A topic's id and a partition's number.
 pub(super) type SharePartitionId = (Uuid, i32);
 
-/// Where a lock was given.
+/// The origin of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LockOrigin {
     pub(super) broker: i32,

@@ -1,7 +1,8 @@
 //! Compares the logs of a checkpoint with their folders. It changes no file: it takes the segments that are missing out of
 //! the records, and reads those that differ. The log end stays, so no offset is given twice.
 //!
-//! A log that fits costs one listing, one small read and one stat(2). A log without a folder costs nothing.
+//! A log that fits costs one listing, one small read and one stat(2); a compacted one, a stat(2) for each segment.
+//! A log without a folder costs nothing.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

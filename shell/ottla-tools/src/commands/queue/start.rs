@@ -1,4 +1,4 @@
-//! Where a worker's group begins, and whether it has finished.
+//! Sets the first offsets of a worker's group, and checks whether the group has finished.
 
 use std::collections::BTreeMap;
 

@@ -31,8 +31,8 @@ pub struct WorkFlags {
     /// The share group. By default TOPIC-workers.
     #[arg(short, long)]
     group: Option<String>,
-    /// Where a group begins that has never read the topic: beginning, end, an offset, -N, @time. By default where the
-    /// group's share.auto.offset.reset says if that is set, and otherwise at the beginning.
+    /// The first position of a group that has never read the topic: beginning, end, an offset, -N, @time. The default
+    /// is the group's share.auto.offset.reset if that is set, and otherwise the beginning.
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
     from: Option<Position>,
     /// Commands that run at the same time.
