@@ -33,11 +33,11 @@ must() {
   [ $step_status = 0 ] || summary
 }
 
-# Runs a function at the lowest priority. Its output comes with `finish`.
+# Runs a function with the given niceness, by default the highest. Its output comes with `finish`.
 background() {
   set -m # a process group of its own, so that a failed run can stop all of it
   (
-    renice -n 19 -p "$BASHPID" >/dev/null
+    renice -n "${2:-19}" -p "$BASHPID" >/dev/null
     "$1"
   ) </dev/null >"$scratch/job-$1" 2>&1 &
   jobs_by_name[$1]=$!

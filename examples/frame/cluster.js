@@ -125,7 +125,7 @@ async function startNode(config, logFile, healthPort) {
 
 /** A port below those that the system gives to outgoing connections, so that it stays free. @returns {Promise<number>} */
 export async function freePort() {
-  const port = randomInt(10_000, 32_000)
+  const port = randomInt(10_000, 19_000)
   if (given.has(port)) return freePort()
   given.add(port)
   return (await isFree(port)) ? port : freePort()

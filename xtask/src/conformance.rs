@@ -6,9 +6,9 @@ mod several;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use clients::{CLIENTS, ConformanceClient, LONG_ONLY, SETTINGS};
+use clients::{CLIENTS, ConformanceClient, LONG_ONLY, SETTINGS, WITH_OWN_NODES};
 use harness::SingleNode;
 
 use crate::source;
@@ -53,13 +53,13 @@ struct ConformanceTarget {
     restarting: bool,
 }
 
-/// Starts the binary on a free port, runs the clients one after the other, and prints the table.
+/// Starts the binary on a free port, runs the clients, and prints the table.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let options = parse(args)?;
     let clients = |target: &ConformanceTarget| -> Vec<ClientResult> {
         match &options.run {
             Some(command) => vec![run_command(command, target)],
-            None => options.clients.iter().map(|one| run_client(one, target, &options)).collect(),
+            None => run_clients(target, &options),
         }
     };
     let rows = match &options.against {
@@ -184,6 +184,31 @@ fn run_command(command: &str, target: &ConformanceTarget) -> ClientResult {
     ClientResult { name: "command", passed, failed }
 }
 
+/// Runs the clients in two lines, because they mostly wait: those that share the target, and those with their own nodes.
+fn run_clients(target: &ConformanceTarget, options: &ConformanceOptions) -> Vec<ClientResult> {
+    let mut rows = Vec::new();
+    let (mut sharing, mut apart) = (Vec::new(), Vec::new());
+    // Clients share installations, so these come first and in order.
+    for &client in &options.clients {
+        match client.install() {
+            Err(message) => {
+                rows.push(ClientResult { name: client.name, passed: 0, failed: vec![message] });
+            }
+            Ok(()) if WITH_OWN_NODES.contains(&client.name) => apart.push(client),
+            Ok(()) => sharing.push(client),
+        }
+    }
+    let run_line = |line: Vec<&'static ConformanceClient>| -> Vec<ClientResult> {
+        line.into_iter().map(|client| run_client(client, target, options)).collect()
+    };
+    std::thread::scope(|scope| {
+        let other_line = scope.spawn(|| run_line(apart));
+        rows.extend(run_line(sharing));
+        rows.extend(other_line.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+    });
+    rows
+}
+
 /// Runs a client's program. Some programs also use the commands of `--binary`; without it, those of the release build.
 fn run_client(
     client: &'static ConformanceClient,
@@ -191,12 +216,9 @@ fn run_client(
     options: &ConformanceOptions,
 ) -> ClientResult {
     let ConformanceOptions { binary, long, .. } = options;
-    println!("== {}", client.name);
+    println!("== {} begins", client.name);
+    let begin = Instant::now();
     let mut row = ClientResult { name: client.name, passed: 0, failed: Vec::new() };
-    if let Err(message) = client.install() {
-        row.failed.push(message);
-        return row;
-    }
     let built = || harness::target().join("release/ottla");
     let binary = std::path::absolute(binary.as_ref().map_or_else(built, std::path::PathBuf::from));
     let output = Command::new("timeout")
@@ -218,8 +240,8 @@ fn run_client(
         }
     };
     let text = String::from_utf8_lossy(&output.stdout);
+    println!("== {}, in {} s\n{}", client.name, begin.elapsed().as_secs(), text.trim_end());
     for line in text.lines() {
-        println!("{line}");
         if line.starts_with("ok ") {
             row.passed += 1;
         } else if let Some(name) = line.strip_prefix("not ok ") {

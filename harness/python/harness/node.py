@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import pathlib
+import random
 import re
 import socket
 import subprocess
@@ -12,6 +13,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Self, TypeVar
 
+# Below the ports that the system hands out, so that no connection takes the port of a node that restarts.
+PORTS = range(24_000, 32_000)
+UNUSED_PORTS = iter(random.sample(PORTS, len(PORTS)))
 LIMIT_SECONDS = 120
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 AnyNode = TypeVar("AnyNode", bound="Node")
@@ -145,8 +149,13 @@ def ottla_binary() -> str:
 
 
 def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as held:
-        return [f"127.0.0.1:{held.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(count)]
+    found: list[str] = []
+    for port in UNUSED_PORTS:
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            found.append(f"127.0.0.1:{port}")
+        if len(found) == count:
+            return found
+    raise OSError(f"no {count} free ports are left in {PORTS}")
 
 
 def until(goal: str, is_reached: Callable[[], object]) -> None:

@@ -30,6 +30,9 @@ pub(crate) const LONG_ONLY: [&str; 2] = [CHURN, NEWEST_STREAMS];
 const CHURN: &str = "churn";
 const NEWEST_STREAMS: &str = "streams-4.4";
 
+/// These programs start nodes of their own, so they can run beside the others.
+pub(crate) const WITH_OWN_NODES: [&str; 5] = ["metrics", "acls", "logins", "tls", "schemas"];
+
 /// Lets streams groups notice a killed application in seconds.
 pub(crate) const SETTINGS: [&str; 2] =
     ["group.streams.min.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=500"];
