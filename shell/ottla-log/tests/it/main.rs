@@ -18,5 +18,6 @@ mod passing;
 mod rebuilt;
 mod replica;
 mod retention;
+mod spin;
 mod starts;
 mod world;
