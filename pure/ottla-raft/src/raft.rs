@@ -236,6 +236,11 @@ impl Raft {
         self.committed
     }
 
+    /// The same, or what the disk said at the start if that is more. Every legitimate leader has these records.
+    pub fn ever_committed(&self) -> i64 {
+        self.committed.max(self.committed_at_start).max(self.log.start)
+    }
+
     /// Offset of the first record of this epoch. `None` unless this replica leads.
     pub fn epoch_start(&self) -> Option<i64> {
         match &self.role {

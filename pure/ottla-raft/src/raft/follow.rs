@@ -78,8 +78,10 @@ impl Raft {
     /// Truncates the records that the leader does not have. Committed ones are never among them.
     fn truncate_to_leader(&mut self, diverging: OffsetAndEpoch, out: &mut Vec<RaftAction>) {
         let to = self.log.truncation(diverging);
-        if to < self.committed.max(self.committed_at_start) || to < self.log.start {
-            return self.report_lost_records(to, out);
+        // A log that begins after the leader's offset has nothing to cut there, and would ask again without end.
+        let agreed = to.min(diverging.offset);
+        if agreed < self.ever_committed() {
+            return self.report_lost_records(agreed, out);
         }
         self.log.truncate(to);
         self.voters.truncate(to);
@@ -96,7 +98,7 @@ impl Raft {
              the newest copy. Start the voters with their own disks. If those are lost, stop all nodes and make a \
              new quorum with `ottla storage save-metadata` and `ottla storage recover-quorum`",
             self.election.epoch,
-            self.committed.max(self.committed_at_start)
+            self.ever_committed()
         );
         out.push(RaftAction::Fault { fatal: true, what });
     }
@@ -131,13 +133,12 @@ impl Raft {
     }
 
     fn begin_snapshot(&mut self, snapshot: OffsetAndEpoch, out: &mut Vec<RaftAction>) {
-        if snapshot.offset < self.committed_at_start {
+        if snapshot.offset < self.ever_committed() {
             return self.report_lost_records(snapshot.offset, out);
         }
-        if snapshot.offset < self.committed || snapshot.epoch < 0 {
+        if snapshot.epoch < 0 {
             let what = format!(
-                "ignored a snapshot of the leader that ends at offset {} of epoch {}: it is older than this \
-                 metadata log",
+                "ignored a snapshot of the leader that ends at offset {} of epoch {}: the epoch is invalid",
                 snapshot.offset, snapshot.epoch
             );
             out.push(RaftAction::Fault { fatal: false, what });

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_macros)] // Tests may print.
 mod dice;
 mod disk;
+mod forgotten;
 mod founding;
 mod leader_gone;
 mod model;

@@ -1,0 +1,57 @@
+//! Old voters that return after a recovery may elect a leader in a later epoch. Its log is far shorter.
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::{ErrorCode, Uuid};
+use ottla_raft::message::{FetchAnswer, QuorumResponse, ResponseStatus};
+use ottla_raft::replica::Endpoints;
+use ottla_raft::{
+    ElectionState, Endpoint, LogView, NodeId, OffsetAndEpoch, QuorumSettings, Raft, RaftAction,
+    RaftEvent, RaftStart, ReplicaKey, Voter, VoterSet,
+};
+
+const LEADER: NodeId = NodeId(1);
+const BASE: OffsetAndEpoch = OffsetAndEpoch { offset: 1_000_000_040, epoch: 100_001 };
+const EPOCH: i32 = 100_010;
+
+/// Whether an observer that has only the recovered snapshot ends after this answer to its fetch.
+fn ends(diverging: Option<OffsetAndEpoch>, snapshot: Option<OffsetAndEpoch>) -> bool {
+    let endpoint = Endpoint { host: "c1".into(), port: 9093 };
+    let endpoints = Endpoints::from([("CONTROLLER".to_owned(), endpoint)]);
+    let key = ReplicaKey::new(LEADER, Uuid::ZERO);
+    let mut log = LogView::default();
+    log.restart_at(BASE);
+    let start = RaftStart {
+        me: ReplicaKey::new(NodeId(4), Uuid::ZERO),
+        listener: "CONTROLLER".into(),
+        endpoints: Endpoints::new(),
+        settings: QuorumSettings::default(),
+        kraft_versions: (0, 1),
+        auto_join: false,
+        bootstrap: Vec::new(),
+        static_voters: VoterSet::new([Voter { key, endpoints, kraft_versions: (0, 1) }]),
+        voters: Vec::new(),
+        election: ElectionState { epoch: EPOCH, leader: Some(LEADER), ..Default::default() },
+        log,
+        committed: 0,
+        given_up: BTreeSet::new(),
+        seed: 1,
+    };
+    let mut out = Vec::new();
+    let mut raft = Raft::new(0, start, &mut out);
+    let Some(RaftAction::Send { correlation, .. }) = out.pop() else { panic!("it fetches") };
+    let (error, endpoints) = (ErrorCode::None, Endpoints::new());
+    let answer = ResponseStatus { error, epoch: EPOCH, leader: Some(LEADER), endpoints };
+    let fetch =
+        FetchAnswer { answer, high_watermark: 90, diverging, snapshot, batches: Vec::new() };
+    let response = QuorumResponse::Fetch(fetch);
+    raft.handle(1, RaftEvent::Response { from: LEADER, correlation, response }, &mut out);
+    out.iter().any(|action| matches!(action, RaftAction::Fault { fatal: true, .. }))
+}
+
+#[test]
+fn a_replica_ends_if_the_leader_is_behind_its_snapshot() {
+    assert!(ends(Some(OffsetAndEpoch::new(40, 1)), None));
+    assert!(ends(None, Some(OffsetAndEpoch::new(87, EPOCH))));
+    assert!(!ends(None, Some(OffsetAndEpoch::new(BASE.offset + 1, EPOCH))));
+}
