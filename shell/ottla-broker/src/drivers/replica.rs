@@ -69,10 +69,12 @@ impl<E: Env> ReplicaDriver<E> {
 
     /// Sets aside the logs that a fetched snapshot lacks. It hides the records that have removed them, and it may come
     /// from a backup. Call this before [`ReplicaDriver::apply`].
-    pub(crate) async fn doubt_snapshot(&self, image: &MetadataImage) -> Result<(), LogError> {
+    pub(crate) async fn doubt_snapshot(&self, image: &Arc<MetadataImage>) -> Result<(), LogError> {
         if self.proofs.lock().is_some() {
             return Ok(());
         }
+        // The registry would delete a log that cannot be set aside, so it lets go of all of them first.
+        self.fetchers.follow(image, self.registry.release_unassigned(image));
         self.clear_strays(image, &RemovalProofs::default()).await
     }
 

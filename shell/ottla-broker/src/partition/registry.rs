@@ -23,6 +23,7 @@ pub(crate) use super::hosted::{HostedPartition, TopicSettings};
 
 mod moving;
 mod reach;
+mod release;
 
 pub(crate) use moving::Replaced;
 use reach::Reach;

@@ -1,0 +1,34 @@
+//! Ends the roles of replicas that the metadata lacks, without a record that removes them. It never touches their logs.
+
+use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ErrorCode;
+
+use super::{Assigned, HostedTopic, PartitionRegistry};
+
+impl<E: Env> PartitionRegistry<E> {
+    /// Forgets every partition that has no replica on this node in `image`.
+    pub(crate) fn release_unassigned(&self, image: &MetadataImage) -> Vec<Assigned<E>> {
+        let _changing = self.changing.lock();
+        let mut gone = Vec::new();
+        for topic in self.topics() {
+            let is_assigned = |index| {
+                let state = image.topics.partition(topic.id, index);
+                state.is_some_and(|state| state.replicas.contains(&self.node_wide.node_id()))
+            };
+            if topic.partitions().all(|partition| is_assigned(partition.index())) {
+                continue;
+            }
+            let mut kept = topic.partitions.clone();
+            for place in &mut kept {
+                if let Some(partition) = place.take_if(|one| !is_assigned(one.index())) {
+                    partition.close(ErrorCode::NotLeaderOrFollower);
+                    gone.push(Assigned::Gone(partition));
+                }
+            }
+            let (name, validation) = (topic.name.clone(), topic.validation.clone());
+            self.publish(HostedTopic::new(name, topic.id, kept, validation));
+        }
+        gone
+    }
+}
