@@ -62,6 +62,8 @@ impl<E: Env> RaftDriver<E> {
         let Some(ReadFrom::Log { offset, max_bytes }) = reply.read else { return (reply, None) };
         let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
         match self.log.read(&self.env, offset, max_bytes, i64::MAX).await {
+            // A later leader may have replaced records since the reply, and these would not continue the follower's log.
+            Ok(_) if self.core.lock().raft.election().epoch != reply.answer.epoch => (reply, None),
             Ok(records) => (reply, Some(records)),
             Err(error) => {
                 if self.read_warning.is_over(&self.env) {
@@ -235,5 +237,35 @@ fn requested(request: &FetchRequest, version: i16) -> Option<&FetchPartition> {
     match topic.partitions.as_slice() {
         [partition] if is_ours && partition.partition == 0 => Some(partition),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_env::sim::Sim;
+    use ottla_raft::message::Vote;
+
+    use super::super::tests::quorum_of_one;
+    use super::*;
+
+    #[test]
+    fn a_reply_gets_no_records_after_its_epoch_has_ended() {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let _tasks = raft.start();
+            let (replica, at) = (ReplicaKey::new(NodeId(2), Uuid::ZERO), OffsetAndEpoch::default());
+            let (max_wait_ms, max_bytes, high_watermark) = (0, 1000, -1);
+            let fetch =
+                QuorumFetch { replica, epoch: 1, at, max_wait_ms, max_bytes, high_watermark };
+            let asked = raft.ask(QuorumRequest::Fetch(fetch)).await;
+            let Some(RaftReply::Fetch(reply)) = asked else { panic!("{asked:?}") };
+            assert!(raft.with_records(reply.clone()).await.1.is_some());
+            let vote =
+                Vote { candidate: replica, epoch: 2, last: at, voter: None, pre_vote: false };
+            raft.ask(QuorumRequest::Vote(vote)).await;
+            assert_eq!(raft.with_records(reply).await.1, None);
+        });
     }
 }
