@@ -40,6 +40,7 @@ mod fetch;
 pub(crate) mod first_snapshot;
 mod history;
 mod insist;
+mod lineage;
 mod links;
 mod metadata_log;
 mod open;

@@ -35,7 +35,8 @@ pub(super) async fn save(env: &OsEnv, flags: &MetadataFile) -> Result<(), String
     written.map_err(|error| format!("cannot write the new file {file}: {error}"))?;
     output::print(&format!(
         "Saved the metadata of cluster {} to {file}: epoch={} offset={} topics={}\nThe newest copy has the highest \
-         epoch, and among those the highest offset.\n",
+         epoch, and among those the highest offset. Leave out a copy whose offset is about a billion below \
+         another's: it has missed an earlier recovery.\n",
         saved.cluster_id,
         saved.end.epoch,
         saved.end.offset,
@@ -61,7 +62,9 @@ pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), Str
         _ => "Run this command with the same file on the other voters, then start all nodes.",
     };
     output::print(&format!(
-        "Recovered the metadata of cluster {} on node {}: epoch={} offset={} topics={}\n{next}\n",
+        "Recovered the metadata of cluster {} on node {}: epoch={} offset={} topics={}\n{next}\nA partition gets a \
+         leader once all its replicas are up. If a broker is gone for good, start all others and run `ottla cluster \
+         elect --unclean`.\n",
         saved.cluster_id,
         config.node_id,
         base.epoch,

@@ -53,15 +53,18 @@ fn behind_max(fetch_timeout_ms: i64) -> Duration {
 
 /// Identifies the batch that holds the record at `offset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct BatchPrint {
-    offset: i64,
-    epoch: i32,
+pub(super) struct BatchPrint {
+    pub(super) offset: i64,
+    pub(super) epoch: i32,
     /// Covers the records and their times.
-    crc: u32,
+    pub(super) crc: u32,
 }
 
 impl BatchPrint {
-    fn encode(self) -> Vec<u8> {
+    /// The length of its encoding.
+    pub(super) const BYTES: usize = 16;
+
+    pub(super) fn encode(self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_i64(self.offset);
         bytes.put_i32(self.epoch);
@@ -69,7 +72,7 @@ impl BatchPrint {
         bytes
     }
 
-    fn decode(mut bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let (offset, epoch) = (bytes.try_get_i64().ok()?, bytes.try_get_i32().ok()?);
         Some(Self { offset, epoch, crc: bytes.try_get_u32().ok()? })
     }
@@ -147,7 +150,7 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    fn refuse_history(&self, address: &str, proof: &str) {
+    pub(super) fn refuse_history(&self, address: &str, proof: &str) {
         let why = format!(
             "the active controller at {address} lacks metadata that this node has: {proof}. The controllers were \
              started from a backup, or without their disks. Do not delete this node's metadata: it may be the \
@@ -161,7 +164,7 @@ impl<E: Env> RaftDriver<E> {
     }
 
     /// The batch with the last record below `end`. `None` if the log does not have it.
-    async fn print_below(&self, end: i64) -> Option<BatchPrint> {
+    pub(super) async fn print_below(&self, end: i64) -> Option<BatchPrint> {
         let (offset, offsets) = (end.checked_sub(1)?, self.log.partition.offsets());
         if !(offsets.log_start..offsets.log_end).contains(&offset) {
             return None;

@@ -124,7 +124,7 @@ pub(super) async fn open<E: Env>(
     if !config.has_peers()
         && file.as_ref().is_some_and(|text| quorum_state::names_other_voter(text, me.id))
     {
-        refuse_lone_trial(&data_dir).map_err(RaftStartError::Disk)?;
+        refuse_lone_start(&data_dir, config).map_err(RaftStartError::Disk)?;
     }
     let is_empty = log_view.end == 0 && file.is_none();
     let is_alone = config.founds_quorum()
@@ -166,13 +166,22 @@ pub(super) async fn open<E: Env>(
     Ok(driver)
 }
 
-/// A node from a cluster of Kafka that starts without Kafka's settings would elect itself, and split the cluster.
-fn refuse_lone_trial<E: Env>(data_dir: &DataDir<E>) -> Result<(), OpenError> {
-    if !data_dir.is_on_trial()? {
+/// A node of a larger cluster that starts without its settings would elect itself, and split the cluster. A list with only
+/// this node is the operator's word that the others are gone, except while the directory may go back to Kafka.
+fn refuse_lone_start<E: Env>(
+    data_dir: &DataDir<E>,
+    config: &BrokerConfig,
+) -> Result<(), OpenError> {
+    let what = if data_dir.is_on_trial()? {
+        "it belongs to a cluster with other controllers, but the configuration names none; set \
+         controller.quorum.voters as Kafka had it"
+    } else if config.quorum.voters.is_empty() {
+        "it belongs to a cluster with other controllers, but the configuration names none; set \
+         controller.quorum.voters as before. If they are gone for good, use `ottla storage save-metadata` and \
+         `ottla storage recover-quorum`"
+    } else {
         return Ok(());
-    }
-    let what = "it belongs to a cluster with other controllers, but the configuration names none; set \
-                controller.quorum.voters as Kafka had it";
+    };
     Err(OpenError::Foreign { path: data_dir.path().to_path_buf(), what: what.to_owned() })
 }
 

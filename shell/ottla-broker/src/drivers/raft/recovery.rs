@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_env::{Disk, Env};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::{Controller, EPOCHS_SKIPPED};
+use ottla_metadata::image::{NO_LEADER, RECOVERED};
 use ottla_protocol::messages::ProducerIdsRecord;
 use ottla_protocol::records::{batches, records};
 use ottla_raft::{ElectionState, OffsetAndEpoch, VoterSet};
@@ -31,6 +32,7 @@ const READ_BYTES: usize = 1 << 20;
 pub struct SavedMetadata {
     pub cluster_id: String,
     /// The end of the node's metadata log. Of two copies, that with the higher epoch is newer; then the offset decides.
+    /// A copy that has missed a recovery is older in any epoch.
     pub end: OffsetAndEpoch,
     records: Vec<MetadataRecord>,
 }
@@ -87,7 +89,7 @@ impl SavedMetadata {
     pub fn encode(&self, now_ms: i64) -> std::io::Result<Vec<u8>> {
         let Self { cluster_id, end, records } = self;
         let line = format!("{HEADING} {} {} {cluster_id}\n", end.offset, end.epoch);
-        Ok([line.as_bytes(), &snapshot::encode(*end, now_ms, None, records)?].concat())
+        Ok([line.as_bytes(), &snapshot::encode(*end, now_ms, None, &[], records)?].concat())
     }
 
     /// Reads the bytes of the file.
@@ -143,7 +145,8 @@ impl SavedMetadata {
         Ok(at)
     }
 
-    /// The records, with every counter above the values that lost voters may have given out.
+    /// The records, with every counter above the values that lost voters may have given out. Those voters may also have
+    /// changed any ISR, so no replica counts as complete, and the one with the most data leads (ADR 27).
     fn raised(&self) -> Vec<MetadataRecord> {
         let mut next_producer_id = PRODUCER_IDS_SKIPPED;
         let mut records = self.records.clone();
@@ -152,6 +155,10 @@ impl SavedMetadata {
                 partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCHS_SKIPPED);
                 partition.partition_epoch =
                     partition.partition_epoch.saturating_add(EPOCHS_SKIPPED);
+                if partition.replicas.len() > 1 {
+                    (partition.leader, partition.leader_recovery_state) = (NO_LEADER, RECOVERED);
+                    (partition.isr, partition.eligible_leader_replicas) = (Vec::new(), None);
+                }
                 true
             }
             MetadataRecord::ProducerIds(ids) => {

@@ -15,6 +15,7 @@ use ottla_protocol::records::{BatchError, batches, records, verify_crc};
 use ottla_raft::{OffsetAndEpoch, RaftAction, RaftEvent, VoterSet};
 
 use super::insist::may_succeed_later;
+use super::lineage::{self, Lineage};
 use super::metadata_log::{BATCH_BYTES_MAX, MetadataLog};
 use super::open::{RaftStartError, file_error};
 use super::{RaftDriver, insist, voters};
@@ -93,7 +94,9 @@ impl SnapshotFile {
 }
 
 /// The contents of a snapshot.
+#[derive(Default)]
 struct Contents {
+    lineage: Lineage,
     voters: Option<VoterSet>,
     records: Vec<MetadataRecord>,
 }
@@ -101,7 +104,7 @@ struct Contents {
 impl Contents {
     /// Reads a whole snapshot and checks the CRC of each batch.
     fn of(whole: &Bytes) -> Result<Self, SnapshotError> {
-        let mut contents = Contents { voters: None, records: Vec::new() };
+        let mut contents = Contents::default();
         let (mut begun, mut ended) = (false, false);
         for batch in batches(whole) {
             let (header, batch) = batch?;
@@ -118,7 +121,10 @@ impl Contents {
                     continue;
                 }
                 match ControlRecord::parse(&record)? {
-                    ControlRecord::SnapshotHeader(_) => begun = true,
+                    ControlRecord::SnapshotHeader(header) => {
+                        begun = true;
+                        contents.lineage = lineage::of_fields(&header.unknown_tagged_fields);
+                    }
                     ControlRecord::SnapshotFooter(_) => ended = true,
                     ControlRecord::KRaftVoters(set) => {
                         contents.voters = Some(voters::of_record(&set));
@@ -359,7 +365,8 @@ impl<E: Env> RaftDriver<E> {
         self.insist("write", &path, write).await
     }
 
-    /// Checks a complete copy and gives it its name. If it is damaged, it is fetched again.
+    /// Checks a complete copy and gives it its name. If it is damaged, it is fetched again. A copy with another history
+    /// never gets its name, because the next start would take it.
     async fn install(&self, at: OffsetAndEpoch) -> Result<(), String> {
         let partial = self.folder.join(name(at) + PART);
         let file = self.insist("open", &partial, open_read).await?;
@@ -371,8 +378,12 @@ impl<E: Env> RaftDriver<E> {
             disk.read_file(path, BYTES_MAX).map(|whole| Contents::of(&Bytes::from(whole)))
         };
         let contents = self.insist("read", &partial, read).await?;
-        let (folder, is_intact) = (self.folder.clone(), contents.is_ok());
-        let place = move |disk: &E::Disk, partial: &Path| match is_intact {
+        let is_admitted = match &contents {
+            Ok(contents) => self.admits_snapshot(at, &contents.lineage).await,
+            Err(_) => false,
+        };
+        let folder = self.folder.clone();
+        let place = move |disk: &E::Disk, partial: &Path| match is_admitted {
             // An earlier attempt may have renamed the file, and then failed to sync the folder.
             true if disk.try_exists(partial)? => {
                 disk.rename(partial, &folder.join(name(at)))?;
@@ -383,6 +394,7 @@ impl<E: Env> RaftDriver<E> {
         };
         self.insist("rename", &partial, place).await?;
         match contents {
+            Ok(_) if !is_admitted => self.step(RaftEvent::SnapshotRefused { snapshot: at }),
             Ok(Contents { voters, .. }) => {
                 let voters = voters.map(|voters| (at.offset - 1, voters));
                 self.step(RaftEvent::SnapshotInstalled { snapshot: at, voters });

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
 use ottla_config::BrokerConfig;
-use ottla_env::sim::SimDisk;
+use ottla_env::sim::{Call, DiskFault, Errno, SimDisk};
 use ottla_env::{Disk, FileKind};
 use ottla_protocol::messages::InitProducerIdRequest;
 use ottla_protocol::records::BatchOptions;
@@ -202,6 +202,23 @@ fn a_copy_of_a_running_voter_is_refused() {
     }
 }
 
+/// Goal: the node would lead a quorum of its own, and acknowledge records that the cluster never gets.
+#[test]
+fn a_voter_without_its_list_of_voters_is_refused() {
+    Cluster::combined(92).run(async |cluster| {
+        let _nodes = cluster.start().await;
+        cluster.halt(0);
+        let mut settings = cluster.settings(&cluster.seats[0]);
+        settings.retain(|(key, _)| key != "controller.quorum.voters");
+        let flags: Vec<_> =
+            settings.into_iter().map(|(key, value)| Setting::flag(key, value)).collect();
+        let start = async |env, _| ottla_on_sim::start(env, Layers::new(flags)).await.map(drop);
+        let refusal = cluster.on_machine(0, start).await.unwrap_err().to_string();
+        assert!(refusal.contains("set controller.quorum.voters as before"), "{refusal}");
+        cluster.start_one(0).await;
+    });
+}
+
 /// Goal: a broker follows no controller that has forgotten committed metadata. `restarts` decides whether the lost
 /// history has an earlier epoch than the new one, the same, or a later one.
 /// The new log is the longer one, so offsets prove nothing.
@@ -248,6 +265,85 @@ fn a_broker_refuses_a_controller_that_stays_in_an_old_epoch() {
         let _controller = cluster.start_one(0).await;
         let why = cluster.until_failed(&nodes[1]).await;
         assert!(why.contains("it leads epoch 1, and this node has records of epoch 2"), "{why}");
+    });
+}
+
+/// Goal: the controller has run from its backup for so long that it can only offer a snapshot. The broker keeps its own
+/// metadata, also in a second start, and takes a snapshot of the right history.
+#[test]
+fn a_broker_refuses_the_snapshot_of_a_controller_from_a_backup() {
+    Cluster::new(89, &APART[..2]).run(async |cluster| {
+        let often = [("metadata.log.max.snapshot.interval.ms", "1000")];
+        let nodes = cluster.start().await;
+        let backup = cluster.backup(0);
+        cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+        cluster.create_on(&nodes[1], "next", &[2]).await;
+        (0..2).for_each(|at| cluster.halt(at));
+        let own_disk = cluster.backup(0);
+        let run_from = async |disk| {
+            cluster.restore(0, disk);
+            let controller = cluster.start_these(&[0], &often).await;
+            cluster.client.sleep(FORMING_MAX).await;
+            controller
+        };
+        let _from_backup = run_from(&backup).await;
+        for _ in 0..2 {
+            let refusal = cluster.try_start(1, &[]).await.err().unwrap().to_string();
+            assert!(refusal.contains("its snapshot at offset"), "{refusal}");
+            cluster.halt(1);
+        }
+        let _controller = run_from(&own_disk).await;
+        cluster.until_led(&cluster.start_one(1).await, 1).await;
+    });
+}
+
+/// Goal: the old voter has returned after the recovery, and its brokers have run on. The saved copy names a leader that
+/// lacks the records of that time, and that broker starts first.
+#[test]
+fn a_recovered_quorum_trusts_no_old_in_sync_replicas() {
+    Cluster::new(90, &APART).run(async |cluster| {
+        let nodes = cluster.start().await;
+        cluster.create_on(&nodes[1], TOPIC, &[2, 3]).await;
+        (0..3).for_each(|at| cluster.halt(at));
+        let saved = cluster.save(0).await;
+        let old = cluster.start_these(&[0, 2], &[]).await;
+        assert_eq!(cluster.until_led(&old[1], 1).await.0, 3);
+        assert_eq!(cluster.write_as_new_producer(&old[1]).await.1, 0);
+        (0..3).for_each(|at| cluster.halt(at));
+        cluster.recover(0, &saved).await.unwrap();
+        let mut nodes = cluster.start_these(&[0, 1], &[]).await;
+        cluster.client.sleep(FORMING_MAX).await;
+        nodes.push(cluster.start_one(2).await);
+        cluster.assert_continues(&nodes, 2).await;
+    });
+}
+
+/// Goal: a running broker gets a snapshot without its topic, and cannot set the log aside. The next start does that.
+#[test]
+fn a_log_that_a_snapshot_lacks_survives_a_failed_call() {
+    Cluster::new(91, &APART[..2]).run(async |cluster| {
+        let nodes = cluster.start().await;
+        cluster.halt(0);
+        let saved = cluster.save(0).await;
+        let _old = cluster.start_one(0).await;
+        cluster.create_on(&nodes[1], TOPIC, &[2]).await;
+        cluster.write_as_new_producer(&nodes[1]).await;
+        cluster.halt(0);
+        cluster.recover(0, &saved).await.unwrap();
+        let set_aside = || {
+            let entries = cluster.seats[1].env().disk().read_dir(Path::new(DATA)).unwrap();
+            entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
+        };
+        let lack = DiskFault::new(Errno::ProcessFiles).on(&[Call::Open]).at("ottla.aside");
+        nodes[1].env.disk().plan(lack);
+        let _recovered = cluster.start_one(0).await;
+        cluster.client.sleep(FORMING_MAX).await;
+        let answer = metadata(&mut cluster.connect(&nodes[1]).await, &[]).await;
+        assert_eq!((answer.brokers.len(), set_aside()), (1, 0));
+        assert!(!nodes[1].env.is_node_failed());
+        cluster.halt(1);
+        let _broker = cluster.start_one(1).await;
+        assert_eq!(set_aside(), 1);
     });
 }
 

@@ -34,7 +34,7 @@ const AT: OffsetAndEpoch = OffsetAndEpoch { offset: 1234, epoch: 7 };
 #[test]
 fn a_snapshot_is_read_back() {
     let records: Vec<MetadataRecord> = (1..60_000).map(topic).collect();
-    let whole = write::encode(AT, 1_700_000_000_000, Some(&set()), &records).unwrap();
+    let whole = write::encode(AT, 1_700_000_000_000, Some(&set()), &[], &records).unwrap();
     let contents = Contents::of(&whole).unwrap();
     assert_eq!(contents.voters, Some(set()));
     assert_eq!(contents.records.len(), records.len());
@@ -46,7 +46,7 @@ fn a_snapshot_is_read_back() {
     }
     let headers_and_footer = 4;
     assert_eq!(next, records.len() as i64 + headers_and_footer);
-    let none = write::encode(AT, 0, None, &[]).unwrap();
+    let none = write::encode(AT, 0, None, &[], &[]).unwrap();
     let contents = Contents::of(&none).unwrap();
     assert!(contents.voters.is_none() && contents.records.is_empty());
 }
@@ -62,7 +62,7 @@ fn records_are_written_at_the_clusters_metadata_version() {
     let versions = |metadata_version: i16| -> Vec<u8> {
         let partition = PartitionRecord::default();
         let records = [level(metadata_version), broker.clone().into(), partition.into()];
-        let whole = write::encode(AT, 0, None, &records).unwrap();
+        let whole = write::encode(AT, 0, None, &[], &records).unwrap();
         let (header, batch) = batches(&whole).nth(1).unwrap().unwrap();
         let values = ottla_protocol::records::records(&header, &batch, BATCH_BYTES_MAX).unwrap();
         // A value begins with the version of its frame, its kind and its version.
@@ -78,7 +78,7 @@ fn records_are_written_at_the_clusters_metadata_version() {
 /// Goal: a copy without its header or footer, or with a flipped bit, is never installed.
 #[test]
 fn a_damaged_copy_is_rejected() {
-    let whole = write::encode(AT, 0, Some(&set()), &[topic(1), topic(2)]).unwrap();
+    let whole = write::encode(AT, 0, Some(&set()), &[], &[topic(1), topic(2)]).unwrap();
     let ends: Vec<usize> = batches(&whole)
         .scan(0, |end, batch| {
             *end += batch.unwrap().1.len();
@@ -116,7 +116,7 @@ fn only_a_missing_snapshot_is_reported_as_not_found() {
         let raft = quorum_of_one(&env).await;
         let read = || raft.read_snapshot(AT, 0, 100);
         assert_eq!(read().await, Err(ErrorCode::SnapshotNotFound));
-        let whole = write::encode(AT, 0, None, &[topic(1)]).unwrap();
+        let whole = write::encode(AT, 0, None, &[], &[topic(1)]).unwrap();
         env.disk().replace_file(&raft.folder.join(name(AT)), &whole).unwrap();
         for call in [Call::Open, Call::Length, Call::Read] {
             env.disk().plan(DiskFault::new(Errno::InputOutput).on(&[call]).at(SUFFIX));
@@ -179,7 +179,7 @@ fn a_start_replaces_a_log_that_its_snapshot_contradicts() {
             let before = raft.log.partition.offsets();
             let at = OffsetAndEpoch::new(before.log_end, 1 + later_epochs);
             assert!(raft.log.committed < at.offset);
-            let whole = write::encode(at, 0, None, &[topic(1)]).unwrap();
+            let whole = write::encode(at, 0, None, &[], &[topic(1)]).unwrap();
             env.disk().replace_file(&raft.folder.join(name(at)), &whole).unwrap();
             assert_eq!(open(&env, &raft.data_dir, &raft.log, &raft.folder).await.unwrap(), [at]);
             let after = raft.log.partition.offsets();

@@ -12,7 +12,8 @@ use ottla_protocol::records::control::{self, ControlRecord};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_raft::{OffsetAndEpoch, RaftEvent, VoterSet};
 
-use super::super::{RaftDriver, voters};
+use super::super::history::BatchPrint;
+use super::super::{RaftDriver, lineage, voters};
 use super::{BOOTSTRAP, BYTES_MAX, Contents, PART, name};
 use crate::log::LogError;
 
@@ -31,10 +32,12 @@ impl<E: Env> RaftDriver<E> {
             }
             core.raft.voters_at(at.offset).cloned()
         };
+        // Without it the snapshot is still correct, but a node that fetches it cannot check it.
+        let lineage = self.lineage_below(at.offset).await.unwrap_or_default();
         let folder = self.folder.clone();
         let now_ms = self.env.wall_ms();
         let write = move |disk: &E::Disk, part: &Path| -> std::io::Result<()> {
-            let whole = encode(at, now_ms, set.as_ref(), &records)?;
+            let whole = encode(at, now_ms, set.as_ref(), &lineage, &records)?;
             disk.replace_file(part, &whole)?;
             disk.rename(part, &folder.join(name(at)))?;
             disk.sync_dir(&folder)
@@ -93,7 +96,7 @@ pub(in super::super) fn format<E: Env>(
     first: &VoterSet,
 ) -> std::io::Result<()> {
     let (disk, path) = (env.disk(), folder.join(name(BOOTSTRAP)));
-    let mut known = Contents { voters: None, records: Vec::new() };
+    let mut known = Contents::default();
     if disk.is_shared()
         && let Some(whole) = disk.read_file_if_any(&path, BYTES_MAX)?
     {
@@ -102,7 +105,7 @@ pub(in super::super) fn format<E: Env>(
         known = Contents::of(&whole.into()).map_err(damaged)?;
     }
     let voters = known.voters.as_ref().unwrap_or(first);
-    disk.replace_file(&path, &encode(BOOTSTRAP, env.wall_ms(), Some(voters), &known.records)?)
+    disk.replace_file(&path, &encode(BOOTSTRAP, env.wall_ms(), Some(voters), &[], &known.records)?)
 }
 
 /// Makes the folder of the metadata log, and writes a snapshot from before the first election.
@@ -124,7 +127,7 @@ pub(in super::super) fn write_at<E: Env>(
     voters: Option<&VoterSet>,
     records: &[MetadataRecord],
 ) -> std::io::Result<()> {
-    let whole = encode(at, env.wall_ms(), voters, records)?;
+    let whole = encode(at, env.wall_ms(), voters, &[], records)?;
     env.disk().create_dir_all(folder)?;
     env.disk().replace_file(&folder.join(name(at)), &whole)
 }
@@ -134,6 +137,7 @@ pub(in super::super) fn encode(
     at: OffsetAndEpoch,
     now_ms: i64,
     set: Option<&VoterSet>,
+    lineage: &[BatchPrint],
     records: &[MetadataRecord],
 ) -> std::io::Result<Bytes> {
     let control = |options, records: &[ControlRecord]| {
@@ -148,6 +152,7 @@ pub(in super::super) fn encode(
     };
     let header = SnapshotHeaderRecord {
         last_contained_log_timestamp: now_ms,
+        unknown_tagged_fields: lineage::fields(lineage),
         ..SnapshotHeaderRecord::default()
     };
     let mut first = vec![ControlRecord::SnapshotHeader(header)];
