@@ -30,7 +30,8 @@ pub(crate) mod leave;
 pub(crate) mod records;
 
 pub(crate) use advance::Advance;
-pub(crate) use draft::{GroupDraft, GroupRefusal};
+pub(crate) use draft::{GroupDraft, GroupRefusal, refuse};
 pub use group::{ConsumerGroup, ConsumerGroupState};
+pub(crate) use identity::{identified, unreleased};
 pub use member::{ConsumerMember, MemberState, OwnedPartitions};
 pub use records::{ConsumerChange, ConsumerRecord, ResolvedPattern};

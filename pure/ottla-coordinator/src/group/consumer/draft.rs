@@ -20,7 +20,7 @@ pub(crate) struct GroupRefusal {
     pub(crate) message: String,
 }
 
-pub(super) fn refuse<T>(code: ErrorCode, message: String) -> Result<T, GroupRefusal> {
+pub(crate) fn refuse<T>(code: ErrorCode, message: String) -> Result<T, GroupRefusal> {
     Err(GroupRefusal { code, message })
 }
 

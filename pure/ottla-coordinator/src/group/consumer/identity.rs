@@ -15,25 +15,9 @@ impl GroupDraft {
         member_id: &Str,
         instance_id: Option<&Str>,
     ) -> Result<Arc<ConsumerMember>, GroupRefusal> {
-        let Some(instance_id) = instance_id else {
-            let message =
-                || format!("Member {member_id} is not a member of group {}.", self.group_id);
-            let known = self.group.member(member_id).cloned();
-            return known.map_or_else(|| refuse(ErrorCode::UnknownMemberId, message()), Ok);
-        };
-        match self.group.static_member(instance_id) {
-            None => {
-                refuse(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."))
-            }
-            Some(holder) if holder.member_id != *member_id => refuse(
-                ErrorCode::FencedInstanceId,
-                format!(
-                    "Static member {member_id} with instance id {instance_id} was fenced by member {}.",
-                    holder.member_id
-                ),
-            ),
-            Some(holder) => Ok(Arc::clone(holder)),
-        }
+        let instance =
+            instance_id.map(|id| (id, self.group.static_member(id).map(|one| &one.member_id)));
+        identified(&self.group_id, member_id, instance, self.group.member(member_id))
     }
 
     /// The member that joins, as the group knows it; `None` if it is new. `is_classic` says which protocol it uses.
@@ -49,15 +33,7 @@ impl GroupDraft {
         };
         let is_away = holder.epoch == AWAY_EPOCH;
         if !is_away && !is_classic && holder.classic.is_none() {
-            let instance_id = instance_id.map(Str::as_str).unwrap_or_default();
-            return refuse(
-                ErrorCode::UnreleasedInstanceId,
-                format!(
-                    "Static member {member_id} with instance id {instance_id} cannot join the group \
-                     because the instance id is owned by {} member.",
-                    holder.member_id
-                ),
-            );
+            return unreleased(member_id, instance_id, &holder.member_id);
         }
         let member = ConsumerMember {
             member_id: member_id.clone(),
@@ -73,4 +49,40 @@ impl GroupDraft {
         self.put_current(&member);
         Ok(Some(member))
     }
+}
+
+/// Returns `member`, which has this id in a group of any kind. `instance` is the instance id that the request names, with
+/// the id of its holder.
+pub(crate) fn identified<M>(
+    group_id: &Str,
+    member_id: &Str,
+    instance: Option<(&Str, Option<&Str>)>,
+    member: Option<&Arc<M>>,
+) -> Result<Arc<M>, GroupRefusal> {
+    let unknown = |message| refuse(ErrorCode::UnknownMemberId, message);
+    match (instance, member) {
+        (Some((id, None)), _) => unknown(format!("Instance id {id} is unknown.")),
+        (Some((id, Some(holder))), _) if holder != member_id => refuse(
+            ErrorCode::FencedInstanceId,
+            format!(
+                "Static member {member_id} with instance id {id} was fenced by member {holder}."
+            ),
+        ),
+        (_, Some(member)) => Ok(Arc::clone(member)),
+        (_, None) => unknown(format!("Member {member_id} is not a member of group {group_id}.")),
+    }
+}
+
+/// Refuses a static member whose instance id is in use.
+pub(crate) fn unreleased<T>(
+    member_id: &Str,
+    instance_id: Option<&Str>,
+    holder: &Str,
+) -> Result<T, GroupRefusal> {
+    let instance_id = instance_id.map(Str::as_str).unwrap_or_default();
+    let message = format!(
+        "Static member {member_id} with instance id {instance_id} cannot join the group \
+         because the instance id is owned by {holder} member."
+    );
+    refuse(ErrorCode::UnreleasedInstanceId, message)
 }

@@ -9,7 +9,7 @@ use super::group::{NEW_GROUP_EPOCH, StreamsGroup};
 use super::memory::StreamsMemory;
 use super::records::StreamsRecord;
 use crate::group::classic::GroupState;
-use crate::group::consumer::GroupRefusal;
+use crate::group::consumer::{GroupRefusal, refuse};
 use crate::group::hard::Hard;
 use crate::group::records::group_tombstone;
 use crate::group::soft::LiveGroups;
@@ -147,10 +147,6 @@ pub(crate) fn delete(
     targets.chain(own).for_each(|record| step.append(record.encode(group_id)));
     step.timers.cancel(&Timer::FirstTasks { group: group_id.clone() });
     groups.set_streams(group_id, None);
-}
-
-pub(super) fn refuse<T>(code: ErrorCode, message: String) -> Result<T, GroupRefusal> {
-    Err(GroupRefusal { code, message })
 }
 
 pub(super) fn shortened(text: &str) -> Str {

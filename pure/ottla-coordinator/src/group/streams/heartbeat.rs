@@ -12,14 +12,14 @@ use ottla_protocol::messages::{StreamsGroupHeartbeatResponse, StreamsGroupMember
 use ottla_protocol::{ErrorCode, Str};
 
 use super::command::StreamsHeartbeat;
-use super::draft::{StreamsDraft, refuse, shortened};
+use super::draft::{StreamsDraft, shortened};
 use super::layout::TaskLayout;
 use super::member::{AWAY_EPOCH, StreamsMember};
 use super::records::StreamsRecord;
 use super::task::{self, ReportedTasks};
 use super::topology::{self, AppTopology};
 use super::{endpoints, leave, reconcile, validate};
-use crate::group::consumer::{GroupRefusal, MemberState};
+use crate::group::consumer::{GroupRefusal, MemberState, refuse};
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;

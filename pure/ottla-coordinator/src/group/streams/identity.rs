@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::draft::{StreamsDraft, refuse};
+use super::draft::StreamsDraft;
 use super::member::{AWAY_EPOCH, StreamsMember, TaskProgress};
 use super::records::StreamsRecord;
-use crate::group::consumer::GroupRefusal;
+use crate::group::consumer::{GroupRefusal, identified, refuse, unreleased};
 
 impl StreamsDraft {
     /// The request's member. If the request names an instance, the member must be its current holder.
@@ -16,26 +16,10 @@ impl StreamsDraft {
         &self,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<Arc<StreamsMember>, GroupRefusal> {
-        let member_id = &request.member_id;
-        let Some(instance_id) = &request.instance_id else {
-            let message =
-                || format!("Member {member_id} is not a member of group {}.", self.group_id);
-            let known = self.group.members.get(member_id).cloned();
-            return known.map_or_else(|| refuse(ErrorCode::UnknownMemberId, message()), Ok);
-        };
-        match self.group.static_member(instance_id) {
-            None => {
-                refuse(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."))
-            }
-            Some(holder) if holder.member_id != *member_id => refuse(
-                ErrorCode::FencedInstanceId,
-                format!(
-                    "Static member {member_id} with instance id {instance_id} was fenced by member {}.",
-                    holder.member_id
-                ),
-            ),
-            Some(holder) => Ok(Arc::clone(holder)),
-        }
+        let (member_id, instance_id) = (&request.member_id, request.instance_id.as_ref());
+        let instance =
+            instance_id.map(|id| (id, self.group.static_member(id).map(|one| &one.member_id)));
+        identified(&self.group_id, member_id, instance, self.group.members.get(member_id))
     }
 
     /// The member that joins, as the group knows it; `None` if it is new. `size_max` limits new members.
@@ -49,13 +33,7 @@ impl StreamsDraft {
         match holder.cloned() {
             Some(holder) if holder.progress.epoch == AWAY_EPOCH => self.replace(&holder, member_id),
             Some(holder) if holder.member_id != *member_id => {
-                let instance_id = request.instance_id.as_deref().unwrap_or_default();
-                let message = format!(
-                    "Static member {member_id} with instance id {instance_id} cannot join the group \
-                     because the instance id is owned by {} member.",
-                    holder.member_id
-                );
-                return refuse(ErrorCode::UnreleasedInstanceId, message);
+                return unreleased(member_id, request.instance_id.as_ref(), &holder.member_id);
             }
             _ => {}
         }

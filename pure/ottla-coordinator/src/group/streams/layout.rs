@@ -6,10 +6,9 @@ use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::draft::refuse;
 use super::task::TASKS_MAX;
 use super::topology::{AppTopology, InternalTopicPlan, TopologyPart};
-use crate::group::consumer::GroupRefusal;
+use crate::group::consumer::{GroupRefusal, refuse};
 
 /// Codes of the statuses that keep a group from getting tasks.
 const MISSING_SOURCE_TOPICS: i8 = 1;

@@ -7,11 +7,10 @@ use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::draft::refuse;
 use super::layout::TaskLayout;
 use super::member::{AWAY_EPOCH, TaskProgress};
 use super::task::{ReportedTasks, TASKS_MAX};
-use crate::group::consumer::GroupRefusal;
+use crate::group::consumer::{GroupRefusal, refuse};
 
 /// Limits for a topology. Large applications have a few hundred of each.
 const SUBTOPOLOGIES_MAX: usize = 2_000;
