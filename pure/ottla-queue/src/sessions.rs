@@ -11,6 +11,8 @@ const FIRST_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// Limit of the partitions in one session.
 const PARTITIONS_MAX: usize = 10_000;
+/// After so long without a fetch, a worker may have lost its place in the group. Members usually have 45 seconds.
+const STALL_MS: i64 = 30_000;
 
 /// The share sessions of one node. A session belongs to the connection that opened it.
 #[derive(Debug, Default)]
@@ -48,6 +50,9 @@ struct OpenShareSession {
     partitions: Vec<SessionPartition>,
     /// Each partition, and whether the next answer must list it even without news.
     is_owed: BTreeMap<SessionPartition, bool>,
+    /// The partitions that were added since the last call of [`ShareSessionTable::arrivals`], and the time of that.
+    added: Vec<SessionPartition>,
+    asked_ms: i64,
 }
 
 impl ShareSessionTable {
@@ -88,8 +93,15 @@ impl ShareSessionTable {
             }
         };
         let (partitions, is_owed) = Default::default();
-        let mut session =
-            OpenShareSession { holder, connection, next_epoch: 1, partitions, is_owed };
+        let mut session = OpenShareSession {
+            holder,
+            connection,
+            next_epoch: 1,
+            partitions,
+            is_owed,
+            added: Vec::new(),
+            asked_ms: 0,
+        };
         session.change(added, &[]);
         let turn = ShareTurn { holder, partitions: session.partitions.clone(), is_final: false };
         // A reference into the request would keep all of it in memory.
@@ -133,6 +145,15 @@ impl ShareSessionTable {
         Ok(ShareTurn { holder, partitions, is_final: false })
     }
 
+    /// The partitions to which the worker has just come: those that its fetch has added, or all after a long pause. The
+    /// group may have been empty before, and its offsets changed. Call it for each fetch, with the monotonic time.
+    pub fn arrivals(&mut self, key: &ShareSessionKey, now_ms: i64) -> Vec<SessionPartition> {
+        let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
+        let added = std::mem::take(&mut session.added);
+        let pause_ms = now_ms - std::mem::replace(&mut session.asked_ms, now_ms);
+        if pause_ms >= STALL_MS { session.partitions.clone() } else { added }
+    }
+
     /// Whether an answer lists a partition that has no records for it: if it is new, has an error, or had one last time.
     pub fn lists(
         &mut self,
@@ -165,6 +186,7 @@ impl OpenShareSession {
         for partition in added {
             self.is_owed.entry(*partition).or_insert_with(|| {
                 self.partitions.push(*partition);
+                self.added.push(*partition);
                 true
             });
         }

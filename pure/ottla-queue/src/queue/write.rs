@@ -47,6 +47,13 @@ impl SharedQueue {
         self.writing.is_none() && !self.unwritten.is_empty()
     }
 
+    /// Asks for a write even if nothing has changed. The share coordinator refuses it if the state has been replaced.
+    pub fn request_write(&mut self) {
+        if self.unwritten.is_empty() {
+            self.note(self.spans.start()..self.spans.start(), 0, AVAILABLE);
+        }
+    }
+
     /// The next write, without its partition and its epochs. [`SharedQueue::end_write`] must follow. As in Kafka, it has
     /// the start offset from before its changes.
     pub fn begin_write(&mut self) -> Option<PartitionData> {

@@ -51,3 +51,14 @@ fn a_session_has_a_limit_of_partitions() {
     table.open(&ann, 1, &all[1..], 1).unwrap();
     assert_eq!(table.resume(&ann, 1, &all[..1], &[]), Err(ErrorCode::InvalidRequest));
 }
+
+#[test]
+fn a_worker_arrives_at_new_partitions_and_after_a_long_pause_at_all() {
+    let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
+    table.open(&ann, 1, &partitions(&[0]), 1).unwrap();
+    assert_eq!(table.arrivals(&ann, 0), partitions(&[0]));
+    table.resume(&ann, 1, &partitions(&[0, 1]), &[]).unwrap();
+    assert_eq!(table.arrivals(&ann, 1), partitions(&[1]));
+    assert_eq!(table.arrivals(&ann, STALL_MS), []);
+    assert_eq!(table.arrivals(&ann, 2 * STALL_MS), partitions(&[0, 1]));
+}

@@ -1,7 +1,8 @@
 //! The share sessions of this node, and a queue for each share group and partition that they fetch from (ADR 45).
 //!
 //! A queue is loaded by its first fetch. It ends with this node's leadership, or with the group's last session here: an
-//! operator may change the offsets of an empty group, and nobody tells the leader.
+//! operator may change the offsets of an empty group, and nobody tells the leader. The session of a stalled worker
+//! keeps a queue loaded, so a worker that arrives has it confirmed first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -383,3 +383,53 @@ fn a_new_leader_keeps_keys_in_order_and_a_follower_names_it() {
         assert!(![0, leader_id].contains(&answers[1].current_leader.leader_id));
     });
 }
+
+/// Gives partition 0 of `jobs` a start offset. The group has no members, and is created if it is missing.
+async fn reset(node: &Node<SimEnv>, start_offset: i64) {
+    use alter_share_group_offsets_request::*;
+    let partition = AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() };
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: "jobs".into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let (group_id, topics) = (Str::from(GROUP), vec![topic]);
+    let mut client = node.connect().await;
+    client.call(3, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }).await;
+    let request = AlterShareGroupOffsetsRequest { group_id, topics, ..Default::default() };
+    assert_eq!(client.call(0, &request).await.responses[0].partitions[0].error_code, 0);
+}
+
+/// A worker that has stalled is no member, but its session keeps the queue loaded.
+#[test]
+fn changed_offsets_hold_at_once_although_an_old_session_lives() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        node.create_topic("jobs", &[]).await;
+        reset(&node, 0).await;
+        produce(&node, &[("k", None); 4]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        assert_eq!(ann.fetch(&[]).await, [(0, 3, 1)]);
+        assert_eq!(ann.fetch(&[(0, 3, ACCEPT)]).await, []);
+
+        // The new group has the same epoch and the same start offset.
+        let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()], ..Default::default() };
+        assert_eq!(node.connect().await.call(2, &delete).await.results[0].error_code, 0);
+        reset(&node, 0).await;
+        let mut bob = QueueWorker::new(&node, "bob").await;
+        assert_eq!(bob.fetch(&[]).await, [(0, 3, 1)]);
+        assert_eq!(bob.fetch(&[(0, 3, ACCEPT)]).await, []);
+
+        produce(&node, &[("k", None); 4]).await;
+        reset(&node, 6).await;
+        let mut cat = QueueWorker::new(&node, "cat").await;
+        assert_eq!(cat.fetch(&[]).await, [(6, 7, 1)]);
+        assert_eq!(cat.fetch(&[(6, 7, ACCEPT)]).await, []);
+
+        // The stalled worker itself comes back, with its old session.
+        node.env.sleep(Duration::from_secs(45)).await;
+        reset(&node, 2).await;
+        assert_eq!(ann.fetch(&[]).await, [(2, 7, 1)]);
+        node.broker.shutdown().await;
+    });
+}

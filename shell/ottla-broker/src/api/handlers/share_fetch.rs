@@ -78,6 +78,7 @@ async fn answer<E: Env>(
     if turn.is_final {
         node.queues.close(&call.key);
     }
+    gather::confirm_queues(&call).await;
     let mut answers = IndexMap::new();
     if !request.is_renew_ack {
         let fetched = gather::gather(&call, &turn, &wants, phase).await;

@@ -160,6 +160,17 @@ impl<E: Env> LedQueue<E> {
         })
     }
 
+    /// Checks that the stored state is still the one that was loaded. If it is not, the queue ends before the answer.
+    pub(crate) fn confirm(&self) -> PendingAck {
+        self.step(|state| {
+            let Ok(Some(machine)) = state.serving() else { return PendingAck::Known(Ok(())) };
+            let (sender, receiver) = oneshot::channel();
+            machine.request_write();
+            state.unwritten.push(sender);
+            PendingAck::Writing(receiver)
+        })
+    }
+
     /// Has `bell` rung when there may be records for the fetch with this number, or an error.
     pub(crate) fn enlist(&self, number: u64, bell: &Arc<Notify>) {
         self.step(|state| {

@@ -24,6 +24,8 @@ const WAIT_STEP_NANOS: u64 = 25_000_000;
 const LONG_WAIT: Duration = Duration::from_millis(400);
 /// Pause of a fetch whose queue asks for offsets that the log does not return.
 const STUCK_PAUSE: Duration = Duration::from_millis(100);
+/// A fetch waits this long for the share coordinator to confirm its queues. Then it uses them as they are.
+const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
 /// The limits of one request.
 pub(super) struct ShareWants {
@@ -75,6 +77,25 @@ pub(super) struct SharedPartitionFetch<E: Env> {
     pub(super) queue: Result<Arc<LedQueue<E>>, QueueRefusal>,
     pub(super) records: Bytes,
     pub(super) acquired: Vec<AcquiredRecords>,
+}
+
+/// Ends the queues whose offsets were changed before this worker came, so that its fetch loads them again.
+pub(super) async fn confirm_queues<E: Env>(call: &ShareCall<'_, E>) {
+    let node = call.node;
+    let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
+    let arrivals = node.queues.with_sessions(|sessions| sessions.arrivals(&call.key, now_ms));
+    let loaded = |id| node.queues.loaded(&call.key.group, &call.partition(id).ok()?).ok()?;
+    let checks: Vec<_> =
+        arrivals.into_iter().filter_map(loaded).map(|queue| queue.confirm()).collect();
+    if checks.is_empty() {
+        return;
+    }
+    let all = async {
+        for check in checks {
+            let _confirmed_or_ended = check.wait().await;
+        }
+    };
+    let _done_or_late = node.env.timeout(CONFIRM_MAX, all).await;
 }
 
 /// Returns all partitions of the session. A partition that fails from the start does not end the wait for the others:
