@@ -51,6 +51,7 @@ pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
 pub use share_state::progress::{STATE_RANGES_MAX, ShareProgress, StateRange};
 pub use share_state::records::ShareStateKey;
 pub use share_state::shard::{ShareStateCommand, ShareStateSettings, ShareStateShard};
+pub use share_state::stamp::JobStamp;
 pub use txn::command::{DueMarkers, TransactionCommand, TransactionReply};
 pub use txn::list::TransactionSelection;
 pub use txn::shard::TransactionShard;

@@ -4,6 +4,8 @@
 
 pub mod progress;
 
+pub mod stamp;
+
 pub mod records;
 
 pub mod operation;

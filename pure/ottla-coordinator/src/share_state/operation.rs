@@ -1,11 +1,14 @@
 //! The five things that a broker asks of the state of one key, and the decision on each.
 
+use std::cmp::Ordering;
+
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ErrorCode;
 
 use super::progress::{STATE_RANGES_MAX, ShareProgress};
 use super::records::{ShareStateKey, StoredShare};
+use super::stamp::JobStamp;
 
 /// Leader epoch of a state that no leader has read. A summary shows 0, as in Kafka.
 const UNREAD: i32 = -1;
@@ -14,25 +17,15 @@ const UNREAD: i32 = -1;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateOperation {
     /// Replaces the state. If `is_once` is set, the sender uses each epoch for one start offset only. A second request
-    /// with that epoch is then a late copy, and must not undo the progress since the first.
-    Initialize {
-        state_epoch: i32,
-        start_offset: i64,
-        is_once: bool,
-    },
+    /// with that epoch is then a late copy, and must not undo the progress since the first, unless its stamp is newer.
+    Initialize { state_epoch: i32, start_offset: i64, is_once: bool, stamp: Option<JobStamp> },
     /// Returns the whole state, and fences earlier leaders.
-    Read {
-        leader_epoch: i32,
-    },
+    Read { leader_epoch: i32 },
     /// If `follows_read` is set, the sender has read the state first. So a state that nobody has read is not the one that
     /// it means: the group was deleted and created again, and its epochs began anew.
-    Write {
-        state_epoch: i32,
-        leader_epoch: i32,
-        progress: ShareProgress,
-        follows_read: bool,
-    },
-    Delete,
+    Write { state_epoch: i32, leader_epoch: i32, progress: ShareProgress, follows_read: bool },
+    /// Removes the state, unless the same job or a later one has created it.
+    Delete { stamp: Option<JobStamp> },
     /// Returns the state without its ranges.
     Summarize,
 }
@@ -67,23 +60,29 @@ pub(super) fn decide(
             "The partition does not exist.",
         ));
     }
+    let order = check_stamp(stored, &operation)?;
     let done = |change| Ok((StoredShare::default(), change));
     match (operation, stored) {
         (StateOperation::Initialize { state_epoch, is_once: true, .. }, Some(stored))
-            if state_epoch == stored.state_epoch =>
+            if state_epoch == stored.state_epoch && order != Some(Ordering::Greater) =>
         {
             done(StateChange::Nothing)
         }
-        (StateOperation::Initialize { state_epoch, start_offset, .. }, _) => {
+        (StateOperation::Initialize { state_epoch, start_offset, stamp, .. }, _) => {
             done(StateChange::Replaced(StoredShare {
                 snapshot_epoch: stored.map_or(0, |stored| stored.snapshot_epoch.wrapping_add(1)),
                 state_epoch,
                 leader_epoch: stored.map_or(UNREAD, |stored| stored.leader_epoch),
+                stamp,
                 progress: ShareProgress::at(start_offset),
             }))
         }
         (_, None) => done(StateChange::Nothing),
-        (StateOperation::Delete, Some(_)) => done(StateChange::Removed),
+        // A job deletes before it initializes, so this is a late copy.
+        (StateOperation::Delete { .. }, _) if order == Some(Ordering::Equal) => {
+            done(StateChange::Nothing)
+        }
+        (StateOperation::Delete { .. }, Some(_)) => done(StateChange::Removed),
         (StateOperation::Summarize, Some(stored)) => {
             let leader_epoch = stored.leader_epoch.max(0);
             Ok((StoredShare { leader_epoch, ..summary(stored) }, StateChange::Nothing))
@@ -129,7 +128,7 @@ fn check(
         StateOperation::Write { state_epoch, leader_epoch, .. } => {
             (Some(state_epoch), Some(leader_epoch))
         }
-        StateOperation::Delete | StateOperation::Summarize => (None, None),
+        StateOperation::Delete { .. } | StateOperation::Summarize => (None, None),
     };
     let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     if [Some(key.partition), state_epoch, leader_epoch].into_iter().flatten().any(i32::is_negative)
@@ -149,10 +148,26 @@ fn check(
     let is_for_deleted = stored.leader_epoch == UNREAD
         && matches!(operation, StateOperation::Write { follows_read: true, .. });
     if is_for_deleted || state_epoch.is_some_and(|epoch| epoch < stored.state_epoch) {
-        return Err(Refusal::new(
-            ErrorCode::FencedStateEpoch,
-            "The group's coordinator has replaced the state.",
-        ));
+        return Err(replaced());
     }
     Ok(())
+}
+
+/// Refuses a job that is older than the state. Returns how it compares with the state's job, if that is known.
+fn check_stamp(
+    stored: Option<&StoredShare>,
+    operation: &StateOperation,
+) -> Result<Option<Ordering>, Refusal> {
+    let (StateOperation::Initialize { stamp, .. } | StateOperation::Delete { stamp }) = *operation
+    else {
+        return Ok(None);
+    };
+    match JobStamp::compare(stamp, stored.and_then(|stored| stored.stamp)) {
+        Some(Ordering::Less) => Err(replaced()),
+        order => Ok(order),
+    }
+}
+
+fn replaced() -> Refusal {
+    Refusal::new(ErrorCode::FencedStateEpoch, "The group's coordinator has replaced the state.")
 }

@@ -9,6 +9,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{Decoder, Str, Uuid};
 
 use super::progress::{ShareProgress, batches_of, ranges_of};
+use super::stamp::JobStamp;
 use crate::group::records::{decode_body, decode_value, encode};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
@@ -32,6 +33,8 @@ pub struct StoredShare {
     pub state_epoch: i32,
     /// Epoch of the last leader that has read the state. It fences earlier leaders.
     pub leader_epoch: i32,
+    /// The job that set the start offset. It fences earlier jobs.
+    pub stamp: Option<JobStamp>,
     pub progress: ShareProgress,
 }
 
@@ -66,7 +69,13 @@ impl fmt::Display for ShareStateKey {
 /// The state in a summary of a key that has none.
 impl Default for StoredShare {
     fn default() -> Self {
-        Self { snapshot_epoch: 0, state_epoch: 0, leader_epoch: 0, progress: ShareProgress::at(-1) }
+        Self {
+            snapshot_epoch: 0,
+            state_epoch: 0,
+            leader_epoch: 0,
+            stamp: None,
+            progress: ShareProgress::at(-1),
+        }
     }
 }
 
@@ -88,6 +97,7 @@ pub(super) fn decode(
                 snapshot_epoch: $value.snapshot_epoch,
                 state_epoch: $state_epoch,
                 leader_epoch: $value.leader_epoch,
+                stamp: JobStamp::among(&$value.unknown_tagged_fields),
                 progress: ShareProgress {
                     start_offset: $value.start_offset,
                     complete_count: $value.delivery_complete_count,
@@ -128,7 +138,7 @@ pub(super) fn snapshot(
         create_timestamp: wall_ms,
         write_timestamp: wall_ms,
         state_batches: batches_of!(share_snapshot_value, stored.progress.ranges),
-        ..Default::default()
+        unknown_tagged_fields: stored.stamp.map(JobStamp::field).into_iter().collect(),
     };
     CoordinatorRecord { value: Some(encode(0, &value, 0)), ..tombstone(key) }
 }

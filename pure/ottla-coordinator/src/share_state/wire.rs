@@ -13,17 +13,17 @@ use ottla_protocol::{ErrorCode, RawTaggedField, Request, Uuid};
 use super::operation::{StateAnswer, StateOperation, StateQuestion};
 use super::progress::{ShareProgress, batches_of, ranges_of};
 use super::records::{ShareStateKey, StoredShare};
+use super::stamp::{ADDITION_TAG, JobStamp};
 
-/// Tag of a partition that stands for `is_once` in InitializeShareGroupState, and for `follows_read` in
-/// WriteShareGroupState. Kafka skips it.
-const FLAG_TAG: u32 = 10_000;
-
+/// The addition stands for `is_once` in InitializeShareGroupState, and for `follows_read` in WriteShareGroupState.
 fn has_flag(fields: &[RawTaggedField]) -> bool {
-    fields.iter().any(|field| field.tag == FLAG_TAG)
+    fields.iter().any(|field| field.tag == ADDITION_TAG)
 }
 
-fn flag(is_set: bool) -> impl Iterator<Item = RawTaggedField> {
-    is_set.then(|| RawTaggedField { tag: FLAG_TAG, data: Bytes::new() }).into_iter()
+/// The tagged fields of a partition. A stamp is the content of the addition, so it implies the flag.
+fn addition(flag: bool, stamp: Option<JobStamp>) -> Vec<RawTaggedField> {
+    let empty = flag.then(|| RawTaggedField { tag: ADDITION_TAG, data: Bytes::new() });
+    stamp.map(JobStamp::field).or(empty).into_iter().collect()
 }
 
 /// Answers by topic id and partition.
@@ -141,11 +141,12 @@ state_request!(
         state_epoch: asked.state_epoch,
         start_offset: asked.start_offset,
         is_once: has_flag(&asked.unknown_tagged_fields),
+        stamp: JobStamp::among(&asked.unknown_tagged_fields),
     },
-    &StateOperation::Initialize { state_epoch, start_offset, is_once } => PartitionData {
+    &StateOperation::Initialize { state_epoch, start_offset, is_once, stamp } => PartitionData {
         state_epoch,
         start_offset,
-        unknown_tagged_fields: flag(is_once).collect(),
+        unknown_tagged_fields: addition(is_once, stamp),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -175,7 +176,7 @@ state_request!(
         start_offset: progress.start_offset,
         delivery_complete_count: progress.complete_count,
         state_batches: batches_of!(write_share_group_state_request, progress.ranges),
-        unknown_tagged_fields: flag(*follows_read).collect(),
+        unknown_tagged_fields: addition(*follows_read, None),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -185,8 +186,11 @@ state_request!(
 state_request!(
     DeleteShareGroupStateRequest in delete_share_group_state_request::DeleteStateData,
     DeleteShareGroupStateResponse in delete_share_group_state_response::DeleteStateResult,
-    |asked| StateOperation::Delete,
-    StateOperation::Delete => PartitionData::default(),
+    |asked| StateOperation::Delete { stamp: JobStamp::among(&asked.unknown_tagged_fields) },
+    &StateOperation::Delete { stamp } => PartitionData {
+        unknown_tagged_fields: addition(false, stamp),
+        ..Default::default()
+    },
     |_stored| PartitionResult::default(),
     |result| StoredShare::default()
 );

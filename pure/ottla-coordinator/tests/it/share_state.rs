@@ -7,12 +7,14 @@ use ottla_coordinator::share_state::records::StoredShare;
 use ottla_coordinator::share_state::shard::ShareStateTimers;
 use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_coordinator::{
-    CoordinatorMachine, CoordinatorRecord, Now, RequestToken, STATE_RANGES_MAX, ShareProgress,
-    ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard, StateAnswer,
-    StateOperation, StateRange,
+    CoordinatorMachine, CoordinatorRecord, JobStamp, Now, RequestToken, STATE_RANGES_MAX,
+    ShareProgress, ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard,
+    StateAnswer, StateOperation, StateRange,
 };
 use ottla_metadata::image::MetadataImage;
-use ottla_protocol::messages::WriteShareGroupStateRequest;
+use ottla_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, WriteShareGroupStateRequest,
+};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::random::Random;
@@ -99,8 +101,10 @@ fn key(topic: u128, partition: i32) -> ShareStateKey {
     ShareStateKey { group: "g".into(), topic_id: Uuid::from_u128(topic), partition }
 }
 
+const DELETE: StateOperation = StateOperation::Delete { stamp: None };
+
 fn initialize(state_epoch: i32, start_offset: i64) -> StateOperation {
-    StateOperation::Initialize { state_epoch, start_offset, is_once: true }
+    StateOperation::Initialize { state_epoch, start_offset, is_once: true, stamp: None }
 }
 
 fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64) -> StateOperation {
@@ -212,9 +216,63 @@ fn a_late_copy_of_initialize_keeps_the_progress_but_kafkas_reset_does_not() {
     }
     assert_eq!(world.progress(&key).start_offset, 50);
     world
-        .ask(&key, StateOperation::Initialize { state_epoch: 2, start_offset: 10, is_once: false })
+        .ask(
+            &key,
+            StateOperation::Initialize {
+                state_epoch: 2,
+                start_offset: 10,
+                is_once: false,
+                stamp: None,
+            },
+        )
         .unwrap();
     assert_eq!(world.progress(&key), ShareProgress::at(10));
+}
+
+/// The group was deleted and created again, so the epoch of an earlier job may be any.
+#[test]
+fn only_a_later_job_replaces_or_deletes_a_state() {
+    let stamp = |log, leader_epoch, offset| {
+        Some(JobStamp { topic_id: Uuid::from_u128(log), leader_epoch, offset })
+    };
+    let key = key(1, 0);
+    let delete = |stamp| {
+        let question = (key.clone(), StateOperation::Delete { stamp });
+        DeleteShareGroupStateRequest::asking(&[question]).questions().remove(0).1
+    };
+    let begin = |state_epoch, stamp| {
+        let operation =
+            StateOperation::Initialize { state_epoch, start_offset: 7, is_once: true, stamp };
+        InitializeShareGroupStateRequest::asking(&[(key.clone(), operation)])
+            .questions()
+            .remove(0)
+            .1
+    };
+    let fenced = Some(ErrorCode::FencedStateEpoch);
+    let cases = [
+        (delete(stamp(9, 3, 99)), fenced, 50),
+        (delete(stamp(9, 2, 500)), fenced, 50),
+        (delete(stamp(9, 3, 100)), None, 50),
+        (delete(stamp(9, 3, 101)), None, -1),
+        (delete(stamp(9, 4, 0)), None, -1),
+        (delete(stamp(8, 0, 0)), None, -1),
+        (delete(None), None, -1),
+        (begin(30, stamp(9, 3, 99)), fenced, 50),
+        (begin(2, stamp(9, 3, 100)), None, 50),
+        (begin(2, None), None, 50),
+        (begin(2, stamp(9, 3, 101)), None, 7),
+        (begin(3, None), None, 7),
+    ];
+    for (operation, error, start_offset) in cases {
+        let mut world = StateWorld::new();
+        world.ask(&key, begin(2, stamp(9, 3, 100))).unwrap();
+        (8..=50).for_each(|start| drop(world.ask(&key, write(2, 0, start)).unwrap()));
+        world.pass_round();
+        world.pass_round();
+        assert_eq!(world.ask(&key, operation.clone()).err(), error, "{operation:?}");
+        let stored = world.ask(&key, StateOperation::Summarize).unwrap();
+        assert_eq!(stored.progress.start_offset, start_offset, "{operation:?}");
+    }
 }
 
 /// A leader keeps its queue while a stalled worker has a session. The epochs of a new group may be lower or the same.
@@ -228,8 +286,7 @@ fn a_leader_that_read_a_deleted_group_cannot_write_to_its_successor() {
         let (_, own) =
             WriteShareGroupStateRequest::asking(&[(key.clone(), own)]).questions().remove(0);
         let anew = initialize(new_epoch, 0);
-        for operation in [initialize(2, 0), read.clone(), own.clone(), StateOperation::Delete, anew]
-        {
+        for operation in [initialize(2, 0), read.clone(), own.clone(), DELETE, anew] {
             world.ask(&key, operation).unwrap();
         }
         world.pass_round();
@@ -251,7 +308,7 @@ fn keys_without_state_or_partition_get_kafkas_answers() {
         Err(ErrorCode::InvalidRequest)
     );
     assert_eq!(world.ask(&key(1, 0), StateOperation::Summarize).unwrap().progress.start_offset, -1);
-    world.ask(&key(1, 0), StateOperation::Delete).unwrap();
+    world.ask(&key(1, 0), DELETE).unwrap();
     assert_eq!(world.ask(&key(1, 2), initialize(1, 0)), Err(ErrorCode::UnknownTopicOrPartition));
     assert_eq!(world.ask(&key(1, -1), initialize(1, 0)), Err(ErrorCode::InvalidRequest));
     assert_eq!(world.log, []);

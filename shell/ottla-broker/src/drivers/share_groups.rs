@@ -8,7 +8,7 @@ use ottla_coordinator::group::share::command::{
 };
 use ottla_coordinator::share_state::wire::StateAnswers;
 use ottla_coordinator::{
-    GroupReply, GroupShard, RequestToken, ShardCommand, ShareStateKey, StateOperation,
+    GroupReply, GroupShard, JobStamp, RequestToken, ShardCommand, ShareStateKey, StateOperation,
 };
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
@@ -63,7 +63,7 @@ impl<E: Env> ShareGroupDriver<E> {
                 |outcome| driver.step(&live, &group, ShareGroupCommand::Finish(token, outcome));
             let mut answers = Ok(StateAnswers::new());
             if let Some(job) = job {
-                let (got, outcome) = driver.carry_out(&group, job).await;
+                let (got, outcome) = driver.carry_out(&group, job, stamp_of(&live)).await;
                 let (_, recorded) = finish(outcome).await;
                 is_unsure = recorded.is_err();
                 answers = recorded.map_err(Refusal::bare).flatten().map(|_| got);
@@ -118,14 +118,20 @@ impl<E: Env> ShareGroupDriver<E> {
         (own, reply)
     }
 
-    async fn carry_out(&self, group: &Str, job: StateJob) -> (StateAnswers, StateJobOutcome) {
+    async fn carry_out(
+        &self,
+        group: &Str,
+        job: StateJob,
+        stamp: JobStamp,
+    ) -> (StateAnswers, StateJobOutcome) {
+        let stamp = Some(stamp);
         let key = |topic_id: Uuid, partition: i32| ShareStateKey {
             group: group.clone(),
             topic_id,
             partition,
         };
         let deletions = job.delete.iter().flat_map(|(id, all)| {
-            all.iter().map(|index| (key(*id, *index), StateOperation::Delete))
+            all.iter().map(|index| (key(*id, *index), StateOperation::Delete { stamp }))
         });
         let mut answers = self.link.ask(deletions.collect()).await;
         let has_failed = |answers: &StateAnswers, id: &Uuid| {
@@ -142,6 +148,7 @@ impl<E: Env> ShareGroupDriver<E> {
                         state_epoch,
                         start_offset: *start_offset,
                         is_once: true,
+                        stamp,
                     },
                 )
             }));
@@ -176,4 +183,11 @@ impl<E: Env> ShareGroupDriver<E> {
             StateJobOutcome { deleted, initialized, is_complete: failure.is_none(), fenced_by };
         (answers, outcome)
     }
+}
+
+/// The stamp of a job that has just begun. A job with other work writes a record first, so its stamp is higher.
+fn stamp_of<E: Env>(live: &LiveShard<E, GroupShard>) -> JobStamp {
+    let partition = live.partition();
+    let offset = partition.log.offsets().log_end;
+    JobStamp { topic_id: partition.topic_id(), leader_epoch: live.epoch(), offset }
 }

@@ -146,7 +146,7 @@ async fn send<E: Env>(
         StateOperation::Initialize { .. } => call!(InitializeShareGroupStateRequest),
         StateOperation::Read { .. } => call!(ReadShareGroupStateRequest),
         StateOperation::Write { .. } => call!(WriteShareGroupStateRequest),
-        StateOperation::Delete => call!(DeleteShareGroupStateRequest),
+        StateOperation::Delete { .. } => call!(DeleteShareGroupStateRequest),
         StateOperation::Summarize => call!(ReadShareGroupStateSummaryRequest),
     })
 }

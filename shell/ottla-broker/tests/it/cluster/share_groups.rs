@@ -300,3 +300,44 @@ fn a_slow_load_belongs_to_its_leader_epoch() {
         assert_eq!(starts, [9, 7, -1, -1, -1, -1]);
     });
 }
+
+/// Goal: a coordinator that freezes during a deletion cannot delete the state of a later group with the same id. Method:
+/// the share coordinator cannot load, so the group's coordinator still repeats its request when it freezes.
+#[test]
+fn a_frozen_coordinator_deletes_nothing_of_a_new_group() {
+    Cluster::combined(4).run(async |cluster| {
+        let mut place = Workplace::start(cluster).await;
+        place.join().await;
+        place.beat(-1).await;
+        let frozen = place.find(0, GROUP).await;
+        let slow = (frozen + 1) % 3;
+        place.nodes.remove(slow).broker.shutdown().await;
+        let restarted = cluster.try_start(slow, &SETTINGS).await;
+        place.nodes.insert(slow, restarted.unwrap_or_else(|error| panic!("{error}")));
+        place.move_shards(frozen).await;
+        let disk = cluster.sim.disk(cluster.seats[slow].name);
+        disk.plan(DiskFault::new(Errno::NoMemory).on(&[Call::Read]).at(STATE).times(u64::MAX));
+        place.move_shards(slow).await;
+        // From then on requests do not wait for the load.
+        cluster.client.sleep(Duration::from_secs(11)).await;
+
+        let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()], ..Default::default() };
+        let mut client = cluster.connect(&place.nodes[frozen]).await;
+        let posted = client.post(2, &delete).await;
+        cluster.client.sleep(Duration::from_secs(1)).await;
+        cluster.sim.pause(cluster.seats[frozen].name);
+        disk.clear_faults();
+        place.alive = slow;
+        let others: Vec<i32> = (1..=3).filter(|id| *id != frozen as i32 + 1).collect();
+        cluster.until_live(&place.nodes[slow], &others).await;
+        assert_eq!(place.coordinator().await.call(2, &delete).await.results[0].error_code, 0);
+        place.join().await;
+        place.write(0, 5).await.unwrap();
+
+        cluster.sim.resume(cluster.seats[frozen].name);
+        assert_ne!(client.answer::<DeleteGroupsRequest>(2, posted).await.results[0].error_code, 0);
+        let stored =
+            place.state::<ReadShareGroupStateSummaryRequest>(1, 0, StateOperation::Summarize).await;
+        assert_eq!(stored.unwrap().progress.start_offset, 5);
+    });
+}
