@@ -25,6 +25,8 @@ pub(crate) struct OpenFile<F> {
     /// End of the bytes that a reader of old records brings into the page cache. They can leave it once the reader has
     /// passed them.
     ahead: AtomicU64,
+    /// Held during a sync, and until its failure is noted.
+    pub(crate) sync_turn: Mutex<()>,
 }
 
 /// An open file on the disk of an environment.
@@ -60,7 +62,12 @@ impl<F> Deref for OpenFile<F> {
 
 impl<F> OpenFile<F> {
     pub(crate) fn new(file: F) -> OpenFile<F> {
-        OpenFile { file, known: Mutex::default(), ahead: AtomicU64::new(0) }
+        OpenFile {
+            file,
+            known: Mutex::default(),
+            ahead: AtomicU64::new(0),
+            sync_turn: Mutex::new(()),
+        }
     }
 
     /// Marks a range as checked. Its batches are whole with valid checksums, or this process wrote them.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
@@ -74,6 +74,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) taken_in: Mutex<Vec<u64>>,
     /// The gaps that the logs had before this start.
     pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
+    /// The path and the error of the first sync that has failed for good.
+    failed_sync: OnceLock<(PathBuf, String)>,
 }
 
 impl<E: Env> Volume<E> {
@@ -101,6 +103,7 @@ impl<E: Env> Volume<E> {
             losses: Losses::default(),
             taken_in: Mutex::default(),
             earlier_gaps: Mutex::default(),
+            failed_sync: OnceLock::new(),
         }
     }
 
@@ -131,11 +134,18 @@ impl<E: Env> Volume<E> {
     }
 
     /// Syncs files, then the folders that name them.
+    ///
+    /// The writer and the flusher sync the same files, and the kernel reports lost bytes to only one of them. So once a
+    /// sync has failed, all others fail too, also those that have already begun.
     pub(crate) fn sync(&self, work: &SyncWork) -> Result<(), DiskError> {
         let gone = |error: &DiskError| error.source.kind() == std::io::ErrorKind::NotFound;
         for path in work.files.iter().filter(|_| !planted(Plant::SegmentNotSynced)) {
             match self.handles.existing(path) {
-                Ok(file) => file.sync_data().map_err(DiskError::at(SYNC, path))?,
+                Ok(file) => {
+                    let _turn = file.sync_turn.lock();
+                    let synced = file.sync_data().map_err(DiskError::at(SYNC, path));
+                    synced.map_err(|error| self.note_failed_sync(error))?;
+                }
                 // The file was deleted since, so nothing refers to it.
                 Err(error) if gone(&error) => {}
                 Err(error) => return Err(error),
@@ -143,10 +153,23 @@ impl<E: Env> Volume<E> {
         }
         for folder in &work.folders {
             match self.env.disk().sync_dir(folder).map_err(DiskError::at(SYNC, folder)) {
-                Err(error) if !gone(&error) => return Err(error),
+                Err(error) if !gone(&error) => return Err(self.note_failed_sync(error)),
                 _ => {}
             }
         }
-        Ok(())
+        match self.failed_sync.get() {
+            Some((path, why)) => Err(DiskError::at(SYNC, path)(std::io::Error::other(why.clone()))),
+            None => Ok(()),
+        }
+    }
+
+    fn note_failed_sync(&self, error: DiskError) -> DiskError {
+        if !error.passes() && !planted(Plant::SyncErrorSwallowed) {
+            self.failed_sync.get_or_init(|| (error.path.clone(), error.source.to_string()));
+        }
+        error
     }
 }
+
+#[cfg(test)]
+mod tests;

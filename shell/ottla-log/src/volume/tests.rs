@@ -1,0 +1,42 @@
+//! Goal: no sync vouches for bytes that an earlier sync has reported as lost.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_env::sim::{DiskFault, Errno, Op, Sim};
+use ottla_env::{Disk, File};
+use ottla_protocol::Uuid;
+
+use super::Volume;
+use crate::options::DataDirOptions;
+use crate::unsynced::Unsynced;
+use crate::wal::{Wal, WalSession};
+
+/// The writer and the flusher have both taken a segment to sync it, and the first sync fails. Returns the second's error.
+fn second_sync_after(errno: Errno) -> Option<String> {
+    let sim = Sim::new(1);
+    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let options = DataDirOptions::new(Path::new("/data"));
+    let session = WalSession { directory: Uuid::ONE, epoch: 1 };
+    let wal = Arc::new(Wal::new(env.clone(), &options, session, 0));
+    let volume = Volume::new(env, options, session.directory, wal);
+    let path = Path::new("/data/0.log");
+    disk.create_dir_all(volume.path()).unwrap();
+    volume.handles.fresh(path).unwrap().write_all_at(b"records", 0).unwrap();
+    let mut written = Unsynced::default();
+    written.note_file(path);
+    let (of_writer, of_flusher) = (written.work(), written.work());
+    disk.plan(DiskFault::new(errno).on_all(Op::Sync).times(1));
+    assert!(volume.sync(&of_writer).is_err());
+    // A new descriptor would not get the error either.
+    volume.handles.forget(path);
+    volume.sync(&of_flusher).err().filter(|error| !error.passes()).map(|error| error.to_string())
+}
+
+#[test]
+fn a_sync_fails_after_another_has_failed() {
+    for errno in [Errno::InputOutput, Errno::NoSpace] {
+        let expected = format!("cannot sync /data/0.log: {}", errno.error());
+        assert_eq!(second_sync_after(errno), Some(expected));
+    }
+}
