@@ -21,7 +21,7 @@ use crate::partition::mark_deleted;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 
-/// Bytes that are freed at once.
+/// Bytes that are freed at once. A multiple of 2 MiB, the largest piece of the page cache.
 const STEP_BYTES: u64 = 32 << 20;
 /// Pause after each step.
 const PAUSE: Duration = Duration::from_millis(25);
@@ -160,7 +160,9 @@ fn free_step<D: Disk>(disk: &D, folder: &Path) -> io::Result<bool> {
         let length = disk.metadata(&path)?.len;
         // A cut would also shorten the file under its other names, as in a backup by `cp -l`.
         if length > STEP_BYTES && !disk.has_other_names(&path)? {
-            disk.open(&path, &OpenOptions::read_write())?.set_len(length - STEP_BYTES)?;
+            // A cut within a piece of the page cache fills its rest with zeroes, also for a socket that still sends it.
+            let kept = (length - 1) / STEP_BYTES * STEP_BYTES;
+            disk.open(&path, &OpenOptions::read_write())?.set_len(kept)?;
             return Ok(true);
         }
         disk.remove_file(&path)?;

@@ -19,9 +19,23 @@ fn a_large_folder_is_removed_in_steps() {
     }
     assert_eq!(leftovers(&disk, Path::new("/data")).unwrap(), [folder]);
     let steps = (0..9).position(|_| !free_some(&disk, folder).unwrap());
-    assert_eq!(steps, Some(2), "two steps leave so little that the third removes the folder");
+    assert_eq!(steps, Some(3), "three steps leave so little that the fourth removes the folder");
     assert_eq!(leftovers(&disk, Path::new("/data")).unwrap(), [""; 0].map(Path::new));
     assert!(!free_some(&disk, folder).unwrap());
+}
+
+/// Goal: an answer that waits in a socket keeps its bytes. It shares the pages of the file, and a cut within one would
+/// change them.
+#[test]
+fn a_file_is_cut_only_between_pieces_of_the_page_cache() {
+    let disk = SimDisk::new(1);
+    let (folder, path) = (Path::new("/deleted"), Path::new("/deleted/a.log"));
+    disk.create_dir_all(folder).unwrap();
+    let file = disk.open(path, &OpenOptions::read_write_create()).unwrap();
+    file.set_len(STEP_BYTES + 785_705).unwrap();
+    assert!(free_some(&disk, folder).unwrap());
+    let left = disk.metadata(path).unwrap().len;
+    assert!(left <= STEP_BYTES && left.is_multiple_of(2 << 20), "{left} bytes are left");
 }
 
 #[test]
