@@ -37,9 +37,6 @@ pub(crate) struct ReplayTotals {
     pub(crate) bytes: u64,
 }
 
-/// A replay with more bytes than this in memory writes them to segments.
-const REPLAY_BYTES_MAX: usize = 32 << 20;
-
 /// End of the old session and start of the new one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SessionStart {
@@ -62,6 +59,7 @@ pub(crate) fn apply<E: Env>(
     let (disk, root, directory) = (volume.env.disk(), volume.path(), volume.directory_id);
     let known = crate::loss::read(disk, root)?;
     let mut findings = compare(disk, root, directory, &mut survey, &known)?;
+    let cut = survey.cut_logs();
     let Survey {
         checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
     } = survey;
@@ -82,6 +80,7 @@ pub(crate) fn apply<E: Env>(
         stored: StoredReplay::new(stored),
         in_memory: 0,
         ended,
+        cut,
         with_gaps: findings.gaps.keys().copied().collect(),
     };
     sync_groups(disk, root, &files, &found[..groups])?;
@@ -147,6 +146,8 @@ struct Replay<'a, E: Env> {
     in_memory: usize,
     /// Numbers of logs that are set aside.
     ended: BTreeSet<u64>,
+    /// See [`Survey::cut_logs`].
+    cut: BTreeSet<u64>,
     /// Numbers of logs whose files may be missing.
     with_gaps: BTreeSet<u64>,
 }
@@ -218,8 +219,9 @@ impl<E: Env> Replay<'_, E> {
         Ok(())
     }
 
+    /// Writes the records in memory to segments, after as many bytes as a running log does.
     fn flush_if_large(&mut self) -> Result<(), OpenError> {
-        if self.in_memory < REPLAY_BYTES_MAX {
+        if (self.in_memory as u64) < self.volume.options.flush_bytes {
             return Ok(());
         }
         self.in_memory = 0;
@@ -228,6 +230,7 @@ impl<E: Env> Replay<'_, E> {
             let Some(partition) = self.registry.by_number(number) else { continue };
             if self.stored.needs_segments(&partition)
                 || partition.flush_would_remove()
+                || self.cut.contains(&number)
                 || self.with_gaps.contains(&number)
             {
                 self.volume.dirty.lock().push(number);

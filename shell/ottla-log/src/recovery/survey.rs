@@ -118,6 +118,15 @@ pub(crate) fn survey<D: Disk>(
 }
 
 impl Survey {
+    /// Numbers of the logs whose records in the checkpoint a later entry cuts off. Their files may be shorter or gone
+    /// already, so a replay cannot append to them on its way to that entry.
+    pub(super) fn cut_logs(&self) -> BTreeSet<u64> {
+        let records = self.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+        let cut_from = |number| self.changes.get(&number).and_then(|changes| changes.cut_from);
+        let cut = records.filter(|one| cut_from(one.number).is_some_and(|at| at < one.log_end));
+        cut.map(|record| record.number).collect()
+    }
+
     fn find_aside<D: Disk>(
         &mut self,
         disk: &D,

@@ -24,6 +24,7 @@ use crate::world::{batch, config, id, small};
 
 mod cleaning;
 mod export;
+mod replay;
 
 type Dir = DataDir<SimEnv>;
 

@@ -1,0 +1,58 @@
+//! Goal: a replay that is long enough to write segments on its way finds the right state too. The files may be ahead of
+//! it: the flusher has cut and removed them for entries that the replay has yet to reach.
+
+use ottla_env::sim::{LossPlan, Random};
+use ottla_log::{FlushMode, RemovalReason};
+
+use super::{DiskWay, IN_LOG, MIXED, Scenario, Script, sweep};
+use crate::world::{batch, id};
+
+/// Random appends and removals behind one checkpoint. Each log has several segments in that checkpoint.
+fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
+    let mut at = Scenario::new(seed, flush, way);
+    let mut ids = [id("alpha", 1, 0), id("beta", 1, 0)];
+    for id in &ids {
+        at.create(id);
+        (0..4).for_each(|number| at.append(id, 0, batch(&[&[number; 1500]], 100)));
+    }
+    at.stop(true);
+    at.script.options.checkpoint_bytes = 64 << 10;
+    at.open();
+    let mut random = Random::new(seed);
+    for number in 10..50u8 {
+        let one = &mut ids[random.index(2)];
+        let log = at.partition(one);
+        let offsets = log.offsets();
+        let count = (offsets.log_end - offsets.log_start) as usize;
+        let within = offsets.log_start + random.index(count + 1) as i64;
+        match random.index(20) {
+            0 | 1 => at.step("truncate", |_| log.truncate_to(within).unwrap()),
+            2 => at.step("restart", |_| log.restart_at(within + 2).unwrap()),
+            3 => at.step("delete records", |_| log.delete_records_before(within).unwrap().lsn),
+            4 => {
+                let why = RemovalReason::TopicDeleted;
+                at.step("delete", |dir| {
+                    dir.delete_partition(one.topic_id, 0, why).unwrap().unwrap()
+                });
+                *one = id(&one.topic, number, 0);
+                at.create(one);
+            }
+            5 | 6 => at.pass(1500),
+            _ => at.append(one, 1, batch(&[&vec![number; 300 + random.index(400)]], 200)),
+        }
+    }
+    at.stop(false);
+    at.script
+}
+
+#[test]
+fn a_long_replay_passes_removals_that_the_files_have_already() {
+    // With this seed, a segment is removed that the checkpoint lists as the last.
+    let seed = 0;
+    for way in [IN_LOG, MIXED] {
+        let durable = script(seed, FlushMode::Wal, way);
+        sweep(&durable, |_| LossPlan::kill(), 1);
+        sweep(&durable, |seed| LossPlan::seeded(seed).in_flight(), 1);
+        sweep(&script(seed, FlushMode::None, way), |_| LossPlan::kill(), 1);
+    }
+}
