@@ -86,11 +86,13 @@ impl EventStream {
             changes.mark_unchanged();
             match tail.read(&mut next, PIECE_BYTES, |floors| self.covers(floors))? {
                 TailRead::Events(events) => {
-                    let bytes = self.send(&events, sender).await;
-                    let wait = self.node.gateway.count_fetched(&self.call.caller, bytes);
+                    // The wait comes first: a backlog or another stream may have used up the caller's quota.
+                    let wait = self.node.gateway.count_fetched(&self.call.caller, 0);
                     if !wait.is_zero() {
                         self.node.env.sleep(wait).await;
                     }
+                    let bytes = self.send(&events, sender).await;
+                    self.node.gateway.count_fetched(&self.call.caller, bytes);
                 }
                 TailRead::Behind => Box::pin(self.catch_up(&tail, sender)).await?,
                 TailRead::Nothing if changes.changed().await.is_ok() => {}

@@ -121,6 +121,23 @@ fn a_stream_begins_where_it_is_asked_to_and_tells_of_deleted_records() {
     assert_eq!(late.resume(&client, "/topics/t/events").values(1), [0], "the topic is a new one");
 }
 
+/// The shared reader begins behind the first record, so the stream reads that one for itself.
+#[test]
+fn the_quota_that_older_records_have_used_holds_new_ones_back() {
+    let node = WebNode::start(&[]);
+    let client = node.client().with(JSON_RECORDS);
+    let large = json!({"records": [{"value": "a".repeat(100_000)}]}).to_string();
+    client.send("POST", "/topics/t", &large).expect(200);
+    node.run("quota set --for-user ANONYMOUS consumer_byte_rate=9000");
+    let begin = std::time::Instant::now();
+    let mut events = EventReader::open(&client, "/topics/t/events?from=earliest");
+    events.next();
+    write_numbers(&client, "t", 1..2, 1);
+    assert_eq!(events.values(1), [1]);
+    // 100 kB take 11.1 s at this rate, and a quota allows a burst of 10 s. A slow machine only adds to the time.
+    assert!(begin.elapsed().as_secs() >= 1, "{:?}", begin.elapsed());
+}
+
 #[test]
 fn a_slow_reader_gets_more_than_all_memory_for_http_later_and_in_order() {
     let node = WebNode::start(&["ottla.memory.budget=16777216"]);
