@@ -141,7 +141,9 @@ def kills(folder: Path, rounds: int, chance: random.Random) -> None:
                     victim.launch() if victim is mirror else victim.start()
             # Ends a transaction that a failed producer may have left open.
             ottla(f"produce t -K : --transactional-id load -b {source.address}", "last:x\n")
-            until("the mirror works", lambda: metric(http, "target_up") == 1)
+            # Until the mirror has copied this record, it may still connect again and take its work back.
+            until("the mirror works", lambda: "last" in ottla(f"consume t -e --from -50 -f %k\\n -b {target.address}").split())
+            ottla(f"produce t -K : -b {source.address}", lines(0, 300))
             ottla(f"mirror {words} --exit")
             assert mirror.line("has taken over") and mirror.process and mirror.process.wait(LIMIT_SECONDS) == 1
         count = assert_copied(source.address, target.address, "t")

@@ -15,6 +15,21 @@ def total(nodes: list[str], name: str) -> float:
     return sum(series(address, "/metrics").get(name, 0) for address in nodes)
 
 
+def survey(address: str, brokers: range = range(3)) -> dict[str, float]:
+    """A complete page of the cluster. A scrape leaves out the numbers that a slow broker does not give in time."""
+    found: dict[str, float] = {}
+
+    def is_complete() -> bool:
+        found.clear()
+        found.update(series(address, "/metrics/cluster"))
+        names = [name.split("{")[0] for name in found]
+        has_times = names.count("kafka_consumergroup_lag") == names.count("kafka_consumergroup_lag_seconds")
+        return has_times and all(found.get(f'ottla_cluster_broker_answered{{id="{at}"}}') for at in brokers)
+
+    until("all brokers answer in time", is_complete)
+    return found
+
+
 def fill(cluster: Nodes, now: int) -> None:
     """Each partition gets records that are 5, 4, 3, 2 and 1 hours old, and a transaction marker."""
     cluster.ottla(f"topic create t -p {PARTITIONS} -r 3")
@@ -44,8 +59,7 @@ def commit(cluster: Nodes) -> None:
         consumer.close()
 
 
-def check_lags(address: str) -> None:
-    found = series(address, "/metrics/cluster")
+def check_lags(found: dict[str, float]) -> None:
     for at, group in enumerate(GROUPS.values()):
         assert found[f'kafka_consumergroup_members{{consumergroup="{group}"}}'] == 0
         labels = [f'{{consumergroup="{group}",topic="t",partition="{index}"}}' for index in range(PARTITIONS)]
@@ -60,7 +74,7 @@ def check_members(cluster: Nodes, protocol: str) -> None:
     consumer.subscribe(["t"])
     assert len(consumer.consume(5 * PARTITIONS, LIMIT)) == 5 * PARTITIONS
     for address in cluster.http:
-        assert series(address, "/metrics/cluster")[f'kafka_consumergroup_members{{consumergroup="{protocol}"}}'] == 1
+        assert survey(address)[f'kafka_consumergroup_members{{consumergroup="{protocol}"}}'] == 1
     consumer.close()
 
 
@@ -72,9 +86,7 @@ def check_loss(cluster: Nodes) -> None:
     until("all partitions lack a replica", lambda: total(left, "kafka_server_replicamanager_underreplicatedpartitions") == led)
     assert total(left, "kafka_server_replicamanager_isrshrinks_total") >= led
     assert total(left, "kafka_controller_controllerstats_uncleanleaderelections_total") == 0
-    answered = [f'ottla_cluster_broker_answered{{id="{at}"}}' for at in (1, 2)]
-    until("the new leaders answer", lambda: all(map(series(left[0], "/metrics/cluster").get, answered)))
-    check_lags(left[0])
+    check_lags(survey(left[0], range(1, 3)))
 
 
 def main() -> None:
@@ -83,7 +95,7 @@ def main() -> None:
         fill(cluster, int(time.time()))
         commit(cluster)
         for address in cluster.http:
-            check_lags(address)
+            check_lags(survey(address))
         print("ok each broker reports all lags in records and seconds")
         check_members(cluster, "classic")
         check_members(cluster, "consumer")

@@ -9,7 +9,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** Java's share consumers, one thread each. `workers.py` describes the commands and the events. */
 public class Worker {
-    static final Map<String, Long> PAUSES_MS = Map.of("slow", 50L, "stall", 18_000L, "hold", 3_600_000L, "renew", 3_000L);
+    static final Map<String, Long> PAUSES_MS = Map.of("slow", 50L, "hold", 3_600_000L, "renew", 3_000L);
     /** Six renewals, three seconds apart, outlast a lock of 15 seconds. */
     static final int RENEWALS = 6;
 

@@ -82,10 +82,11 @@ def death(queue: Queue) -> None:
 def expiry(queue: Queue) -> None:
     """an expired lock gives the record to another worker"""
     queue.create(SHORT_LOCK)
-    queue.send(["a stall accept"])
+    queue.send(["a hold accept"])
     queue.start(2)
     queue.wait("finished", ["a"])
-    until("both workers have their answer", lambda: len(queue.events("finished") + queue.events("refused")) == 2)
+    queue.stop()
+    same(len(queue.events("finished") + queue.events("refused")), 2)
     first, second = queue.events("got")
     same((first.deliveries, second.deliveries, first.worker == second.worker), (1, 2, False))
     queue.wait_until_empty()

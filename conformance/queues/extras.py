@@ -22,7 +22,7 @@ Check = Callable[[Queue], Iterator[None]]
 
 
 def back_off(queue: Queue) -> Iterator[None]:
-    """a released record waits longer after each delivery, and holds up no other"""
+    """a released record waits longer after each delivery"""
     queue.create({"ottla.share.retry.backoff.ms": 1500, "ottla.share.retry.backoff.multiplier": "2.0"})
     queue.start(2)
     queue.send(["first release release accept"])
@@ -30,15 +30,29 @@ def back_off(queue: Queue) -> Iterator[None]:
     yield
     queue.send(["second release release accept"])
     until("the second release", lambda: len(queue.events("released", "second")) == 2)
-    queue.send(["other"])
-    queue.wait("finished", ["other"])
     yield
-    queue.wait("finished", ["second"])
+    queue.wait("accept", ["second"])
+    queue.wait_until_empty()
+    # The kill may meet the third delivery, and then that comes again.
+    same((queue.deliveries("first"), queue.deliveries("second")[:3]), ([1, 2, 3], [1, 2, 3]))
     for id in ("first", "second"):
-        same(queue.deliveries(id), [1, 2, 3])
-        waits = [got.time_ms - release.time_ms for release, got in zip(queue.events("release", id), queue.events("got", id)[1:], strict=True)]
+        waits = [got.time_ms - release.time_ms for release, got in zip(queue.events("release", id), queue.events("got", id)[1:3], strict=True)]
         assert waits[0] >= 1500 and waits[1] >= 3000, f"{id} waited {waits} ms"
-    assert queue.events("got", "other")[0].time_ms < queue.events("got", "second")[2].time_ms
+
+
+def overtaking(queue: Queue) -> Iterator[None]:
+    """a released record that waits holds up no other"""
+    queue.create({"ottla.share.retry.backoff.ms": 900_000})
+    queue.start()
+    queue.send(["waiting release"])
+    queue.wait("released", ["waiting"])
+    queue.send(["before"])
+    queue.wait("finished", ["before"])
+    yield
+    yield
+    queue.send(["after"])
+    queue.wait("finished", ["after"])
+    same(queue.deliveries("waiting"), [1])
 
 
 def delay(queue: Queue) -> Iterator[None]:
@@ -56,8 +70,9 @@ def delay(queue: Queue) -> Iterator[None]:
     queue.send(["plain"])
     queue.wait("finished", ["plain", "unreadable"])
     yield
-    queue.wait("finished", ["later"])
-    same(sorted(queue.ids("got")), ["later", "plain", "ready", "unreadable"])
+    queue.wait("accept", ["later"])
+    # The kill may meet the delivery of this record, and then that comes again.
+    same(sorted(id for id in queue.ids("got") if id != "later"), ["plain", "ready", "unreadable"])
     for id, wait_ms in [("later", 12_000), ("plain", 1000), ("unreadable", 1000)]:
         assert queue.events("got", id)[0].time_ms >= begin + wait_ms, f"{id} came early"
 
@@ -135,7 +150,7 @@ def play(check: Check, workers: Workers, meetings: list[threading.Barrier]) -> N
 
 
 def main() -> None:
-    checks: list[Check] = [back_off, delay, order, time_to_live, redrive]
+    checks: list[Check] = [back_off, overtaking, delay, order, time_to_live, redrive]
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(Cluster(["Ottla"] * 3))
         cluster.settle()

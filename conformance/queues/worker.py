@@ -29,7 +29,7 @@ def handle(name: str, consumer: ShareConsumer, records: list[Message], is_explic
         tell("got", name, record)
     for record in records:
         step = step_of(record)
-        stop.wait({"slow": 0.05, "stall": 18, "hold": 3600}.get(step, 0))
+        stop.wait({"slow": 0.05, "hold": 3600}.get(step, 0))
         tell(step if step in TYPES else "accept", name, record)
         if is_explicit:
             consumer.acknowledge(record, TYPES.get(step, AcknowledgeType.ACCEPT))

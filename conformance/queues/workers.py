@@ -1,8 +1,8 @@
 """A process with the share consumers of one client, and the events that they report.
 
 The process prints `ready`, and reads `start NAME TOPIC KEY=VALUE...` and `stop NAME`. The value of a record tells a worker what to do: an id, and
-then one step for each delivery; the last step repeats. The steps are `accept` (the default), `release`, `reject`, and four that
-accept later: `slow` (50 ms), `stall` (18 s), `hold` (when the worker stops) and `renew` (18 s with renewals; only Java).
+then one step for each delivery; the last step repeats. The steps are `accept` (the default), `release`, `reject`, and three that
+accept later: `slow` (50 ms), `hold` (when the worker stops) and `renew` (18 s with renewals; only Java).
 
 A worker reports `got`, then `accept`, `release` or `reject` before it tells the broker, and `finished`, `released` or `refused`
 after the broker's answer.

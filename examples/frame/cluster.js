@@ -1,6 +1,7 @@
 // Starts Ottla nodes on this machine, for `npm start` and the tests.
 import { execFileSync, spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
+import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -11,8 +12,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 export const OTTLA = process.env.OTTLA ?? 'ottla'
 const READY_WITHIN_MS = 120_000
-/** Ports that were handed out. Their nodes may not listen yet. */
-const given = new Set()
 
 /**
  * @param {string} dir @param {number} count @param {Security} [security]
@@ -123,12 +122,20 @@ async function startNode(config, logFile, healthPort) {
   throw new Error(`a node has not started:\n${readFileSync(logFile, 'utf8').slice(-2000)}`)
 }
 
-/** A port below those that the system gives to outgoing connections, so that it stays free. @returns {Promise<number>} */
+/**
+ * A port below those that the system gives to outgoing connections, so that it stays free. Its server may start much
+ * later, so a UDP socket on the next port marks it as taken, also for other processes.
+ * @returns {Promise<number>}
+ */
 export async function freePort() {
-  const port = randomInt(10_000, 19_000)
-  if (given.has(port)) return freePort()
-  given.add(port)
-  return (await isFree(port)) ? port : freePort()
+  const port = 2 * randomInt(5_000, 9_500)
+  const mark = createSocket('udp4').unref()
+  const isMarked = await new Promise(resolve =>
+    mark.on('error', () => resolve(false)).bind(port + 1, '127.0.0.1', () => resolve(true)),
+  )
+  if (isMarked && (await isFree(port))) return port
+  mark.close()
+  return freePort()
 }
 
 /** @param {number} port @returns {Promise<boolean>} */

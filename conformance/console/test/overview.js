@@ -1,4 +1,3 @@
-import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { consoleTest, HOSTILE, SHOWN_HOSTILE, shows, until } from '../rig.js'
 
@@ -26,8 +25,10 @@ consoleTest('overview: health, traffic and the worst lag', async ({ page, cluste
   await shows(page, cluster.isSecure ? '1 partition has no leader.' : WELL)
   await shows(page.getByRole('row').filter({ hasText: SHOWN_HOSTILE }), /^6\d(\.\d)? min$/)
   await shows(page.locator('figure', { hasText: 'Worst lag' }).locator('.legend'), /^6\d(\.\d)? min$/)
-  const { plots } = await (await cluster.fetch('/console/?format=json')).json()
-  for (const { title, lines } of plots) assert.ok(Math.max(...lines[0].points.map(([, value]) => value)) > 0, title)
+  await until('each plot has a point above zero', async () => {
+    const { plots } = await (await cluster.fetch('/console/?format=json')).json()
+    return plots.every(({ lines }) => lines[0].points.some(([, value]) => value > 0))
+  })
   await page.getByRole('img', { name: /^Worst lag/ }).hover()
   await shows(page.locator('.tip'), /\d\d:\d\d:\d\d UTC/)
   await check()

@@ -13,11 +13,11 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Self, TypeVar
 
-# Below the ports that the system hands out, so that no connection takes the port of a node that restarts.
-PORTS = range(24_000, 32_000)
-UNUSED_PORTS = iter(random.sample(PORTS, len(PORTS)))
 LIMIT_SECONDS = 120
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
+# Below the ports that the system gives to connections and to listeners without a port, so that none takes one of ours.
+PORTS = range(24_000, 32_000, 2)
+PORT_MARKS: list[socket.socket] = []
 AnyNode = TypeVar("AnyNode", bound="Node")
 
 
@@ -149,13 +149,22 @@ def ottla_binary() -> str:
 
 
 def free_addresses(count: int) -> list[str]:
-    found: list[str] = []
-    for port in UNUSED_PORTS:
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            found.append(f"127.0.0.1:{port}")
-        if len(found) == count:
-            return found
-    raise OSError(f"no {count} free ports are left in {PORTS}")
+    return [f"127.0.0.1:{free_port()}" for _ in range(count)]
+
+
+def free_port() -> int:
+    """A port that stays ours while its node is down: a UDP socket on the next port marks it for all other tests."""
+    for port in random.SystemRandom().sample(PORTS, len(PORTS)):
+        mark = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            mark.bind(("127.0.0.1", port + 1))
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            mark.close()
+        else:
+            PORT_MARKS.append(mark)
+            return port
+    raise OSError(f"no free port in {PORTS}")
 
 
 def until(goal: str, is_reached: Callable[[], object]) -> None:

@@ -48,7 +48,8 @@ impl WebNode {
             File::create(folder.path().join("log")).unwrap().into(),
         );
         let mut started = WebNode { node, addresses: Vec::new(), folder };
-        let log = started.file_with("log", "are at http://");
+        // The log may lag behind the banner. This line follows all lines of the HTTP server's start.
+        let log = started.file_with("log", "registered this broker");
         let addresses = log.lines().filter_map(|line| Some(line.split_once("are at http://")?.1));
         started.addresses =
             addresses.map(|address| address.replace("0.0.0.0", "127.0.0.1")).collect();

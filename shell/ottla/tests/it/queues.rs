@@ -60,10 +60,10 @@ fn a_large_record_is_input_and_need_not_be_read() {
 #[test]
 fn a_command_outlasts_its_lock_but_not_its_time_limit() {
     prints(
-        r#"setting share.record.lock.duration.ms=3000
+        r#"setting share.record.lock.duration.ms=8000
         echo a | ottla produce jobs
         ottla queue work jobs -n 1 --time-limit 10ms -- sleep 600 2>&1
-        ottla queue work jobs -j 2 --exit -- sh -c 'sleep 4; echo $OTTLA_QUEUE_DELIVERY' 2>&1"#,
+        ottla queue work jobs -j 2 --exit -- sh -c 'sleep 9; echo $OTTLA_QUEUE_DELIVERY' 2>&1"#,
         "jobs-0 offset 0, delivery 1: killed at the time limit; released
 0 accepted, 1 released, 0 rejected, 0 not confirmed
 2
@@ -121,7 +121,7 @@ fn a_redrive_tells_topics_of_one_name_apart_and_keeps_its_place_when_it_fails() 
         echo last | reject other
         ottla consume dlq.jobs --from beginning -n 3 > /dev/null
         ottla topic delete other > /dev/null
-        for _ in 1 2; do ottla queue redrive jobs-workers --timeout 3 2> /dev/null || echo $?; done
+        for _ in 1 2; do ottla queue redrive jobs-workers 2> /dev/null || echo $?; done
         ottla consume jobs --from beginning --exit"#,
         "dead letters sent back: 2\n5\ndead letters sent back: 0\n5\nnew\nold\nnew\n",
     );

@@ -133,8 +133,7 @@ fn a_client_reads_its_token() {
     let start = "exec ottla server -d data -s listeners=SASL_PLAINTEXT://127.0.0.1:0 -s sasl.enabled.mechanisms=OAUTHBEARER \
         -s security.inter.broker.protocol=SASL_PLAINTEXT -s ottla.oauthbearer.allow.unsecured=true";
     let settings = r"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:%s";
-    let command =
-        format!("ottla topic list -b $B --timeout 5 --command-config <(printf '{settings}' $1)");
+    let command = format!("ottla topic list -b $B --command-config <(printf '{settings}' $1)");
     check(&BashSession::new(files, start), &command, "token", (true, ""), 1);
 }
 
