@@ -8,9 +8,9 @@ use crate::programs::root;
 /// Class of the storage tool. Its package depends on Kafka's version.
 const STORAGE_TOOLS: [&str; 2] = ["kafka.tools.StorageTool", "org.apache.kafka.tools.StorageTool"];
 
-/// Features that Ottla does not have. They are finalized at level 0, because a controller rejects brokers that do not
-/// support a finalized feature.
-const ABSENT: [&str; 3] = ["share.version=0", "streams.version=0", "transaction.version=0"];
+/// Features that stay off. A controller rejects brokers that lack a finalized feature, as earlier releases of Ottla do.
+/// Kafka's answers in `conformance/differential/recorded/cluster` were recorded with these levels.
+const TURNED_OFF: [&str; 3] = ["share.version=0", "streams.version=0", "transaction.version=0"];
 
 /// Directory with the jars of a version. Downloads them on first use.
 pub fn jars(version: &str) -> Result<PathBuf, String> {
@@ -43,7 +43,7 @@ pub fn format(
     release: &str,
 ) -> Result<(), String> {
     let mut flags = vec!["-t", cluster_id, "--release-version", release];
-    flags.extend(ABSENT.iter().flat_map(|feature| ["--feature", feature]));
+    flags.extend(TURNED_OFF.iter().flat_map(|feature| ["--feature", feature]));
     format_with(libs, properties, &flags)
 }
 
