@@ -6,11 +6,10 @@ use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse, DeleteGroupsRequest, DeleteGroupsResponse,
-    DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
-    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    LeaveGroupResponse, ListGroupsRequest, SyncGroupRequest, SyncGroupResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, SyncGroupRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -62,32 +61,22 @@ impl Guarded for JoinGroupRequest {
     }
 }
 
-impl Guarded for SyncGroupRequest {
-    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        Admitted::whole(access.check(Group, &self.group_id), |error| SyncGroupResponse {
-            error_code: error.code(),
-            ..Default::default()
-        })
-    }
+/// Guards requests that need only the right on their group.
+macro_rules! guard_by_group {
+    ($($request:ty),+) => {$(
+        impl Guarded for $request {
+            fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+                Admitted::whole(access.check(Group, &self.group_id), |error| Self::Response {
+                    error_code: error.code(),
+                    ..Default::default()
+                })
+            }
+        }
+    )+};
 }
+pub(super) use guard_by_group;
 
-impl Guarded for HeartbeatRequest {
-    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        Admitted::whole(access.check(Group, &self.group_id), |error| HeartbeatResponse {
-            error_code: error.code(),
-            ..Default::default()
-        })
-    }
-}
-
-impl Guarded for LeaveGroupRequest {
-    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        Admitted::whole(access.check(Group, &self.group_id), |error| LeaveGroupResponse {
-            error_code: error.code(),
-            ..Default::default()
-        })
-    }
-}
+guard_by_group!(SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest);
 
 /// The coordinator checks the topics of regular expressions.
 impl Guarded for ConsumerGroupHeartbeatRequest {
@@ -125,43 +114,49 @@ impl Guarded for DescribeGroupsRequest {
     }
 }
 
-impl Guarded for ConsumerGroupDescribeRequest {
-    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        let groups = take_denied(
-            &mut self.group_ids,
-            |id| access.check(Group, id),
-            |id, error| DescribedConsumerGroup {
-                group_id: id.clone(),
-                error_code: error.code(),
-                ..Default::default()
-            },
-        );
-        Admitted::Without(ConsumerGroupDescribeResponse { groups, ..Default::default() })
-    }
+/// Guards a request for the descriptions of groups. The client must also have the right on all `topics` of a group.
+macro_rules! guard_descriptions {
+    ($request:ty, $described:ident, |$group:ident| $topics:expr) => {
+        impl Guarded for $request {
+            fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
+                let groups = super::take_denied(
+                    &mut self.group_ids,
+                    |id| access.check(Group, id),
+                    |id, error| $described {
+                        group_id: id.clone(),
+                        error_code: error.code(),
+                        ..Default::default()
+                    },
+                );
+                Admitted::Without(Self::Response { groups, ..Default::default() })
+            }
 
-    fn complete(response: &mut Self::Response, denied: Self::Response, access: &RequestAccess) {
-        for group in &mut response.groups {
-            access.limit(&mut group.authorized_operations, Group, &group.group_id);
-            let assignments = group
-                .members
-                .iter()
-                .flat_map(|member| [&member.assignment, &member.target_assignment]);
-            let checked = assignments
-                .flat_map(|assignment| &assignment.topic_partitions)
-                .try_for_each(|topic| access.check(Topic, &topic.topic_name));
-            if let Err(error) = checked {
-                let text = "The group has a topic that the client may not describe.";
-                *group = DescribedConsumerGroup {
-                    group_id: group.group_id.clone(),
-                    error_code: error.code(),
-                    error_message: Some(text.into()),
-                    ..Default::default()
-                };
+            fn complete(all: &mut Self::Response, denied: Self::Response, access: &RequestAccess) {
+                for $group in &mut all.groups {
+                    access.limit(&mut $group.authorized_operations, Group, &$group.group_id);
+                    let checked = $topics.try_for_each(|name| access.check(Topic, name));
+                    if let Err(error) = checked {
+                        let text = "The group has a topic that the client may not describe.";
+                        *$group = $described {
+                            group_id: $group.group_id.clone(),
+                            error_code: error.code(),
+                            error_message: Some(text.into()),
+                            ..Default::default()
+                        };
+                    }
+                }
+                all.groups.extend(denied.groups);
             }
         }
-        response.groups.extend(denied.groups);
-    }
+    };
 }
+pub(super) use guard_descriptions;
+
+guard_descriptions!(ConsumerGroupDescribeRequest, DescribedConsumerGroup, |group| {
+    let assignments =
+        group.members.iter().flat_map(|one| [&one.assignment, &one.target_assignment]);
+    assignments.flat_map(|one| &one.topic_partitions).map(|topic| &topic.topic_name)
+});
 
 impl Guarded for DeleteGroupsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {

@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
     share_group_describe_response::DescribedGroup,
 };
 
+use super::groups::guard_descriptions;
 use super::{Admitted, Guarded, take_denied};
 use crate::api::access::{RequestAccess, message};
 
@@ -26,40 +27,10 @@ impl Guarded for messages::ShareGroupHeartbeatRequest {
     }
 }
 
-impl Guarded for messages::ShareGroupDescribeRequest {
-    fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
-        let groups = take_denied(
-            &mut self.group_ids,
-            |id| access.check(Group, id),
-            |id, error| DescribedGroup {
-                group_id: id.clone(),
-                error_code: error.code(),
-                ..Default::default()
-            },
-        );
-        Admitted::Without(Self::Response { groups, ..Default::default() })
-    }
-
-    fn complete(response: &mut Self::Response, denied: Self::Response, access: &RequestAccess) {
-        for group in &mut response.groups {
-            access.limit(&mut group.authorized_operations, Group, &group.group_id);
-            let mut topics =
-                group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-            if let Err(error) = topics.try_for_each(|topic| access.check(Topic, &topic.topic_name))
-            {
-                *group = DescribedGroup {
-                    group_id: group.group_id.clone(),
-                    error_code: error.code(),
-                    error_message: Some(
-                        "The group has a topic that the client may not describe.".into(),
-                    ),
-                    ..Default::default()
-                };
-            }
-        }
-        response.groups.extend(denied.groups);
-    }
-}
+guard_descriptions!(messages::ShareGroupDescribeRequest, DescribedGroup, |group| {
+    let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+    topics.map(|topic| &topic.topic_name)
+});
 
 impl Guarded for messages::DescribeShareGroupOffsetsRequest {
     fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
