@@ -57,7 +57,7 @@ pub struct ProducerOptions {
     pub batch_bytes: usize,
     /// Most bytes in a record and in a request.
     pub request_bytes_max: usize,
-    /// Most bytes of records in memory. [`Producer::send`] waits while they are in use.
+    /// Most bytes of records in memory. [`Producer::send`] waits while they are in use. A larger record takes them all.
     pub buffer_bytes: usize,
     pub compression: Compression,
     pub compression_level: Option<i32>,
@@ -272,7 +272,7 @@ impl<E: Env> Producer<E> {
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery> {
         let shared = &self.shared;
         let size = record.size();
-        let limit = shared.options.request_bytes_max.min(shared.options.buffer_bytes);
+        let limit = shared.options.request_bytes_max;
         if size > limit {
             let message = format!("the record has {size} bytes, but at most {limit} are allowed");
             let doing = format!("send to \"{}\"", record.topic);
@@ -281,7 +281,7 @@ impl<E: Env> Producer<E> {
         }
         let cluster = shared.client.topics(std::slice::from_ref(&record.topic), true).await?;
         let partitions = cluster.topic(&record.topic).map_or(0, |topic| topic.partitions.len());
-        let permits = u32::try_from(size).expect("a record has less than 2^32 bytes");
+        let permits = u32::try_from(size.min(shared.options.buffer_bytes)).unwrap_or(u32::MAX);
         let memory = shared.memory.clone().acquire_many_owned(permits).await;
         let memory = memory.map_err(|_| Error::Closed)?;
         let env = shared.client.env();

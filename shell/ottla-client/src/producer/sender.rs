@@ -69,8 +69,12 @@ fn expire<E: Env>(shared: &ProducerShared<E>, expired: Vec<(TopicPartition, Prod
     }
 }
 
-/// Sends batches to a leader in one request, or in several if they exceed `request_bytes_max`. Each request is awaited
-/// in a task of its own.
+/// Batches share a request up to this size, or up to that of eight full ones. A limit that allows a large record must not
+/// make all requests large.
+const SHARED_REQUEST_BYTES: usize = 1 << 20;
+
+/// Sends batches to a leader in one request, or in several if they are large. Each request is awaited in a task of its
+/// own.
 fn dispatch<E: Env>(
     shared: &Arc<ProducerShared<E>>,
     leader: i32,
@@ -78,9 +82,10 @@ fn dispatch<E: Env>(
 ) {
     let mut request = Vec::new();
     let mut size = 0;
+    let shared_max = shared.options.batch_bytes.saturating_mul(8).max(SHARED_REQUEST_BYTES);
     for (partition, batch) in batches {
         let more = batch.bytes().len();
-        if size + more > shared.options.request_bytes_max && !request.is_empty() {
+        if size + more > shared.options.request_bytes_max.min(shared_max) && !request.is_empty() {
             spawn_request(shared, leader, std::mem::take(&mut request));
             size = 0;
         }

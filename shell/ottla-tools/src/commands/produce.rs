@@ -88,6 +88,8 @@ enum Input {
 
 /// Most acknowledgements to collect before reading on.
 const DELIVERIES_MAX: usize = 10_000;
+/// A topic may reject a larger record. Later lines wait for its answer, so that they leave no gap.
+const LARGE_BYTES: usize = 1_000_000;
 
 pub fn run(flags: Produce) -> Exit {
     let unused = match flags.input {
@@ -113,6 +115,8 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         compression: flags.compression,
         linger: flags.linger,
         delivery_timeout: flags.connection.patience(),
+        // The broker decides: it knows the topic's limit, and that applies after compression.
+        request_bytes_max: usize::MAX,
         ..ProducerOptions::default()
     };
     if let Some(id) = &flags.transactional_id {
@@ -137,7 +141,12 @@ async fn send_input(
     let mut input = InputRecords::new(env, topic, flags).await?;
     while input.read().await? {
         while let Some(record) = input.next() {
-            deliveries.push(producer.send(record?).await?);
+            let record = record?;
+            let is_large = input::size(&record) > LARGE_BYTES;
+            deliveries.push(producer.send(record).await?);
+            if is_large {
+                settle(deliveries, flags.verbose).await?;
+            }
         }
         if deliveries.len() >= DELIVERIES_MAX || flags.verbose {
             settle(deliveries, flags.verbose).await?;

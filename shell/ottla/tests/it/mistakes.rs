@@ -1,6 +1,7 @@
 //! The commands never guess wrong in silence: names from clients, units, lists, profiles, a forgotten login.
 
 use crate::scripts::{Linked, PLAINTEXT};
+use crate::shell::BashSession;
 
 #[test]
 fn a_name_forges_no_row_and_programs_get_it_exactly() {
@@ -38,6 +39,28 @@ fn input_is_taken_whole_or_refused() {
     let bytes = r"printf 'a\\\xc3' | $O produce b $S; kafka-console-consumer $S --topic b --from-beginning \
         --max-messages 1 --value-deserializer org.apache.kafka.common.serialization.BytesDeserializer";
     here.check(bytes, 0, "a\\x5C\\xC3\n", "");
+}
+
+#[test]
+fn the_topic_decides_how_large_a_record_may_be() {
+    let here = BashSession::new("", "exec ottla server -d data -l 127.0.0.1:0");
+    let lines = |mib: u32| {
+        format!("{{ echo a; head -c {mib}M /dev/zero; echo; echo b; }} | ottla produce $S")
+    };
+    here.check(
+        "ottla topic create usual $S; ottla topic create wide -c max.message.bytes=40MB $S",
+        true,
+        "",
+    );
+    here.check(&format!("{} usual", lines(2)), false, "max.message.bytes");
+    here.check(&format!("{} usual -z lz4", lines(2)), true, "");
+    here.check(&format!("{} wide", lines(33)), true, "");
+    here.check(&format!("{} wide --transactional-id x", lines(2)), true, "");
+    here.check(&format!("{} wide", lines(100)), false, "socket.request.max.bytes");
+    let sizes = |topic: &str| {
+        here.run(&format!("ottla consume {topic} -e --isolation uncommitted -f '%V ' $S")).out
+    };
+    assert_eq!([sizes("usual"), sizes("wide")], ["1 1 2097152 1 ", "1 34603008 1 1 2097152 1 1 "]);
 }
 
 #[test]

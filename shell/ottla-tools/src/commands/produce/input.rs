@@ -96,12 +96,32 @@ impl<'a> InputRecords<'a> {
             }
             let number = self.number;
             let record = record(&line, &self.separator, self.topic, self.flags)
-                .and_then(|record| self.encoder.encode(record));
+                .and_then(|record| self.encoder.encode(record))
+                .and_then(fitting);
             return Some(
                 record.map_err(|problem| Failure::Input(format!("line {number}: {problem}"))),
             );
         }
     }
+}
+
+/// The default of `socket.request.max.bytes`, less room for the request. A broker hangs up on a larger one, without a reason.
+const RECORD_BYTES_MAX: usize = (100 << 20) - (64 << 10);
+
+fn fitting(record: ProducerRecord) -> Result<ProducerRecord, String> {
+    match size(&record) {
+        0..=RECORD_BYTES_MAX => Ok(record),
+        size => Err(format!(
+            "the record has {size} bytes, but a request has at most 100 MiB, as by the default of socket.request.max.bytes"
+        )),
+    }
+}
+
+/// The bytes of key, value and headers.
+pub(super) fn size(record: &ProducerRecord) -> usize {
+    let names: usize = record.headers.iter().map(|(name, _)| name.len()).sum();
+    let values = record.headers.iter().map(|(_, value)| value).chain([&record.key, &record.value]);
+    names + values.flatten().map(|bytes| bytes.len()).sum::<usize>()
 }
 
 /// Splits JSON lines at carriage returns, because old editors end lines with a carriage return alone. JSON text cannot

@@ -66,7 +66,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
     let mut letters = Consumer::new(client.clone(), options);
     letters.assign(partitions);
     // The topics have their own limits, and these records have fitted once.
-    let options = ProducerOptions { request_bytes_max: 32 << 20, ..ProducerOptions::default() };
+    let options = ProducerOptions { request_bytes_max: usize::MAX, ..ProducerOptions::default() };
     let (producer, originals) =
         (Producer::new(client.clone(), options)?, OriginalRecords::new(client));
     let mut redrive = Redriving {
