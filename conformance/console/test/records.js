@@ -257,7 +257,7 @@ consoleTest('records: send by keyboard, and from a file', async ({ page, cluster
   await hasTexts(values(page), ['b', 'a', 'first'])
 })
 
-consoleTest('records: aborted ones only on request', { only: 'one' }, async ({ page, cluster, open }) => {
+consoleTest('records: aborted ones on request, marked', { only: 'one' }, async ({ page, cluster, open, check }) => {
   await cluster.ottla(['topic', 'create', 'deals'])
   const producer = cluster.kafka().producer({ transactionalId: 'deals', maxInFlightRequests: 1 })
   await producer.connect()
@@ -270,7 +270,10 @@ consoleTest('records: aborted ones only on request', { only: 'one' }, async ({ p
   await open('/console/topics/deals')
   await hasTexts(values(page), ['commit', 'commit'])
   await open('/console/topics/deals?uncommitted=true')
-  await hasTexts(values(page), ['commit', 'abort', 'commit'])
+  await hasTexts(values(page), ['commit', 'aborted abort', 'commit'])
+  await check()
+  await follow(page, '2')
+  await shows(page, 'The transaction of this record was aborted.')
 })
 
 consoleTest('records: a partition without a leader hides no others', { only: 'three' }, async ({ page, open }) => {

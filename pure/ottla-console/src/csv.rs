@@ -59,11 +59,29 @@ pub fn line(cells: impl IntoIterator<Item = String>) -> String {
 }
 
 /// Spreadsheets compute a cell that begins with one of a few signs, even in quotes. An apostrophe prevents that.
+/// One that splits cells at semicolons or tabs ignores our quotes, and also begins a cell after each line break.
 pub fn text_cell(text: &str) -> String {
-    let visible = text.trim_start_matches(|one: char| one.is_whitespace() || one.is_control());
-    let is_formula = visible.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
-        || text.starts_with(['\t', '\r', '\n']);
-    format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\""))
+    let visible = text.trim_start_matches(is_blank);
+    let is_formula = visible.starts_with(SIGNS) || text.starts_with(['\t', '\r', '\n']);
+    let (mut cell, mut may_begin_cell) =
+        (String::from(if is_formula { "\"'" } else { "\"" }), false);
+    for one in text.chars() {
+        match one {
+            '"' => cell.push('"'),
+            _ if may_begin_cell && SIGNS.contains(&one) => cell.push('\''),
+            _ => {}
+        }
+        cell.push(one);
+        may_begin_cell = matches!(one, ';' | '\t' | '\r' | '\n')
+            || may_begin_cell && (one == '"' || is_blank(one));
+    }
+    cell + "\""
+}
+
+const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
+fn is_blank(one: char) -> bool {
+    one.is_whitespace() || one.is_control()
 }
 
 #[cfg(test)]
@@ -71,6 +89,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn no_formula_begins_where_semicolons_or_tabs_split_cells() {
+        for (text, cell) in [
+            ("a;=1", r#""a;'=1""#),
+            (r#"a; "@b;;-1"#, r#""a; ""'@b;;'-1""#),
+            ("=a\t+b\r\n=c", "\"'=a\t'+b\r\n'=c\""),
+            ("a=1;b=-2, -3", r#""a=1;b=-2, -3""#),
+        ] {
+            assert_eq!(text_cell(text), cell);
+        }
+    }
 
     #[test]
     fn text_stays_text_and_numbers_stay_numbers() {

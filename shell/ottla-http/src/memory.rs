@@ -8,7 +8,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{HttpError, HttpResult};
 
+/// A scan of the console holds this much from its start. Each larger answer, batch, record or text counts by itself.
+pub(crate) const USUAL_BYTES_MAX: usize = 2 << 20;
+
 /// HTTP's part of `ottla.memory.budget`.
+#[derive(Debug)]
 pub(crate) struct HttpMemory {
     pub(crate) limit_bytes: usize,
     used: AtomicUsize,
@@ -17,6 +21,7 @@ pub(crate) struct HttpMemory {
 }
 
 /// Bytes that count as used until this is dropped.
+#[derive(Debug)]
 pub(crate) struct HeldMemory {
     memory: Arc<HttpMemory>,
     bytes: usize,
@@ -35,6 +40,18 @@ impl HttpMemory {
     pub(crate) fn hold(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
         let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0, _exception: None };
         held.resize(bytes).map(|()| held)
+    }
+
+    /// Holds nothing for up to [`USUAL_BYTES_MAX`].
+    pub(crate) fn hold_if_large(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
+        self.hold(if bytes > USUAL_BYTES_MAX { bytes } else { 0 }).map_err(|_| {
+            let message = format!(
+                "these records need {} MiB, and the node has not that much memory for HTTP free; \
+                 try again, raise ottla.memory.budget, or use `ottla consume`",
+                bytes.div_ceil(1 << 20)
+            );
+            HttpError::new(503, message)
+        })
     }
 
     /// For work that can wait. While half of the memory is in use, only one at a time gets any: consumer instances

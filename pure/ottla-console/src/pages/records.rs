@@ -54,11 +54,41 @@ pub struct RecordLine {
     pub partition: i32,
     pub offset: i64,
     pub timestamp: ShownTime,
+    pub transaction: Option<TransactionMark>,
     pub key: ShownPayload,
     pub value: ShownPayload,
     pub headers: usize,
     /// The header in which a search has a hit.
     pub found_header: Option<ShownPayload>,
+}
+
+/// The reason why a consumer of committed records does not get a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TransactionMark {
+    Aborted,
+    /// Its transaction or an earlier one of the partition is open, so the leader does not tell the outcome.
+    Pending,
+}
+
+impl TransactionMark {
+    pub fn name(self) -> &'static str {
+        match self {
+            TransactionMark::Aborted => "aborted",
+            TransactionMark::Pending => "pending",
+        }
+    }
+
+    fn meaning(self) -> &'static str {
+        match self {
+            TransactionMark::Aborted => {
+                "The transaction of this record was aborted. Consumers of committed records never get it."
+            }
+            TransactionMark::Pending => {
+                "The transaction of this record, or an earlier one, is still open. The record may yet turn out as aborted."
+            }
+        }
+    }
 }
 
 impl TopicRecordsPage {
@@ -91,6 +121,7 @@ pub struct RecordPage {
     pub offset: i64,
     pub timestamp: ShownTime,
     pub is_append_time: bool,
+    pub transaction: Option<TransactionMark>,
     pub bytes: ShownBytes,
     pub key: ShownPayload,
     pub value: ShownPayload,

@@ -18,6 +18,7 @@ use ottla_protocol::{ErrorCode, Request};
 
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::memory::HttpMemory;
 use crate::together;
 
 /// The positions that ListOffsets takes in the place of a time.
@@ -34,6 +35,7 @@ pub(super) struct TopicLeaders {
     pub(super) client: Client<OsEnv>,
     pub(super) topic: Arc<TopicImage>,
     pub(super) reads_uncommitted: bool,
+    pub(super) memory: Arc<HttpMemory>,
 }
 
 /// The limits of a fetch from one leader.
@@ -55,7 +57,13 @@ pub(super) fn topic_of(call: &HttpCall) -> HttpResult<Arc<TopicImage>> {
 impl TopicLeaders {
     /// Acts as the caller, on the topic of the path.
     pub(super) fn of(call: &HttpCall, reads_uncommitted: bool) -> HttpResult<TopicLeaders> {
-        Ok(TopicLeaders { client: call.client()?, topic: topic_of(call)?, reads_uncommitted })
+        let memory = Arc::clone(&call.node()?.memory);
+        Ok(TopicLeaders {
+            client: call.client()?,
+            topic: topic_of(call)?,
+            reads_uncommitted,
+            memory,
+        })
     }
 
     /// Leaves out the partitions without a leader.
@@ -143,6 +151,37 @@ impl TopicLeaders {
             .collect()
     }
 
+    /// Like [`Self::fetch`], but each answer names the aborted transactions below its last stable offset. A leader
+    /// names them only to a reader of committed records, so the later records take a second request.
+    pub(super) async fn fetch_with_outcomes(
+        &self,
+        mut order: FetchOrder,
+    ) -> HttpResult<Option<Vec<PartitionData>>> {
+        let committed = TopicLeaders { reads_uncommitted: false, ..self.clone() };
+        let Some(mut answers) = committed.fetch(&order).await? else { return Ok(None) };
+        let stable_ends: TopicPosition = answers
+            .iter()
+            .filter(|one| self.reads_uncommitted && is_empty(one))
+            .filter(|one| one.last_stable_offset < one.high_watermark)
+            .map(|one| (one.partition_index, one.last_stable_offset))
+            .collect();
+        // Only the first partition gets a batch of any size. Another may have got nothing because of the limits.
+        let first = order.wanted.first().map(|(index, ..)| *index);
+        order.wanted.retain(|(index, offset, _)| {
+            stable_ends.get(index).is_some_and(|end| offset >= end || first == Some(*index))
+        });
+        if !order.wanted.is_empty() {
+            let Some(later) = self.fetch(&order).await? else { return Ok(None) };
+            answers
+                .retain(|one| order.wanted.iter().all(|(index, ..)| *index != one.partition_index));
+            answers.extend(later.into_iter().filter_map(|one| {
+                let last_stable_offset = *stable_ends.get(&one.partition_index)?;
+                Some(PartitionData { last_stable_offset, ..one })
+            }));
+        }
+        Ok(Some(answers))
+    }
+
     /// `None` if the leader does not answer. Under a quota this waits as long as the leader says.
     pub(super) async fn fetch(&self, order: &FetchOrder) -> HttpResult<Option<Vec<PartitionData>>> {
         let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
@@ -173,11 +212,13 @@ impl TopicLeaders {
         let Some(answer) = answer.filter(|answer| answer.error_code == 0) else { return Ok(None) };
         let mut partitions: Vec<_> =
             answer.responses.into_iter().flat_map(|topic| topic.partitions).collect();
+        // A leader sends a first batch of any size, so it can be counted only now.
+        for records in partitions.iter_mut().filter_map(|one| one.records.as_mut()) {
+            *records = self.memory.hold_if_large(records.len())?.with(std::mem::take(records));
+        }
         if let Ok(millis @ 1..) = u64::try_from(answer.throttle_time_ms) {
             // Here an answer without records does not mean that the log has none.
-            partitions.retain(|one| {
-                one.error_code != 0 || one.records.as_ref().is_some_and(|bytes| !bytes.is_empty())
-            });
+            partitions.retain(|one| !is_empty(one));
             self.client.env().sleep(Duration::from_millis(millis)).await;
         }
         if partitions.iter().any(|one| one.error_code == ErrorCode::TopicAuthorizationFailed.code())
@@ -214,4 +255,9 @@ impl TopicLeaders {
         }
         answer
     }
+}
+
+/// Whether an answer has neither records nor an error.
+fn is_empty(answer: &PartitionData) -> bool {
+    answer.error_code == 0 && answer.records.as_ref().is_none_or(|bytes| bytes.is_empty())
 }

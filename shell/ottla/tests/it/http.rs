@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::node::{Folder, Node, finish, ottla};
 
 mod client;
+mod console;
 mod doors;
 mod events;
 mod records;

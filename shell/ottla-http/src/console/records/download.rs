@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_console::pages::records::TransactionMark;
 use ottla_console::{csv, payload, shown};
 use serde_json::{Value, json};
 
@@ -21,7 +22,8 @@ use crate::records::payload::RecordPart;
 
 const RECORDS_MAX: usize = 10_000;
 const PIECE_BYTES: usize = 32 << 10;
-const COLUMNS: &str = "partition,offset,timestamp,key,key_format,value,value_format,headers\r\n";
+const COLUMNS: &str =
+    "partition,offset,timestamp,key,key_format,value,value_format,headers,transaction\r\n";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FileFormat {
@@ -43,13 +45,15 @@ fn check_allowed(call: &HttpCall) -> HttpResult<()> {
 
 pub(super) async fn part(call: HttpCall) -> HttpResult<HttpResponse> {
     check_allowed(&call)?;
-    let (record, part) = (one::of_path(&call).await?, call.parameter("part"));
+    let (mut record, part) = (one::of_path(&call).await?, call.parameter("part"));
     let name = format!("{}-{}-{}.{part}", call.parameter("topic"), record.partition, record.offset);
     let bytes = match part {
-        "key" => record.key,
-        "value" => record.value,
+        "key" => record.key.take(),
+        "value" => record.value.take(),
         _ => None,
     };
+    // Otherwise the bytes would count twice.
+    drop(record);
     let bytes = bytes.ok_or_else(|| HttpError::new(404, format!("the record has no {part}")))?;
     let bytes = call.node()?.memory.hold(bytes.len())?.with(bytes);
     Ok(frame::as_file(&name, answer::whole("application/octet-stream", bytes)))
@@ -121,7 +125,8 @@ async fn write_all(
             ScanStep::End => break,
         }
         if piece.len() >= PIECE_BYTES {
-            sender.send(std::mem::take(&mut piece)).await;
+            let memory = call.node()?.memory.hold_if_large(piece.len())?;
+            sender.send(memory.with(std::mem::take(&mut piece))).await;
         }
     }
     if call.peer.has_left.load(Relaxed) {
@@ -161,15 +166,19 @@ impl FileFormat {
                     (json, _) => json,
                 }
             });
+        let mark = record.transaction.map(TransactionMark::name);
         if self == FileFormat::Csv {
+            let mark = mark.unwrap_or_default();
             let time = shown::utc(*timestamp)
                 .map_or(timestamp.to_string(), |time| time.replace(' ', "T") + "Z");
             let headers = csv::text_cell(&headers.to_string());
             return format!(
-                "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers}\r\n"
+                "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers},{mark}\r\n"
             );
         }
-        let place = format!(r#""partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
+        let mut place =
+            format!(r#""partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
+        place.extend(mark.map(|mark| format!(r#","transaction":"{mark}""#)));
         format!(
             r#"{{{place},"key":{key},"key_format":"{key_format}","value":{value},"value_format":"{value_format}","headers":{headers}}}"#
         )

@@ -69,6 +69,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
             offset: record.offset,
             timestamp: record.timestamp.into(),
             is_append_time: record.is_append_time,
+            transaction: record.transaction,
             bytes: (record.size() as u64).into(),
             key,
             value,

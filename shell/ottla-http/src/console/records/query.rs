@@ -7,6 +7,7 @@ use ottla_console::link;
 use ottla_console::pages::records::RecordLine;
 use ottla_console::payload::{PayloadView, ShownPayload};
 use ottla_env::Env;
+use tokio::sync::Semaphore;
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
@@ -18,6 +19,8 @@ use crate::records::payload::RecordPart;
 
 /// Larger records are put into words on a thread that may block.
 const INLINE_BYTES_MAX: usize = 16 << 10;
+/// Only two of them at a time, because that work makes copies which the memory budget does not count.
+static WORDING: Semaphore = Semaphore::const_new(2);
 
 pub(super) struct RecordQuery {
     pub(super) call: Arc<HttpCall>,
@@ -179,6 +182,7 @@ impl RecordQuery {
             partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp.into(),
+            transaction: record.transaction,
             key,
             value,
             headers: record.headers_count,
@@ -196,8 +200,12 @@ pub(super) async fn away_if_large<T: Send + 'static>(
     if record.size() + record.headers_count <= INLINE_BYTES_MAX {
         return Ok(work(record));
     }
+    let turn = WORDING.acquire().await.ok();
     call.env
-        .run_blocking(move || work(record))
+        .run_blocking(move || {
+            let _turn = turn;
+            work(record)
+        })
         .await
         .map_err(|_| HttpError::new(503, "the node is stopping"))
 }

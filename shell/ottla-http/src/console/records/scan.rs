@@ -13,16 +13,16 @@ use tokio::sync::Semaphore;
 
 use super::search::RecordSearch;
 use super::stored::{KnownSchemas, StoredRecord};
-use super::window::{KEPT_MAX, PartitionScan, READ_BYTES_MAX, SiftRules};
+use super::window::{KEPT_MAX, PartitionScan, SiftFault, SiftRules};
 use crate::console::leaders::{EARLIEST, FetchOrder, TopicLeaders, TopicPosition};
 use crate::error::{HttpError, HttpResult};
-use crate::memory::HeldMemory;
+use crate::memory::{HeldMemory, USUAL_BYTES_MAX};
 use crate::started::StartedNode;
 use crate::together;
 
 /// Limits for one round of reads: the partitions, and the bytes of all leaders.
 const ROUND_PARTITIONS_MAX: usize = 256;
-const ROUND_BYTES: usize = 2 * READ_BYTES_MAX;
+const ROUND_BYTES: usize = USUAL_BYTES_MAX;
 /// The records that wait for their turn, in all partitions.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 const EMPTY_PAUSE: Duration = Duration::from_millis(50);
@@ -151,12 +151,8 @@ impl RecordScan {
                 Some((*index, self.partitions.get(index)?.next_read(self.is_backward)))
             });
             let wanted = reads.map(|(index, (offset, bytes))| (index, offset, bytes)).collect();
-            (
-                led,
-                self.leaders
-                    .fetch(&FetchOrder { leader, wanted, bytes_max, wait: Duration::ZERO })
-                    .await,
-            )
+            let order = FetchOrder { leader, wanted, bytes_max, wait: Duration::ZERO };
+            (led, self.leaders.fetch_with_outcomes(order).await)
         };
         let (mut answers, mut silent) =
             (Vec::new(), wanted.iter().copied().collect::<BTreeSet<_>>());
@@ -202,7 +198,9 @@ impl RecordScan {
 
     async fn sift(&mut self, answers: Vec<(bool, PartitionData)>) -> HttpResult<()> {
         let (is_backward, record_bytes_max) = (self.is_backward, self.record_bytes_max);
+        let shows_aborted = self.leaders.reads_uncommitted;
         let sifted = loop {
+            let memory = Arc::clone(&self.node.memory);
             let (search, schemas) = (self.search.clone(), Arc::clone(&self.schemas));
             let with_place = |(is_first, one): &(bool, PartitionData)| {
                 Some((self.partitions.get(&one.partition_index)?.clone(), *is_first, one.clone()))
@@ -216,14 +214,15 @@ impl RecordScan {
                     search: search.as_deref(),
                     schemas: &schemas,
                     record_bytes_max,
+                    shows_aborted,
+                    memory: &memory,
                 };
                 let sifted = work.into_iter().map(|(mut scan, is_first, answer)| {
                     let sifted = ottla_env::contained(|| {
                         scan.advance(&answer, is_first, rules, &mut lacking)
                     });
-                    let sifted = sifted
-                        .map_err(|panic| panic.to_string())
-                        .and_then(|done| done.map_err(|error| error.to_string()));
+                    let sifted =
+                        sifted.unwrap_or_else(|panic| Err(SiftFault::Batch(panic.to_string())));
                     (answer.partition_index, sifted.map(|()| scan))
                 });
                 (sifted.collect::<Vec<_>>(), lacking)
@@ -236,7 +235,8 @@ impl RecordScan {
         for (index, outcome) in sifted {
             match outcome {
                 Ok(scan) => drop(self.partitions.insert(index, scan)),
-                Err(reason) => {
+                Err(SiftFault::Memory(error)) => return Err(error),
+                Err(SiftFault::Batch(reason)) => {
                     drop(self.faults.insert(index, format!("a batch cannot be read: {reason}")))
                 }
             }

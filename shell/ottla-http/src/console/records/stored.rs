@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_console::pages::records::TransactionMark;
 use ottla_console::payload::SchemaReading;
 use ottla_env::Env;
 use ottla_protocol::records::RecordRef;
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, framing};
 
+use crate::error::HttpResult;
+use crate::memory::{HeldMemory, HttpMemory};
 use crate::records::payload::RecordPart;
 use crate::records::schemas::RecordSchemas;
 use crate::started::StartedNode;
@@ -23,27 +26,37 @@ const HEADERS_KEPT_MAX: usize = 10_000;
 const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 
 /// A copy, so that it does not keep the answer that it came in.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct StoredRecord {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp: i64,
     pub(super) is_append_time: bool,
+    pub(super) transaction: Option<TransactionMark>,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
     /// The first of `headers_count`.
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     pub(super) headers_count: usize,
     size: usize,
+    _memory: Arc<HeldMemory>,
 }
 
 impl StoredRecord {
-    pub(super) fn of(partition: i32, record: &RecordRef<'_>, is_append_time: bool) -> StoredRecord {
-        StoredRecord {
+    pub(super) fn of(
+        partition: i32,
+        record: &RecordRef<'_>,
+        (is_append_time, transaction): (bool, Option<TransactionMark>),
+        memory: &Arc<HttpMemory>,
+    ) -> HttpResult<StoredRecord> {
+        let size = size_of_parts(record.key, record.value, record.headers());
+        Ok(StoredRecord {
+            _memory: Arc::new(memory.hold_if_large(size)?),
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
             is_append_time,
+            transaction,
             key: record.key.map(<[u8]>::to_vec),
             value: record.value.map(<[u8]>::to_vec),
             headers: record
@@ -52,8 +65,8 @@ impl StoredRecord {
                 .map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)))
                 .collect(),
             headers_count: record.headers_count,
-            size: size_of_parts(record.key, record.value, record.headers()),
-        }
+            size,
+        })
     }
 
     pub(super) fn has_all_headers(&self) -> bool {

@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_console::pages::records::TransactionMark;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{
@@ -14,13 +16,15 @@ use ottla_protocol::records::{
 
 use super::search::RecordSearch;
 use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
+use crate::error::HttpError;
+use crate::memory::{HttpMemory, USUAL_BYTES_MAX};
 
 /// The records that a partition keeps ready.
 pub(super) const KEPT_MAX: usize = 100;
 /// The size that a window aims at, and the limits for one read of it.
 const WINDOW_BYTES: f64 = 2e6;
 const READ_BYTES_MIN: usize = 16 << 10;
-pub(super) const READ_BYTES_MAX: usize = 1 << 20;
+const READ_BYTES_MAX: usize = USUAL_BYTES_MAX / 2;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// The rules for all partitions of a scan.
@@ -31,6 +35,21 @@ pub(super) struct SiftRules<'a> {
     pub(super) schemas: &'a KnownSchemas,
     /// A larger record is not kept, but read again when its turn comes.
     pub(super) record_bytes_max: usize,
+    pub(super) shows_aborted: bool,
+    pub(super) memory: &'a Arc<HttpMemory>,
+}
+
+#[derive(Debug)]
+pub(super) enum SiftFault {
+    /// The scan goes on without the partition.
+    Batch(String),
+    Memory(HttpError),
+}
+
+impl From<BatchError> for SiftFault {
+    fn from(error: BatchError) -> SiftFault {
+        SiftFault::Batch(error.to_string())
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -106,7 +125,7 @@ impl PartitionScan {
         is_unlimited: bool,
         rules: SiftRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<(), BatchError> {
+    ) -> Result<(), SiftFault> {
         let read = self.sift(answer, rules, lacking)?;
         if read.bytes > 0 {
             self.take(read, rules);
@@ -125,7 +144,7 @@ impl PartitionScan {
         answer: &PartitionData,
         rules: SiftRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<ScanWindow, BatchError> {
+    ) -> Result<ScanWindow, SiftFault> {
         let (asked, _) = self.next_read(rules.is_backward);
         let mut read = ScanWindow { begin: asked, next: asked, ..ScanWindow::default() };
         let mut aborted = AbortedProducers::of(answer);
@@ -143,10 +162,12 @@ impl PartitionScan {
                 read.begin = header.base_offset.clamp(self.unread.start, asked);
             }
             (read.next, read.bytes) = (header.next_offset(), read.bytes + bytes.len());
-            if !aborted.hides(&header, &bytes) && header.base_offset < self.unread.end {
+            let mark = aborted.mark(&header, &bytes);
+            let is_shown = mark != Some(TransactionMark::Aborted) || rules.shows_aborted;
+            if is_shown && !header.is_control() && header.base_offset < self.unread.end {
                 read.sift_batch(
                     (answer.partition_index, self.unread.end),
-                    (&header, &bytes),
+                    (&header, &bytes, mark),
                     rules,
                     lacking,
                 )?;
@@ -204,14 +225,14 @@ impl ScanWindow {
     fn sift_batch(
         &mut self,
         (partition, end): (i32, i64),
-        (header, batch): (&BatchHeader, &Bytes),
+        (header, batch, mark): (&BatchHeader, &Bytes, Option<TransactionMark>),
         rules: SiftRules<'_>,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> Result<(), BatchError> {
+    ) -> Result<(), SiftFault> {
         header.verify_crc(batch)?;
         let body = match (header.compression()?, batch.slice(BATCH_HEADER_SIZE..)) {
             (codec, body) if codec == Compression::None || body.is_empty() => body,
-            (codec, body) => decompress(codec, &body, UNPACKED_BYTES_MAX)?,
+            (codec, body) => unpack(codec, &body, rules.memory)?,
         };
         let may_be_in = rules.search.is_none_or(|search| search.may_be_in(&body));
         let mut hits = VecDeque::<RecordRef<'_>>::new();
@@ -238,15 +259,36 @@ impl ScanWindow {
             }
         }
         let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-        self.found.extend(hits.iter().map(|hit| {
+        for hit in &hits {
             let overhead = hit.headers_count * size_of::<(Vec<u8>, Vec<u8>)>();
             let is_small = overhead + stored::size_of_parts(hit.key, hit.value, hit.headers())
                 <= rules.record_bytes_max;
-            let whole = is_small.then(|| StoredRecord::of(partition, hit, is_append_time));
-            FoundRecord { offset: hit.offset, timestamp: hit.timestamp, whole }
-        }));
+            let copy = || StoredRecord::of(partition, hit, (is_append_time, mark), rules.memory);
+            let whole = is_small.then(copy).transpose().map_err(SiftFault::Memory)?;
+            self.found.push_back(FoundRecord {
+                offset: hit.offset,
+                timestamp: hit.timestamp,
+                whole,
+            });
+        }
         self.found.drain(..self.found.len().saturating_sub(KEPT_MAX));
         Ok(())
+    }
+}
+
+/// A batch does not tell its unpacked size, so each try gets twice the memory of the last.
+fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, SiftFault> {
+    let mut limit = USUAL_BYTES_MAX;
+    loop {
+        let room = memory.hold_if_large(limit).map_err(SiftFault::Memory)?;
+        match decompress(codec, packed, limit) {
+            Err(BatchError::TooLarge { .. }) if limit < UNPACKED_BYTES_MAX => limit *= 2,
+            body => {
+                let body = body?;
+                drop(room);
+                return Ok(memory.hold_if_large(body.len()).map_err(SiftFault::Memory)?.with(body));
+            }
+        }
     }
 }
 
@@ -255,6 +297,7 @@ struct AbortedProducers {
     /// First offset and producer, the earliest last.
     later: Vec<(i64, i64)>,
     current: BTreeSet<i64>,
+    last_stable_offset: i64,
 }
 
 impl AbortedProducers {
@@ -262,11 +305,15 @@ impl AbortedProducers {
         let all = answer.aborted_transactions.iter().flatten();
         let mut later: Vec<_> = all.map(|one| (one.first_offset, one.producer_id)).collect();
         later.sort_unstable_by(|one, other| other.cmp(one));
-        AbortedProducers { later, current: BTreeSet::new() }
+        AbortedProducers {
+            later,
+            current: BTreeSet::new(),
+            last_stable_offset: answer.last_stable_offset,
+        }
     }
 
-    /// Whether a batch is a marker or was aborted. It must see all batches in order.
-    fn hides(&mut self, header: &BatchHeader, batch: &Bytes) -> bool {
+    /// `None` for committed records. It must see all batches in order.
+    fn mark(&mut self, header: &BatchHeader, batch: &Bytes) -> Option<TransactionMark> {
         while let Some((_, producer)) =
             self.later.pop_if(|(first, _)| *first <= header.last_offset())
         {
@@ -277,8 +324,11 @@ impl AbortedProducers {
         {
             self.current.remove(&header.producer_id);
         }
-        header.is_control()
-            || header.is_transactional() && self.current.contains(&header.producer_id)
+        match header.is_transactional() {
+            true if self.current.contains(&header.producer_id) => Some(TransactionMark::Aborted),
+            true if header.base_offset >= self.last_stable_offset => Some(TransactionMark::Pending),
+            _ => None,
+        }
     }
 }
 

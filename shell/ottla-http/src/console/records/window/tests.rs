@@ -63,6 +63,7 @@ impl ModelLog {
         PartitionData {
             records: Some(bytes.into()),
             aborted_transactions: Some(vec![aborted]),
+            last_stable_offset: self.end,
             ..Default::default()
         }
     }
@@ -107,7 +108,14 @@ fn a_scan_gives_each_committed_record_of_its_range_once_and_in_order() {
             if is_backward {
                 expected.reverse();
             }
-            let rules = SiftRules { is_backward, search, schemas: &schemas, record_bytes_max: 100 };
+            let rules = SiftRules {
+                is_backward,
+                search,
+                schemas: &schemas,
+                record_bytes_max: 100,
+                shows_aborted: false,
+                memory: &HttpMemory::new(0),
+            };
             for page in [50, usize::MAX] {
                 assert_eq!(
                     log.scan(range.clone(), rules, page),
