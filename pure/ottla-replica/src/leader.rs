@@ -1,8 +1,8 @@
 //! Leader of one partition in one epoch: progress of the followers, high watermark, and proposals for the ISR.
 //!
-//! `high_watermark <= durable_end <= log_end`. The high watermark is the lowest durable position in the maximal ISR.
-//! Within an epoch it never falls. It does not rise while the ISR is smaller than `min.insync.replicas` (KIP-966), so
-//! every acknowledged record is on at least that many replicas.
+//! `high_watermark <= replicated_end <= durable_end <= log_end`. The high watermark is the lowest durable position in the
+//! maximal ISR. Within an epoch it never falls. It does not rise while the ISR is smaller than `min.insync.replicas`
+//! (KIP-966), so every record acknowledged with acks=all is on at least that many replicas.
 
 use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
@@ -101,6 +101,9 @@ pub struct Leader {
     /// Until then, an earlier proposal without a response may still take effect.
     in_flight_until_ms: i64,
     high_watermark: i64,
+    /// The high watermark as it would be without `min.insync.replicas`. A follower must reach it to join the ISR:
+    /// producers with acks=1 go on while too few are in sync, and a new member may be the next leader.
+    replicated_end: i64,
     durable_end: i64,
     log_end: i64,
     settings: LeaderSettings,
@@ -127,6 +130,7 @@ impl Leader {
             no_growth_until_ms: i64::MIN,
             in_flight_until_ms: i64::MIN,
             high_watermark: log.high_watermark,
+            replicated_end: log.high_watermark,
             durable_end: log.durable_end,
             log_end: log.log_end,
             settings,
@@ -237,9 +241,6 @@ impl Leader {
 
     /// Raises the high watermark to the lowest durable position of all replicas that count.
     fn commit(&mut self, now_ms: i64, out: &mut Vec<LeaderAction>) {
-        if !self.has_enough_in_sync() {
-            return;
-        }
         let (log_end, lag_max_ms) = (self.log_end, self.settings.lag_max_ms);
         let counts = |follower: &&FollowerProgress| {
             // A follower that is about to join the ISR counts, too. Otherwise it would never catch up with a busy
@@ -254,10 +255,11 @@ impl Leader {
         let others = self.followers.iter().filter(counts).map(|follower| follower.end).min();
         let own =
             if planted(Plant::PartitionCountsUnsynced) { self.log_end } else { self.durable_end };
-        let committed = others.unwrap_or(i64::MAX).min(own);
-        if committed > self.high_watermark {
-            self.high_watermark = committed;
-            out.push(LeaderAction::RaiseHighWatermark(committed));
+        let lowest = others.unwrap_or(i64::MAX).min(own);
+        self.replicated_end = self.replicated_end.max(lowest);
+        if lowest > self.high_watermark && self.has_enough_in_sync() {
+            self.high_watermark = lowest;
+            out.push(LeaderAction::RaiseHighWatermark(lowest));
         }
         assert!(self.high_watermark <= self.log_end, "the high watermark is not above the log end");
     }

@@ -8,8 +8,8 @@ use crate::isr::{IsrMember, PendingIsr, ReplicaIds};
 use crate::progress::UNKNOWN;
 
 impl Leader {
-    /// Proposes a follower that has reached the high watermark and the start of this epoch. All committed records are
-    /// below one of the two.
+    /// Proposes a follower that has reached the records of the ISR and the start of this epoch. All committed records
+    /// are below one of the two.
     pub(super) fn expand(&mut self, now_ms: i64, id: i32, out: &mut Vec<LeaderAction>) {
         let must_wait = now_ms < self.no_growth_until_ms;
         let never = planted(Plant::IsrNeverGrows);
@@ -19,7 +19,7 @@ impl Leader {
         let Some(follower) = self.followers.iter().find(|follower| follower.id == id) else {
             return;
         };
-        let has_committed = follower.end >= self.high_watermark && follower.end >= self.epoch_start
+        let has_committed = follower.end >= self.replicated_end && follower.end >= self.epoch_start
             || planted(Plant::JoinsBehind);
         if !follower.is_eligible || follower.end == UNKNOWN || !has_committed {
             return;
@@ -115,6 +115,13 @@ impl Leader {
     fn member(&self, id: i32) -> IsrMember {
         if id == self.node_id {
             return IsrMember { id, broker_epoch: self.broker_epoch };
+        }
+        // A repeated proposal names the registration that had caught up. A later one may have an empty disk (KIP-903).
+        let mut proposed = self.isr.pending.iter().flat_map(|pending| &pending.members);
+        if let Some(joining) = proposed.find(|member| member.id == id)
+            && !self.isr.committed.contains(&id)
+        {
+            return *joining;
         }
         let follower = self.followers.iter().find(|follower| follower.id == id);
         follower.map_or(IsrMember::bare(id), |follower| IsrMember {

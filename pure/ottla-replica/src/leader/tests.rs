@@ -115,6 +115,41 @@ fn nothing_is_committed_below_min_insync_replicas() {
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(30)]);
 }
 
+/// Goal: a follower does not join at a high watermark that stands still, far behind the records of acks=1. It need not
+/// reach the log end of a busy leader either.
+#[test]
+fn a_follower_must_catch_up_also_while_too_few_are_in_sync() {
+    let (mut leader, _) = leader(&[1, 2], &[1], 2);
+    let durable = |end| LeaderEvent::Durable { durable_end: end, log_end: end };
+    step(&mut leader, 1, durable(500));
+    assert_eq!(step(&mut leader, 2, fetch(2, 10, 500)), []);
+    step(&mut leader, 3, durable(600));
+    assert_eq!(step(&mut leader, 4, fetch(2, 500, 600)), []);
+    assert_eq!(step(&mut leader, 5, LeaderEvent::Tick), []);
+    step(&mut leader, 6, durable(700));
+    assert_eq!(step(&mut leader, 7, fetch(2, 600, 700)), [proposal(&[(1, 11), (2, 22)])]);
+    assert_eq!(leader.high_watermark(), 4);
+}
+
+/// Goal: the controller can reject a proposal whose new member has since returned with an empty disk.
+#[test]
+fn a_repeated_proposal_names_the_registration_that_had_caught_up() {
+    let (mut leader, _) = leader(&[1, 2], &[1], 1);
+    assert_eq!(step(&mut leader, 1, fetch(2, 10, 10)), [proposal(&[(1, 11), (2, 22)])]);
+    let unknown = Altered { leader_epoch: 5, partition_epoch: 7, outcome: AlterOutcome::Unknown };
+    step(&mut leader, 2, LeaderEvent::Altered(unknown));
+    let emptied = FollowerFetch {
+        replica: 2,
+        broker_epoch: 23,
+        is_eligible: true,
+        offset: 0,
+        log_start: 0,
+        log_end: 10,
+    };
+    step(&mut leader, 3, LeaderEvent::Fetched(emptied));
+    assert_eq!(step(&mut leader, 502, LeaderEvent::Tick), [proposal(&[(1, 11), (2, 22)])]);
+}
+
 #[test]
 fn a_follower_joins_once_it_has_all_committed_records() {
     let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 1);
