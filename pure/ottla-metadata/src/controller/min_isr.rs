@@ -2,13 +2,17 @@
 //! depends on the setting. So it must be the same on every broker, and a change of it clears the eligible
 //! replicas of the partitions that may then commit without them.
 
+use std::sync::Arc;
+
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, PartitionChangeRecord};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::leaders::RulesByTopic;
 use super::refusal::Refusal;
 use super::{ControllerSoftState, RECORDS_MAX};
-use crate::image::{ConfigResource, MetadataImage, Overrides, ResourceType};
+use crate::image::{
+    ConfigResource, MetadataImage, Overrides, PartitionRegistration, ResourceType, TopicImage,
+};
 use crate::record::MetadataRecord;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -72,7 +76,7 @@ pub(super) fn forget_eligible(
     soft: &ControllerSoftState,
     records: &mut Vec<MetadataRecord>,
 ) {
-    // Also while the feature is off: the lists count again once it is on.
+    // Also while the feature is off: Kafka's controller uses the lists again once it is on.
     let cleared = records.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == *MIN_INSYNC_REPLICAS => {
             let topic_name = match config.resource_type == ResourceType::Topic.code() {
@@ -94,6 +98,16 @@ pub(super) fn forget_eligible(
     records.extend(if fits { outdated } else { cleared });
 }
 
+/// Clears the eligible replicas of partitions with an ISR, when the feature is turned on again. Their leaders may have
+/// committed without them while it was off, by a `min.insync.replicas` of their own.
+pub(super) fn forget_untracked(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
+    let outdated = clear_where(image, |_, partition| !partition.isr.is_empty());
+    match records.len() + outdated.len() <= RECORDS_MAX {
+        true => records.extend(outdated),
+        false => records.push(ClearElrRecord::default().into()),
+    }
+}
+
 /// A record for each partition with eligible replicas whose ISR is large enough to commit after `records`.
 fn outdated(
     image: &MetadataImage,
@@ -106,11 +120,18 @@ fn outdated(
         debug_assert_eq!(applied, Ok(()), "the records of this decision can be applied");
     }
     let mut rules = RulesByTopic::new(&after, soft);
+    clear_where(&after, |topic, partition| partition.isr.len() >= rules.of(topic).min_isr)
+}
+
+fn clear_where(
+    image: &MetadataImage,
+    mut is_outdated: impl FnMut(&Arc<TopicImage>, &PartitionRegistration) -> bool,
+) -> Vec<MetadataRecord> {
     let mut changes = Vec::new();
-    for topic in after.topics.iter() {
+    for topic in image.topics.iter() {
         for (index, partition) in topic.partitions.iter() {
             if !partition.eligible_leader_replicas.is_empty()
-                && partition.isr.len() >= rules.of(topic).min_isr
+                && is_outdated(topic, partition)
                 && partition.changes_left() > 1
             {
                 let change = PartitionChangeRecord {

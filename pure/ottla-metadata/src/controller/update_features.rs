@@ -47,6 +47,10 @@ pub(super) fn update(
             Err(refusal) => return failed(&refusal),
         }
     }
+    let is_on = levels.get(ELIGIBLE_LEADER_REPLICAS).is_some_and(|level| *level > 0);
+    if is_on && !image.features.has_eligible_leader_replicas() {
+        min_isr::forget_untracked(image, &mut records);
+    }
     if request.validate_only {
         records.clear();
     }

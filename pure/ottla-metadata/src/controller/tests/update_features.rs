@@ -228,3 +228,22 @@ fn turning_on_eligible_leader_replicas() {
     assert_eq!(outcome(world.run(alter(2, "u", Some("1")))), None);
     assert_eq!(world.partition("u", 0).eligible_leader_replicas, [0; 0]);
 }
+
+/// Goal: a replica is not eligible because of a list from before the feature was off. A partition without a leader has
+/// committed nothing since, so it keeps its list.
+#[test]
+fn turning_eligible_leader_replicas_on_again_clears_the_lists_of_leaders() {
+    let mut world = World::cluster_with(3, 1);
+    world.topic_with("t", &[&[0, 1], &[2, 1]], &[("min.insync.replicas", "2")]);
+    world.lose(&[1]);
+    world.lose(&[2]);
+    let eligible = |world: &World| {
+        [0, 1].map(|index| world.partition("t", index).eligible_leader_replicas.to_vec())
+    };
+    assert_eq!(eligible(&world), [vec![1], vec![1, 2]]);
+    for (level, kind) in [(0, SAFE), (1, UPGRADE)] {
+        let (code, _) = update(&mut world, &[("eligible.leader.replicas.version", level, kind)]);
+        assert_eq!(code, ErrorCode::None);
+    }
+    assert_eq!(eligible(&world), [vec![], vec![1, 2]]);
+}
