@@ -5,6 +5,7 @@
 //! leads nothing, follows nobody and removes no record.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
@@ -21,10 +22,11 @@ mod effects;
 mod log_config;
 mod settings;
 mod validation;
+mod proofs;
 mod strays;
 
 use effects::RecordEffects;
-use strays::RemovalProofs;
+use proofs::RemovalProofs;
 
 /// The replicas of this node, and its dynamic settings.
 pub(crate) struct ReplicaDriver<E: Env> {
@@ -34,8 +36,8 @@ pub(crate) struct ReplicaDriver<E: Env> {
     config: ConfigCell,
     node: NodeIdentity,
     fetchers: Arc<Fetchers<E>>,
-    /// `None` once this node has taken its roles.
-    proofs: Mutex<Option<RemovalProofs>>,
+    has_roles: AtomicBool,
+    proofs: Mutex<RemovalProofs>,
     /// Dynamic keys of brokers whose values are invalid on this node.
     invalid_keys: Mutex<Vec<String>>,
 }
@@ -46,8 +48,17 @@ impl<E: Env> ReplicaDriver<E> {
         let node_wide = Arc::clone(registry.node_wide());
         let fetchers =
             Fetchers::new(env.clone(), data_dirs.clone(), config.clone(), node_wide, meters);
-        let (proofs, invalid_keys) = (Mutex::new(Some(RemovalProofs::default())), Mutex::default());
-        Arc::new(Self { env, data_dirs, registry, config, node, fetchers, proofs, invalid_keys })
+        Arc::new(Self {
+            has_roles: AtomicBool::new(false),
+            proofs: Mutex::new(RemovalProofs::new(node.node_id)),
+            invalid_keys: Mutex::default(),
+            env,
+            data_dirs,
+            registry,
+            config,
+            node,
+            fetchers,
+        })
     }
 
     pub(crate) fn doubts(&self) -> &LeaderDoubts {
@@ -61,21 +72,24 @@ impl<E: Env> ReplicaDriver<E> {
 
     /// Notes a batch of committed records that may remove replicas, also before the first image.
     pub(crate) fn witness(&self, image: &MetadataImage, records: &[MetadataRecord]) {
-        if let Some(proofs) = self.proofs.lock().as_mut().filter(|_| self.config.get().is_broker())
-        {
-            proofs.note(self.node.node_id, image, records);
+        if self.config.get().is_broker() {
+            let has_log = |(topic_id, index)| self.data_dirs.partition(topic_id, index).is_some();
+            self.proofs.lock().note(image, records, &has_log);
         }
     }
 
-    /// Sets aside the logs that a fetched snapshot lacks. It hides the records that have removed them, and it may come
-    /// from a backup. Call this before [`ReplicaDriver::apply`].
+    /// Notes a snapshot, also before the first image, and sets aside the logs that it lacks. It hides the records that
+    /// have removed them, and it may come from a backup. Call this before [`ReplicaDriver::apply`].
     pub(crate) async fn doubt_snapshot(&self, image: &Arc<MetadataImage>) -> Result<(), LogError> {
-        if self.proofs.lock().is_some() {
+        for log in self.data_dirs.partitions() {
+            self.proofs.lock().note_snapshot(image, (log.id().topic_id, log.id().partition));
+        }
+        if !self.has_roles.load(Ordering::SeqCst) {
             return Ok(());
         }
-        // The registry would delete a log that cannot be set aside, so it lets go of all of them first.
+        // No record will close these partitions if the snapshot lacks them.
         self.fetchers.follow(image, self.registry.release_unassigned(image));
-        self.clear_strays(image, &RemovalProofs::default()).await
+        self.clear_strays(image).await
     }
 
     /// Applies a batch of records. `image` includes them.
@@ -90,26 +104,21 @@ impl<E: Env> ReplicaDriver<E> {
         }
         let me = image.brokers.get(self.node.node_id);
         let is_registered = me.is_some_and(|me| me.incarnation_id == self.node.incarnation_id);
-        let proofs = self.proofs.lock().take_if(|_| is_registered);
-        let has_roles = self.proofs.lock().is_none();
-        let assigned = match proofs {
-            Some(proofs) => self.take_roles(image, &proofs).await?,
-            None if has_roles => self.carry_out(image, effects).await?,
-            None => return Ok(()),
+        let assigned = match self.has_roles.fetch_or(is_registered, Ordering::SeqCst) {
+            true => self.carry_out(image, effects).await?,
+            false if is_registered => self.take_roles(image).await?,
+            false => return Ok(()),
         };
+        self.proofs.lock().forget_removals();
         self.fetchers.follow(image, assigned);
         Ok(())
     }
 
     /// Opens every partition that has a replica here. A partition without a log gets an empty one, unless its log may be
     /// on a missing disk: it was assigned while this node was down.
-    async fn take_roles(
-        &self,
-        image: &MetadataImage,
-        proofs: &RemovalProofs,
-    ) -> Result<Vec<Assigned<E>>, LogError> {
+    async fn take_roles(&self, image: &MetadataImage) -> Result<Vec<Assigned<E>>, LogError> {
         self.note_brokers(image);
-        self.clear_strays(image, proofs).await?;
+        self.clear_strays(image).await?;
         let mut assigned = Vec::new();
         for topic in image.topics.iter() {
             assigned.extend(self.assign(image, topic, topic.partitions.keys().copied()).await?);

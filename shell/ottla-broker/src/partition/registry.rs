@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::replica_context::{PartitionKey, ReplicaContext};
-use crate::log::{AsideReason, DataDirs, LogConfig, LogError, RemovalReason, TopicIdPartition};
+use crate::log::{AsideReason, DataDirs, LogConfig, LogError, TopicIdPartition};
 use crate::meters::TopicMeters;
 
 pub(crate) use super::hosted::{HostedPartition, TopicSettings};
@@ -156,7 +156,7 @@ impl<E: Env> PartitionRegistry<E> {
     }
 
     /// Gives partitions of a topic the roles that the metadata assigns to this node. Creates or opens their logs, and
-    /// deletes the logs of replicas that are not on this node. May be repeated.
+    /// closes replicas that are not on this node. The caller decides about the logs of those. May be repeated.
     pub(crate) fn assign(
         &self,
         topic: &image::TopicImage,
@@ -176,7 +176,7 @@ impl<E: Env> PartitionRegistry<E> {
             let partition = match known {
                 Some(partition) if is_here => partition,
                 Some(partition) => {
-                    self.remove(&partition)?;
+                    partition.close(ErrorCode::NotLeaderOrFollower);
                     assigned.push(Assigned::Gone(partition));
                     continue;
                 }
@@ -277,21 +277,6 @@ impl<E: Env> PartitionRegistry<E> {
         Ok(HostedPartition::new(log, Arc::clone(&self.node_wide)))
     }
 
-    fn remove(&self, partition: &HostedPartition<E>) -> Result<(), LogError> {
-        self.delete(partition, RemovalReason::ReplicaRemoved)?;
-        partition.close(ErrorCode::NotLeaderOrFollower);
-        Ok(())
-    }
-
-    /// Deletes the log of a partition. If its data directory is offline, the log stays there until the directory is
-    /// back.
-    fn delete(&self, partition: &HostedPartition<E>, why: RemovalReason) -> Result<(), LogError> {
-        match self.data_dirs.delete_partition(partition.topic_id(), partition.index(), why) {
-            Err(LogError::Failed(_)) if !partition.log.dir_index().is_first() => Ok(()),
-            outcome => outcome,
-        }
-    }
-
     /// Applies changed settings to all partitions of a topic.
     pub(crate) fn configure(&self, topic_id: Uuid, settings: &TopicSettings) {
         let Some(topic) = self.topic_by_id(topic_id) else { return };
@@ -306,20 +291,17 @@ impl<E: Env> PartitionRegistry<E> {
         }
     }
 
-    /// Removes a deleted topic and its logs. Requests that wait for it get an error.
-    pub(crate) fn remove_topic(&self, topic_id: Uuid) -> Result<Vec<Assigned<E>>, LogError> {
+    /// Closes the partitions of a deleted topic. Requests that wait for it get an error. The caller decides about the
+    /// logs.
+    pub(crate) fn remove_topic(&self, topic_id: Uuid) -> Vec<Assigned<E>> {
         let _changing = self.changing.lock();
-        let Some(topic) = self.topic_by_id(topic_id) else { return Ok(Vec::new()) };
+        let Some(topic) = self.topics.write().forget(topic_id) else { return Vec::new() };
         let mut gone = Vec::new();
         for partition in topic.partitions() {
-            self.delete(partition, RemovalReason::TopicDeleted)?;
+            partition.close(ErrorCode::UnknownTopicOrPartition);
             gone.push(Assigned::Gone(Arc::clone(partition)));
         }
-        self.topics.write().forget(topic_id);
-        for partition in topic.partitions() {
-            partition.close(ErrorCode::UnknownTopicOrPartition);
-        }
-        Ok(gone)
+        gone
     }
 }
 

@@ -37,6 +37,8 @@ mod intruders;
 
 mod most_data;
 
+mod passed_over;
+
 mod restore;
 
 mod roles;

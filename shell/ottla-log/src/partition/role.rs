@@ -72,6 +72,13 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().role.source = AppendSource::Following(epoch);
     }
 
+    /// Counts all present records as committed when a follower cuts them off, so that they are set aside. The high
+    /// watermark may be older than the last acknowledgement: a follower learns it late, and a crash takes it back.
+    pub fn presume_committed(&self) {
+        let mut state = self.state.lock();
+        state.role.presumed_commit = state.offsets.log_end;
+    }
+
     /// Sets whether followers move the high watermark (`true`) or this node's disk alone.
     ///
     /// # Errors

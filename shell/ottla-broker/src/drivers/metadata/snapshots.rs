@@ -67,11 +67,11 @@ impl<E: Env> MetadataDriver<E> {
             records = records.len(),
             "loaded a snapshot of the cluster's metadata"
         );
+        let image = Arc::new(loader.machine.image().clone());
+        self.replica.doubt_snapshot(&image).await?;
         if loader.is_loaded {
-            let image = Arc::new(loader.machine.image().clone());
             let mut changes = deletions(&before, &image);
             changes.extend(records);
-            self.replica.doubt_snapshot(&image).await?;
             self.replica.apply(&image, &changes).await?;
             self.publish(loader, image);
         }

@@ -85,7 +85,9 @@ impl<E: Env> ReplicaDriver<E> {
         let mut assigned = Vec::new();
         // Removals come first, because a new topic may have the name of a removed one.
         for id in effects.removed_topics {
-            assigned.extend(self.with_space(|| self.registry.remove_topic(id)).await?);
+            let gone = self.registry.remove_topic(id);
+            self.clear_gone(image, &gone).await?;
+            assigned.extend(gone);
         }
         for (id, indexes) in &effects.partitions {
             if let Some(topic) = image.topics.by_id(*id) {
@@ -115,8 +117,8 @@ impl<E: Env> ReplicaDriver<E> {
         }
     }
 
-    /// Gives this node's replicas of these partitions the roles that the image assigns, and creates or deletes their
-    /// logs.
+    /// Gives this node's replicas of these partitions the roles that the image assigns, and creates, deletes or sets
+    /// aside their logs.
     pub(super) async fn assign(
         &self,
         image: &MetadataImage,
@@ -125,7 +127,10 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<Vec<Assigned<E>>, LogError> {
         let settings = self.topic_settings(image, topic);
         let indexes: Vec<i32> = indexes.collect();
-        self.with_space(|| self.registry.assign(topic, &indexes, &settings)).await
+        self.guard_doubted(topic.id, &indexes);
+        let assigned = self.with_space(|| self.registry.assign(topic, &indexes, &settings)).await?;
+        self.clear_gone(image, &assigned).await?;
+        Ok(assigned)
     }
 }
 

@@ -19,17 +19,17 @@ const COMPLETE: i32 = 4;
 /// A broker without a replica, which stays up.
 const WITNESS: i32 = 5;
 
-fn index_of(id: i32) -> usize {
+pub(super) fn index_of(id: i32) -> usize {
     usize::try_from(id - 1).unwrap()
 }
 
-async fn client_of(cluster: &Cluster, id: i32) -> Client<SimEnv> {
+pub(super) async fn client_of(cluster: &Cluster, id: i32) -> Client<SimEnv> {
     let address = SocketAddr::new(cluster.seats[index_of(id)].env().ip(), CLIENTS);
     Client::open(&cluster.client, address).await
 }
 
 /// Waits until the broker sees the partition in this state.
-async fn until(cluster: &Cluster, asked: i32, leader: i32, isr_size: usize) {
+pub(super) async fn until(cluster: &Cluster, asked: i32, leader: i32, isr_size: usize) {
     let deadline = cluster.client.now() + FORMING_MAX;
     let mut client = client_of(cluster, asked).await;
     loop {
@@ -49,7 +49,7 @@ async fn until(cluster: &Cluster, asked: i32, leader: i32, isr_size: usize) {
 }
 
 /// Writes one record, and returns its offset.
-async fn write(cluster: &Cluster, leader: i32) -> i64 {
+pub(super) async fn write(cluster: &Cluster, leader: i32) -> i64 {
     let records = batch(BatchOptions::default(), &["v"]);
     let answer = client_of(cluster, leader).await.produce(9, "t", records).await;
     assert_eq!(answer.error_code, 0, "{answer:?}");

@@ -1,0 +1,105 @@
+//! Goal: a log is deleted only on proof, and every ordinary removal has one. Method: node 2 reads a history of one
+//! partition, which begins on the nodes 1, 2 and 3 with leader 2 in epoch 5.
+
+use ottla_metadata::controller::Controller;
+use ottla_metadata::image::RECOVERED;
+use ottla_protocol::messages::{PartitionRecord, RemoveTopicRecord, TopicRecord};
+
+use super::*;
+
+const ID: Uuid = Uuid([7; 16]);
+const DELETED: Option<StrayFate> = Some(StrayFate::Delete(RemovalReason::ReplicaRemoved));
+const KEPT: Option<StrayFate> = Some(StrayFate::SetAside(AsideReason::NotAssigned));
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Clean(i32),
+    Unclean(i32),
+    /// An unclean election while the partition has not recovered from the one before.
+    UncleanAgain(i32),
+    Rejoins,
+    Removed,
+    TopicDeleted,
+    /// The node loads a snapshot instead of the records up to here.
+    Snapshot,
+}
+
+impl Step {
+    fn record(self) -> Option<MetadataRecord> {
+        let mut change =
+            PartitionChangeRecord { topic_id: ID, partition_id: 0, ..Default::default() };
+        match self {
+            Step::Clean(leader) | Step::UncleanAgain(leader) => {
+                (change.leader, change.isr) = (leader, Some(vec![leader]));
+            }
+            Step::Unclean(leader) => {
+                (change.leader, change.isr) = (leader, Some(vec![leader]));
+                change.leader_recovery_state = RECOVERING;
+            }
+            Step::Rejoins => {
+                (change.isr, change.leader_recovery_state) = (Some(vec![1, 2]), RECOVERED);
+            }
+            Step::Removed => {
+                (change.leader, change.isr, change.replicas) = (1, Some(vec![1]), Some(vec![1]));
+                change.leader_recovery_state = RECOVERED;
+            }
+            Step::TopicDeleted => {
+                return Some(RemoveTopicRecord { topic_id: ID, ..Default::default() }.into());
+            }
+            Step::Snapshot => return None,
+        }
+        Some(change.into())
+    }
+}
+
+fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
+    let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
+    let partition = PartitionRecord {
+        topic_id: ID,
+        partition_id: 0,
+        replicas: vec![1, 2, 3],
+        isr: vec![1, 2],
+        leader: 2,
+        leader_epoch: 5,
+        ..Default::default()
+    };
+    let mut machine = Controller::from_snapshot(&[topic.into(), partition.into()], 9).unwrap();
+    let mut proofs = RemovalProofs::new(2);
+    for step in history {
+        if let Some(record) = step.record() {
+            machine.replay(&record).unwrap();
+            proofs.note(machine.image(), &[record], &|_| true);
+        } else {
+            proofs = RemovalProofs::new(2);
+            proofs.note_snapshot(machine.image(), (ID, 0));
+        }
+    }
+    proofs.fate(machine.image(), (ID, 0), Some(last_epoch))
+}
+
+#[test]
+fn a_log_is_deleted_only_on_proof() {
+    use Step::{Clean, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
+    let rows: [(&[Step], i32, Option<StrayFate>); 17] = [
+        (&[], 5, None),
+        (&[Unclean(1)], 5, None),
+        (&[Removed], 5, DELETED),
+        (&[Clean(1), Removed], 5, DELETED),
+        (&[Removed], 7, KEPT),
+        (&[Unclean(1), Removed], 5, KEPT),
+        (&[Removed, Unclean(1)], 5, KEPT),
+        (&[Unclean(1), Removed], 6, DELETED),
+        (&[Unclean(1), Rejoins, Removed], 5, DELETED),
+        (&[Unclean(2), UncleanAgain(1), Removed], 6, KEPT),
+        (&[Snapshot, Clean(1), Removed], 4, DELETED),
+        (&[Unclean(1), Snapshot, Removed], 5, KEPT),
+        (&[Clean(1), Snapshot, Rejoins, Removed], 5, DELETED),
+        (&[Removed, Snapshot], 5, KEPT),
+        (&[Removed, Snapshot, Removed], 5, KEPT),
+        (&[Unclean(1), TopicDeleted], 5, Some(StrayFate::Delete(RemovalReason::TopicDeleted))),
+        (&[TopicDeleted, Snapshot], 5, Some(StrayFate::SetAside(AsideReason::NotInMetadata))),
+    ];
+    for (history, last_epoch, expected) in rows {
+        assert_eq!(fate(history, last_epoch), expected, "{history:?}, log of epoch {last_epoch}");
+    }
+}

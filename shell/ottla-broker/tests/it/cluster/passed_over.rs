@@ -1,0 +1,124 @@
+//! A replica that an unclean election has passed over keeps its records. One that is only moved away does not.
+
+use std::path::Path;
+
+use ottla_env::Disk;
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
+
+use super::most_data::{client_of, index_of, until, write};
+use super::*;
+
+const ROLES: [&str; 4] = ["controller", "broker", "broker", "broker"];
+/// The first leader, the next one, and a broker without a replica.
+const OLD: i32 = 2;
+const NEW: i32 = 3;
+const WITNESS: i32 = 4;
+
+/// Creates a topic that allows unclean elections, and writes one record.
+async fn create_on(cluster: &Cluster, replicas: &[i32]) {
+    let mut request = create_request("t", -1, -1);
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() }];
+    request.topics[0].configs = vec![CreatableTopicConfig {
+        name: "unclean.leader.election.enable".into(),
+        value: Some("true".into()),
+        ..Default::default()
+    }];
+    assert_eq!(client_of(cluster, OLD).await.call(7, &request).await.topics[0].error_code, 0);
+    assert_eq!(write(cluster, OLD).await, 0);
+}
+
+async fn move_to_new(cluster: &Cluster) {
+    let partition = ReassignablePartition { replicas: Some(vec![NEW]), ..Default::default() };
+    let topic =
+        ReassignableTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: 30_000,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let answer = client_of(cluster, WITNESS).await.call(0, &request).await;
+    assert_eq!((answer.error_code, answer.responses[0].partitions[0].error_code), (0, 0));
+    until(cluster, NEW, NEW, 1).await;
+}
+
+fn kill(cluster: &Cluster, id: i32) {
+    cluster.kill(index_of(id));
+    cluster.revive(index_of(id));
+}
+
+/// The number of logs that `OLD` has set aside, once it has applied these replicas.
+async fn set_aside(cluster: &Cluster, replicas: &[i32]) -> usize {
+    let deadline = cluster.client.now() + FORMING_MAX;
+    let mut client = client_of(cluster, OLD).await;
+    loop {
+        let answer = metadata(&mut client, &["t"]).await;
+        if answer.topics[0].partitions.iter().any(|one| one.replica_nodes[..] == *replicas) {
+            break;
+        }
+        assert!(cluster.client.now() < deadline, "{answer:?}");
+        cluster.client.sleep(Duration::from_millis(50)).await;
+    }
+    let env = cluster.seats[index_of(OLD)].env();
+    let entries = env.disk().read_dir(Path::new("/data")).unwrap();
+    entries.iter().filter(|entry| entry.name.ends_with("-stray")).count()
+}
+
+/// Goal: a node that runs and a node that starts decide alike. Method: the partition moves away while its leader is cut
+/// off or dead. The election is clean if the new replica was in sync before.
+#[test]
+fn a_removed_replica_is_set_aside_only_after_an_unclean_election() {
+    for (replicas, expected) in [(&[OLD][..], 1), (&[OLD, NEW][..], 0)] {
+        for stays_up in [true, false] {
+            Cluster::new(280, &ROLES).run(async |cluster| {
+                let mut nodes = cluster.start().await;
+                create_on(cluster, replicas).await;
+                match stays_up {
+                    true => ["n1", "n3"].iter().for_each(|other| cluster.sim.cut("n2", other)),
+                    false => kill(cluster, OLD),
+                }
+                cluster.until_live(&nodes[index_of(WITNESS)], &[NEW, WITNESS]).await;
+                move_to_new(cluster).await;
+                match stays_up {
+                    true => ["n1", "n3"].iter().for_each(|other| cluster.sim.heal("n2", other)),
+                    false => nodes.push(cluster.start_one(index_of(OLD)).await),
+                }
+                let found = set_aside(cluster, &[NEW]).await;
+                assert_eq!(found, expected, "{replicas:?}, stays up: {stays_up}");
+            });
+        }
+    }
+}
+
+#[test]
+fn an_ordinary_move_leaves_no_copy() {
+    Cluster::new(281, &ROLES).run(async |cluster| {
+        let _nodes = cluster.start().await;
+        create_on(cluster, &[OLD]).await;
+        move_to_new(cluster).await;
+        assert_eq!(set_aside(cluster, &[NEW]).await, 0);
+        assert_eq!(write(cluster, NEW).await, 1);
+    });
+}
+
+/// Goal: an acknowledged record is set aside although the leader died before it had stored its high watermark.
+#[test]
+fn the_last_records_before_a_crash_are_set_aside_after_an_unclean_election() {
+    Cluster::new(282, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        create_on(cluster, &[OLD, NEW]).await;
+        kill(cluster, NEW);
+        until(cluster, OLD, OLD, 1).await;
+        assert_eq!(write(cluster, OLD).await, 1);
+        kill(cluster, OLD);
+        nodes.push(cluster.start_one(index_of(NEW)).await);
+        until(cluster, NEW, NEW, 1).await;
+        nodes.push(cluster.start_one(index_of(OLD)).await);
+        until(cluster, NEW, NEW, 2).await;
+        assert_eq!(set_aside(cluster, &[OLD, NEW]).await, 1);
+    });
+}
