@@ -103,6 +103,17 @@ pub enum Advice {
     DontNeed,
 }
 
+/// The other users of an open file whose name was removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OtherUsers {
+    /// The file has no name and no other handle, in any process. Nobody can see a change of it.
+    None,
+    /// The file has no name, but another handle.
+    Handles,
+    /// The file has another name, or the system cannot tell.
+    Possible,
+}
+
 /// A file system.
 pub trait Disk: Clone + Send + Sync + 'static {
     /// An open file.
@@ -172,14 +183,6 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// Those of stat(2).
     fn created_ns(&self, _path: &Path) -> io::Result<Option<u128>> {
         Ok(None)
-    }
-
-    /// Whether a file has a hard link besides this name.
-    ///
-    /// # Errors
-    /// Those of stat(2).
-    fn has_other_names(&self, _path: &Path) -> io::Result<bool> {
-        Ok(false)
     }
 
     /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
@@ -340,6 +343,8 @@ pub trait File: Send + Sync + 'static {
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()>;
     /// Gives the operating system advice about a range. It may be ignored.
     fn advise(&self, position: u64, len: u64, advice: Advice);
+    /// Whether anybody else can still read this file.
+    fn other_users(&self) -> OtherUsers;
 
     /// Reads exactly `buf.len()` bytes.
     ///

@@ -37,7 +37,7 @@ pub mod os;
 pub mod sim;
 
 pub use buffer::{AlignedBuffer, BufferWriter, SharedBuffer};
-pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOptions};
+pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOptions, OtherUsers};
 pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
 pub use net::{Listener, Stream};

@@ -114,8 +114,6 @@ impl fmt::Display for AsideLog {
 pub(crate) struct Shelf {
     /// Oldest first.
     logs: Mutex<Vec<ShelvedLog>>,
-    /// Number of tasks that remove folders. No log goes for space while they free some.
-    pub(crate) removing: AtomicUsize,
     reviews: AtomicUsize,
 }
 

@@ -5,6 +5,7 @@
 //! wait for. The segments that it reads never change.
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -139,7 +140,8 @@ struct SegmentWriter<E: Env> {
 }
 
 impl<E: Env> PartitionLog<E> {
-    /// Begins a round of cleaning. `None` if the log needs none now.
+    /// Begins a round of cleaning. `None` if the log needs none now. Making and dropping its map of keys takes
+    /// milliseconds, so both are only for callers that may block.
     pub fn clean(self: &Arc<Self>, limits: &CleaningLimits) -> Option<Cleaning<E>> {
         // Files that come back need the tombstones and the markers behind them.
         if self.awaits_records() {
@@ -339,7 +341,7 @@ impl<E: Env> Cleaning<E> {
         self.totals.kept_bytes += kept.len() as u64;
         if writer.pending.len() as u64 >= STEP_BYTES {
             let path = self.log.cleaned_path(writer.record.base_offset, SegmentFileKind::Log);
-            writer.write_pending().map_err(DiskError::at("write", &path))?;
+            writer.write_pending(&path)?;
         }
         Ok(Some(read + kept.len() as u64))
     }
@@ -410,11 +412,7 @@ impl<E: Env> Cleaning<E> {
     fn write_files(&self, writer: &mut SegmentWriter<E>) -> Result<u64, DiskError> {
         let base_offset = writer.record.base_offset;
         let path = |kind| self.log.cleaned_path(base_offset, kind);
-        let log = path(SegmentFileKind::Log);
-        writer.write_pending().map_err(DiskError::at("write", &log))?;
-        if !planted(Plant::CleanedNotSynced) {
-            writer.file.sync_data().map_err(DiskError::at(SYNC_NEW, &log))?;
-        }
+        writer.write_pending(&path(SegmentFileKind::Log))?;
         let (_, mut indexes) = writer.segment.clone().seal(writer.record.modified_ms);
         let mut aborted = crate::index::TxnIndex::new();
         writer.aborted.iter().for_each(|one| aborted.append(*one));
@@ -479,10 +477,15 @@ impl<E: Env> SegmentWriter<E> {
         self.pending.extend_from_slice(batch);
     }
 
-    fn write_pending(&mut self) -> std::io::Result<()> {
-        self.file.write_all_at(&self.pending, self.written)?;
-        // Otherwise the sync of the whole segment would occupy the disk, and appends would wait for it.
-        let _ = self.file.start_writeback(self.written, self.pending.len() as u64);
+    /// Syncs each piece. One sync of a whole segment would occupy the disk, and appends would wait for it. An early
+    /// writeback is not enough, because it only fills the disk's own cache.
+    fn write_pending(&mut self, path: &Path) -> Result<(), DiskError> {
+        self.file
+            .write_all_at(&self.pending, self.written)
+            .map_err(DiskError::at("write", path))?;
+        if !planted(Plant::CleanedNotSynced) {
+            self.file.sync_data().map_err(DiskError::at(SYNC_NEW, path))?;
+        }
         self.written += self.pending.len() as u64;
         self.pending.clear();
         Ok(())

@@ -427,6 +427,11 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.write_spread()
     }
 
+    /// Total time for which background work has paused since the start, because appends were slow.
+    pub fn background_pauses(&self) -> Duration {
+        self.inner.volume.pacer().paused()
+    }
+
     /// Memory of the staging buffers that hold records.
     pub fn buffer_bytes(&self) -> usize {
         self.inner.volume.wal.live_bytes()
@@ -461,9 +466,12 @@ impl<E: Env> DataDir<E> {
             let _ = task.await;
         }
         let volume = self.inner.volume.clone();
+        let close = move || {
+            *volume.cleaner.is_closed.write() = true;
+            volume.freeing.close_files();
+        };
         // If the process is stopping, no step of the cleaner runs any more.
-        let _ =
-            volume.env.clone().run_blocking(move || *volume.cleaner.is_closed.write() = true).await;
+        let _ = self.env().run_blocking(close).await;
         self.inner.lock.lock().take();
     }
 }

@@ -24,7 +24,7 @@ use crate::fault::Failed;
 use crate::headway::Headway;
 use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
-use crate::removal::{expire_aside, remove_deleted_folders};
+use crate::removal::{expire_aside, free_space, remove_deleted_folders};
 use crate::review::{review_aside, review_losses};
 use crate::space::{Needs, Space};
 use crate::trouble::DiskTask;
@@ -131,6 +131,9 @@ impl<E: Env> Flusher<E> {
                 return;
             }
             self.check_space();
+            free_space(&self.volume);
+            // The pacer learns the usual time of a write while no background work asks it.
+            drop(self.volume.pacer());
             if !self.space.is_short() {
                 wal.prepare();
             }
@@ -481,7 +484,11 @@ impl<E: Env> Flusher<E> {
         }
         let unflushed = wal.next_lsn().saturating_sub(wal.flushed());
         let was_short = self.space.is_short();
-        let room = self.space.measure(disk, Needs { unflushed, wal_bytes: wal.file_bytes() });
+        let needs = Needs { unflushed, wal_bytes: wal.file_bytes() };
+        let mut room = self.space.measure(disk, needs);
+        if self.volume.freeing.note_room(room.unwrap_or(0)) {
+            room = self.space.measure(disk, needs);
+        }
         wal.set_free_bytes(room.unwrap_or(0));
         if room.is_none() {
             let path = self.volume.path().display();

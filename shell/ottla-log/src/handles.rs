@@ -50,8 +50,10 @@ impl<D: Disk> Handles<D> {
     pub(crate) fn forget(&self, path: &Path) {
         let mut open = self.open.lock();
         open.forgotten += 1;
-        if let Some((_, used)) = open.files.remove(path) {
+        if let Some((_file, used)) = open.files.remove(path) {
             open.by_use.remove(&used);
+            // Closing a removed file frees its blocks, and readers of other files must not wait for that.
+            drop(open);
         }
     }
 

@@ -24,6 +24,8 @@ mod trouble;
 pub mod headway;
 mod open_file;
 mod handles;
+mod freeing;
+mod pacer;
 mod unsynced;
 mod wal;
 mod checkpoint;
@@ -60,6 +62,7 @@ pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
     ReadOptions, Slices, TimestampedOffset, TopicIdPartition,
 };
+pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, FileRun, FormerRole, MovedOffset, PartitionLog,
     ProgressListener, ReadOutcome, ReadView, Sendable,

@@ -17,6 +17,7 @@ mod lookup;
 mod moving;
 mod remove;
 mod outdated;
+mod pacing;
 mod replay;
 mod role;
 mod scan;

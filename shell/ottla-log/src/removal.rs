@@ -1,5 +1,5 @@
-//! Removes the folders of deleted partitions and of expired set-aside logs in the background, a little at a time. If the blocks of a large file are all
-//! freed at once, every other write to the disk may wait for that.
+//! Finds the folders of deleted partitions and of expired set-aside logs, and runs the task that frees their space and
+//! that of removed segments.
 //!
 //! The folders have names that mark them as deleted. If the process ends before it has removed them, the next start goes
 //! on with them.
@@ -7,25 +7,22 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
+use ottla_env::{Disk, Env, FileKind};
 
 use crate::aside::doomed_path;
 use crate::error::{DiskError, if_there};
+use crate::freeing::FreeingStep;
 use crate::kafka_dir::dir_name::{DirRole, parse};
 use crate::ledger::RemovalReason;
 use crate::owner::FolderOwner;
+use crate::pacer::WorkPiece;
 use crate::partition::mark_deleted;
 use crate::unsynced::Unsynced;
 use crate::volume::{DeletedFolder, Volume};
 
-/// Bytes that are freed at once. A multiple of 2 MiB, the largest piece of the page cache.
-const STEP_BYTES: u64 = 32 << 20;
-/// Pause after each step.
-const PAUSE: Duration = Duration::from_millis(25);
-/// Pause after an error that passes by itself.
+/// Pause after an error that passes by itself, and while readers have all files that are left.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Removes the folders that an earlier process has left behind. Looks for them at once, because this process builds
@@ -84,9 +81,8 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     let (now_ms, kept_ms) = (env.wall_ms(), volume.options.aside_retention_ms);
     let is_expired = kept_ms >= 0 && now_ms.saturating_sub(log.since_ms) > kept_ms;
     // Deleted topics may free enough space.
-    let needs_space = is_short
-        && shelf.removing.load(Ordering::Acquire) == 0
-        && volume.deleted_folders.lock().is_empty();
+    let needs_space =
+        is_short && !volume.freeing.is_busy() && volume.deleted_folders.lock().is_empty();
     if !is_expired && !needs_space {
         return;
     }
@@ -102,38 +98,38 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
 }
 
 fn remove_later<E: Env>(volume: &Arc<Volume<E>>, folders: Vec<PathBuf>) {
-    if folders.is_empty() {
-        return;
-    }
-    volume.shelf.removing.fetch_add(1, Ordering::AcqRel);
-    let own = volume.clone();
-    // The task ends by itself. The next start removes the rest.
-    let _detached = volume.env.spawn("removal", async move {
-        remove_folders(&own, folders).await;
-        own.shelf.removing.fetch_sub(1, Ordering::AcqRel);
-    });
+    volume.freeing.add_folders(folders);
+    free_space(volume);
 }
 
-async fn remove_folders<E: Env>(volume: &Volume<E>, folders: Vec<PathBuf>) {
-    for folder in folders {
-        loop {
-            if volume.wal.check().is_err() {
-                return;
+/// Starts the task that frees space, if there is work for it and it does not run.
+pub(crate) fn free_space<E: Env>(volume: &Arc<Volume<E>>) {
+    if volume.freeing.begin() {
+        // The task ends by itself. The next start removes the rest.
+        let _detached = volume.env.spawn("removal", free_all(Arc::clone(volume)));
+    }
+}
+
+async fn free_all<E: Env>(volume: Arc<Volume<E>>) {
+    let env = &volume.env;
+    while volume.wal.check().is_ok() {
+        let (began, own) = (env.now(), Arc::clone(&volume));
+        match env.run_blocking(move || own.freeing.step()).await {
+            Ok(Ok(FreeingStep::Freed(_))) if volume.freeing.is_urgent() => {}
+            Ok(Ok(FreeingStep::Freed(bytes))) => {
+                volume.give_way(WorkPiece { began, bytes }, None).await;
             }
-            let (disk, path) = (volume.env.disk().clone(), folder.clone());
-            match volume.env.run_blocking(move || free_some(&disk, &path)).await {
-                Ok(Ok(true)) => volume.env.sleep(PAUSE).await,
-                Ok(Ok(false)) => break,
-                Ok(Err(error)) if error.passes() => volume.env.sleep(RETRY_PAUSE).await,
-                Ok(Err(error)) => {
-                    tracing::warn!(%error, "cannot remove a deleted folder; the next start tries again");
-                    break;
-                }
-                // The process is stopping.
-                Err(_) => return,
+            Ok(Ok(FreeingStep::Waits)) => env.sleep(RETRY_PAUSE).await,
+            Ok(Err(error)) if error.passes() => env.sleep(RETRY_PAUSE).await,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot remove a deleted folder; the next start tries again");
             }
+            // An error means that the process is stopping.
+            Ok(Ok(FreeingStep::Done)) | Err(_) => return,
         }
     }
+    let own = Arc::clone(&volume);
+    let _stopping = env.run_blocking(move || own.freeing.close_files()).await;
 }
 
 fn leftovers<D: Disk>(disk: &D, root: &Path) -> io::Result<Vec<PathBuf>> {
@@ -143,37 +139,19 @@ fn leftovers<D: Disk>(disk: &D, root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(deleted.map(|entry| root.join(entry.name)).collect())
 }
 
-/// Shortens or removes files in a folder until [`STEP_BYTES`] are free, then returns true. Returns false once it has
-/// removed the folder.
-fn free_some<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
-    free_step(disk, folder).map_err(DiskError::at("remove", folder))
-}
-
-fn free_step<D: Disk>(disk: &D, folder: &Path) -> io::Result<bool> {
-    let entries = match disk.read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => entries?,
-    };
-    let mut freed = 0;
-    for entry in entries.iter().filter(|entry| entry.kind == FileKind::File) {
-        let path = folder.join(&entry.name);
-        let length = disk.metadata(&path)?.len;
-        // A cut would also shorten the file under its other names, as in a backup by `cp -l`.
-        if length > STEP_BYTES && !disk.has_other_names(&path)? {
-            // A cut within a piece of the page cache fills its rest with zeroes, also for a socket that still sends it.
-            let kept = (length - 1) / STEP_BYTES * STEP_BYTES;
-            disk.open(&path, &OpenOptions::read_write())?.set_len(kept)?;
-            return Ok(true);
-        }
-        disk.remove_file(&path)?;
-        freed += length;
-        if freed >= STEP_BYTES {
-            return Ok(true);
-        }
-    }
-    disk.remove_dir_all(folder)?;
-    Ok(false)
-}
-
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::path::Path;
+
+    use ottla_env::Disk;
+    use ottla_env::sim::SimDisk;
+
+    #[test]
+    fn only_folders_that_are_marked_as_deleted_are_leftovers() {
+        let disk = SimDisk::new(1);
+        let folder = Path::new("/data/t-0.0123456789abcdef0123456789abcdef-delete");
+        disk.create_dir_all(folder).unwrap();
+        disk.create_dir_all(Path::new("/data/t-0")).unwrap();
+        assert_eq!(super::leftovers(&disk, Path::new("/data")).unwrap(), [folder]);
+    }
+}

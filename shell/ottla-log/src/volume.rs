@@ -1,4 +1,4 @@
-//! Parts of a data directory that all its partitions share: the disk, the write-ahead log, and open files.
+//! Parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the pacer.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,17 @@ use std::sync::{Arc, OnceLock};
 use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::aside::Shelf;
 use crate::error::{DiskError, SYNC};
+use crate::freeing::Freeing;
 use crate::handles::Handles;
 use crate::ledger::Ledger;
 use crate::loss::{Loss, Losses};
 use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::owner::FolderOwner;
+use crate::pacer::{Pacer, WorkPiece, WriteTotals};
 use crate::unsynced::SyncWork;
 use crate::wal::Wal;
 
@@ -58,6 +60,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) directory_id: Uuid,
     pub(crate) wal: Arc<Wal<E>>,
     pub(crate) handles: Handles<E::Disk>,
+    pub(crate) freeing: Freeing<E::Disk>,
+    pacer: Mutex<Pacer>,
     /// Numbers of partitions that must be flushed, in the order of their first new batch.
     pub(crate) dirty: Mutex<Vec<u64>>,
     pub(crate) deleted_folders: Mutex<Vec<DeletedFolder>>,
@@ -88,6 +92,8 @@ impl<E: Env> Volume<E> {
     ) -> Volume<E> {
         Volume {
             handles: Handles::new(env.disk().clone(), options.handles_max),
+            freeing: Freeing::new(env.disk().clone(), options.handles_max),
+            pacer: Mutex::default(),
             env,
             options,
             directory_id,
@@ -113,6 +119,26 @@ impl<E: Env> Volume<E> {
 
     pub(crate) fn is_recovering(&self) -> bool {
         self.is_recovering.load(Ordering::Acquire)
+    }
+
+    /// The pacer, after it has seen the latest writes.
+    pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
+        let mut pacer = self.pacer.lock();
+        let (writes, time) = self.wal.delays();
+        pacer.observe(self.env.now(), WriteTotals { writes, time, bytes: self.wal.next_lsn() });
+        pacer
+    }
+
+    /// Pauses after a piece of background work, if appends have suffered from it. The piece may also have used the disk of
+    /// an `other` directory.
+    pub(crate) async fn give_way(&self, piece: WorkPiece, other: Option<&Volume<E>>) {
+        let now = self.env.now();
+        let longest = self.pacer().longest_pause(now, piece);
+        let volumes = [self].into_iter().chain(other);
+        let pause = volumes.map(|volume| volume.pacer().take_pause(now, longest)).max();
+        if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
+            self.env.sleep(pause).await;
+        }
     }
 
     /// The folder of a partition.

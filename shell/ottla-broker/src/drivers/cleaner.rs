@@ -1,8 +1,8 @@
 //! Compacts the logs of topics with `cleanup.policy=compact`, the dirtiest first. `log.cleaner.threads` logs are cleaned
 //! at the same time.
 //!
-//! The work runs on the pool for blocking calls in small steps, and `log.cleaner.io.max.bytes.per.second` limits it. A
-//! damaged log is left alone until the next start.
+//! The work runs on the pool for blocking calls in small steps. It gives way to appends, and
+//! `log.cleaner.io.max.bytes.per.second` limits it. A damaged log is left alone until the next start.
 
 mod queue;
 
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::drivers::NodeHandles;
 use crate::drivers::disk::milliseconds;
-use crate::log::{Cleaning, CleaningError, CleaningLimits, CleaningNeed, PartitionLog};
+use crate::log::{Cleaning, CleaningError, CleaningLimits, CleaningNeed, PartitionLog, WorkPiece};
 use queue::{CleaningQueue, LogKey};
 
 /// Shortest pause between two looks for work.
@@ -29,6 +29,8 @@ const SWAP_PAUSE: Duration = Duration::from_secs(1);
 const SWAP_PAUSES_MAX: u32 = 60;
 /// A step waits only if the work is so far ahead of the allowed rate. This avoids many tiny pauses.
 const AHEAD_MAX: Duration = Duration::from_millis(20);
+/// The cleaner reads a new record twice and writes it once.
+const PASSES: u64 = 3;
 
 /// Shared by the tasks of the cleaner.
 struct Cleaner<E: Env> {
@@ -126,9 +128,14 @@ impl<E: Env> Cleaner<E> {
             let at_ms = self.handles.env.wall_ms().saturating_add(pause_ms);
             self.queue.lock().put(key(log), CleaningNeed::LookAt(at_ms));
         };
+        let (own, limits) = (Arc::clone(log), self.limits());
+        let begun = self.handles.env.run_blocking(move || own.clean(&limits)).await;
         // Without a round, the results of the last one are not in use yet.
-        let Some(cleaning) = log.clean(&self.limits()) else { return look_again(self.backoff()) };
-        match self.run(cleaning).await {
+        let Ok(Some(cleaning)) = begun else { return look_again(self.backoff()) };
+        let mut round = Some(cleaning);
+        let outcome = self.run(&mut round).await;
+        let _stopping = self.handles.env.run_blocking(move || drop(round)).await;
+        match outcome {
             // The log reports itself once the result is in use.
             Ok(()) => {}
             Err(CleaningError::Outdated) => look_again(self.backoff()),
@@ -153,16 +160,18 @@ impl<E: Env> Cleaner<E> {
         }
     }
 
-    async fn run(&self, mut cleaning: Cleaning<E>) -> Result<(), CleaningError> {
+    /// Leaves the round in its place, so that the caller can drop it on the pool.
+    async fn run(&self, round: &mut Option<Cleaning<E>>) -> Result<(), CleaningError> {
         let env = &self.handles.env;
         let mut pauses = 0;
-        loop {
+        while let Some(mut cleaning) = round.take() {
+            let began = env.now();
             let step = env.run_blocking(move || {
                 let step = cleaning.step();
                 (cleaning, step)
             });
-            let Ok((back, step)) = step.await else { return Err(CleaningError::Outdated) };
-            cleaning = back;
+            let Ok((back, step)) = step.await else { break };
+            let cleaning = round.insert(back);
             let step = step?;
             if step.is_done {
                 let totals = cleaning.totals();
@@ -181,8 +190,10 @@ impl<E: Env> Cleaner<E> {
                 continue;
             }
             pauses = 0;
+            cleaning.log().give_way(WorkPiece { began, bytes: step.bytes / PASSES }).await;
             self.pay(step.bytes).await;
         }
+        Err(CleaningError::Outdated)
     }
 
     /// Waits until the allowed rate has room for `bytes` more.

@@ -22,7 +22,7 @@ use super::NodeHandles;
 use super::metadata::MetadataDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
-use crate::log::{self, CleaningHold, DataDirs, Headway, LogError, Mark, Offsets};
+use crate::log::{self, CleaningHold, DataDirs, Headway, LogError, Mark, Offsets, WorkPiece};
 use crate::partition::registry::{HostedPartition, PartitionRegistry, Replaced};
 use crate::partition::replica_context::PartitionKey;
 
@@ -33,10 +33,11 @@ use follow::CopyStep;
 /// Pause before the next attempt if no copy can make progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Copy steps while the replica takes no appends. If they are not enough, the swap is tried again later.
-const SWAP_STEPS: usize = 64;
+const SWAP_STEPS: usize = 128;
 
-/// Bytes to copy in a step: what the throttle allows in a fraction of a second, within these limits.
-const READ_MAX: usize = 1 << 20;
+/// Bytes to copy in a step: what the throttle allows in a fraction of a second, within these limits. Appends to the new
+/// directory wait for a whole step.
+const READ_MAX: usize = 512 << 10;
 const READ_MIN: usize = 16 << 10;
 const STEPS_A_SECOND: i64 = 8;
 
@@ -156,9 +157,12 @@ impl<E: Env> MoveDriver<E> {
             return false;
         }
         let bytes = usize::try_from(rate / STEPS_A_SECOND).unwrap_or(usize::MAX);
+        let began = self.env.now();
         match self.follow(original, copy, bytes.clamp(READ_MIN, READ_MAX)).await {
             CopyStep::Copied(bytes) => {
                 throttle.pass(bytes);
+                let piece = WorkPiece { began, bytes: bytes as u64 };
+                original.log.give_way_with(&copy.log, piece).await;
                 let position =
                     (original.leader_epoch(), copy.log.offsets(), copy.log.leader_epoch());
                 progress

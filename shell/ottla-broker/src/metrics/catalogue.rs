@@ -283,6 +283,8 @@ catalogue! {
         COMMIT_TIME: Histogram[dir] = "ottla_wal_commit_seconds";
         /// Size of one group commit in the write-ahead log.
         COMMIT_BYTES: Histogram[dir] = "ottla_wal_commit_bytes";
+        /// Time for which the log cleaner, removals, moves and cold reads have paused, because appends were slow.
+        BACKGROUND_PAUSES: Counter[dir] = "ottla_background_pause_seconds_total";
         /// Always 0: all writes of segments go through the page cache.
         DIRECT_BYTES: Counter[dir] = "ottla_segment_direct_bytes_total";
         /// Removals and truncations of records.

@@ -100,6 +100,10 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
         dirs.iter()
             .for_each(|(path, dir)| page.histogram(&[path], &dir.write_spread().1, 9..25, 1.0));
     });
+    page.family(m::BACKGROUND_PAUSES, |page| {
+        dirs.iter()
+            .for_each(|(path, dir)| page.row(&[path], dir.background_pauses().as_secs_f64()));
+    });
     page.family(m::DIRECT_BYTES, |page| {
         dirs.iter().for_each(|(path, _)| page.row(&[path], 0_u64));
     });

@@ -163,10 +163,6 @@ impl Disk for OsDisk {
         Ok(created.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map(|at| at.as_nanos()))
     }
 
-    fn has_other_names(&self, path: &Path) -> io::Result<bool> {
-        Ok(std::os::unix::fs::MetadataExt::nlink(&uninterrupted(|| fs::metadata(path))?) > 1)
-    }
-
     fn is_shared(&self) -> bool {
         true
     }

@@ -17,7 +17,7 @@ use super::portable;
 #[cfg(target_os = "linux")]
 use super::{linux_file, stable};
 use crate::buffer::{ALIGNMENT, AlignedBuffer};
-use crate::disk::{Advice, File};
+use crate::disk::{Advice, File, OtherUsers};
 
 /// Most slices that pwritev(2) accepts in one call.
 const SLICES_MAX: usize = 1024;
@@ -276,6 +276,14 @@ impl File for OsFile {
             linux_file::advise(&self.file, position, len, advice);
         }
     }
+
+    fn other_users(&self) -> OtherUsers {
+        #[cfg(target_os = "linux")]
+        if !portable::is_on() {
+            return linux_file::other_users(&self.file);
+        }
+        OtherUsers::Possible
+    }
 }
 
 #[cfg(test)]
@@ -321,6 +329,27 @@ mod tests {
             let writes = [file.write_all_at(b"a", 0), file.write_all_vectored_at(&[b"a"], 0)];
             assert_eq!(writes.map(|write| write.is_err()), [syncs_after; 2]);
         }
+    }
+
+    #[test]
+    fn a_file_knows_its_other_names_and_handles() {
+        let path = std::env::temp_dir().join(format!("ottla-users-{}", std::process::id()));
+        let file = OsDisk.open(&path, &OpenOptions::read_write_create()).unwrap();
+        let named = file.other_users();
+        let others = [OpenOptions::read_only(), OpenOptions::read_write()];
+        let [reader, writer] = others.map(|options| OsDisk.open(&path, &options).unwrap());
+        OsDisk.remove_file(&path).unwrap();
+        let both = file.other_users();
+        drop(writer);
+        let one = file.other_users();
+        drop(reader);
+        let expected = match portable::is_on() {
+            true => [OtherUsers::Possible; 4],
+            false => {
+                [OtherUsers::Possible, OtherUsers::Handles, OtherUsers::Handles, OtherUsers::None]
+            }
+        };
+        assert_eq!([named, both, one, file.other_users()], expected);
     }
 
     #[test]

@@ -6,13 +6,14 @@ use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{fadvise, fstatfs, sendfile};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use rustix::param::page_size;
 
 use super::calls::watched;
-use crate::disk::Advice;
+use crate::disk::{Advice, OtherUsers};
 
 pub(super) use writeback::start as start_writeback;
 
@@ -73,6 +74,18 @@ pub(super) fn advise(file: &File, position: u64, len: u64, advice: Advice) {
     let _ = fadvise(file, position, NonZeroU64::new(len), advice);
 }
 
+/// The kernel grants a lease for writing only to the single handle of a file.
+pub(super) fn other_users(file: &File) -> OtherUsers {
+    if !watched(|| file.metadata()).is_ok_and(|found| found.nlink() == 0) {
+        return OtherUsers::Possible;
+    }
+    match lease::take_and_return(file) {
+        Ok(()) => OtherUsers::None,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => OtherUsers::Handles,
+        Err(_) => OtherUsers::Possible,
+    }
+}
+
 /// Number of pages that a range touches.
 fn pages_of(position: u64, len: u64, page: u64) -> u64 {
     (position + len).div_ceil(page) - position / page
@@ -113,6 +126,33 @@ mod writeback {
         // SAFETY: the descriptor is open while `file` is borrowed; no memory is passed.
         let answer =
             unsafe { sync_file_range(file.as_raw_fd(), position, len, SYNC_FILE_RANGE_WRITE) };
+        if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    }
+}
+
+mod lease {
+    //! Binding of the leases of fcntl(2): no crate we use has one.
+
+    #![allow(unsafe_code)]
+
+    use std::ffi::c_int;
+    use std::fs::File;
+    use std::io;
+    use std::os::fd::AsRawFd;
+
+    /// The same number on every architecture that Rust has for Linux.
+    const F_SETSIG: c_int = 10;
+
+    pub(super) fn take_and_return(file: &File) -> io::Result<()> {
+        // An open(2) between the next two calls sends a signal. SIGIO would end the process, but SIGURG is ignored.
+        control(file, F_SETSIG, libc::SIGURG)?;
+        control(file, libc::F_SETLEASE, libc::F_WRLCK)?;
+        control(file, libc::F_SETLEASE, libc::F_UNLCK)
+    }
+
+    fn control(file: &File, command: c_int, argument: c_int) -> io::Result<()> {
+        // SAFETY: the descriptor is open while `file` is borrowed; these commands take a number, not memory.
+        let answer = unsafe { libc::fcntl(file.as_raw_fd(), command, argument) };
         if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 }

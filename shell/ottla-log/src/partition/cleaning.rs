@@ -144,8 +144,12 @@ impl<E: Env> PartitionLog<E> {
         has_room_to_clean(volume.env.disk(), &volume.options, needs, bytes)
     }
 
-    /// Whether files that the cleaner has replaced still take disk space.
+    /// Whether files that the cleaner has replaced may still take disk space.
     pub(crate) fn awaits_swaps(&self) -> bool {
+        self.has_swaps() || self.volume.freeing.is_busy()
+    }
+
+    fn has_swaps(&self) -> bool {
         let state = self.state.lock();
         !state.cleaning.replacements.is_empty() || state.segments.list.iter().any(|one| one.is_swap)
     }
@@ -217,7 +221,7 @@ impl<E: Env> PartitionLog<E> {
         }
         for kind in CLEANED_KINDS {
             // If this fails, the next start removes them.
-            let _ = self.volume.env.disk().remove_file(&self.cleaned_path(base_offset, kind));
+            let _ = self.volume.freeing.remove_file(&self.cleaned_path(base_offset, kind));
         }
     }
 
@@ -374,12 +378,7 @@ impl<E: Env> PartitionLog<E> {
         for kind in CLEANED_KINDS {
             let path = self.folder().join(staged(base_offset, kind, stage));
             self.volume.handles.forget(&path);
-            match self.volume.env.disk().remove_file(&path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(DiskError::at("remove", &path)(error));
-                }
-                _ => {}
-            }
+            self.volume.freeing.remove_file(&path)?;
         }
         Ok(())
     }

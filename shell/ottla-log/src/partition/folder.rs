@@ -31,7 +31,6 @@ impl<E: Env> PartitionLog<E> {
         if removed.is_empty() {
             return Ok(());
         }
-        let disk = self.volume.env.disk();
         if self.has_folder() {
             written.note_folder(&self.folder());
         }
@@ -39,7 +38,7 @@ impl<E: Env> PartitionLog<E> {
             for kind in SegmentFileKind::ALL {
                 let path = self.folder().join(name(base_offset, kind));
                 written.forget(&path);
-                if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
+                self.volume.freeing.remove_file(&path)?;
                 // Afterwards, because a reader may open the file until it is gone. A cleaned segment gets its name.
                 self.volume.handles.forget(&path);
             }
@@ -78,7 +77,7 @@ impl<E: Env> PartitionLog<E> {
             self.volume.handles.forget(&path);
             written.forget(&path);
             written.note_folder(&folder);
-            disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+            self.volume.freeing.remove_file(&path)?;
             if is_live && kind == SegmentFileKind::Log && base_offset >= self.offsets().log_end {
                 self.note_removed(base_offset..base_offset, RemovalReason::TornTail);
             }

@@ -17,6 +17,8 @@ pub(crate) struct Pace {
     writes: AtomicU64,
     /// Total time of all writes.
     nanos: AtomicU64,
+    /// Total time that entries have waited for a step that wrote to segments.
+    waited_nanos: AtomicU64,
     /// Moving average of the time that one write takes.
     average_nanos: AtomicU64,
     pub(super) micros: Distribution,
@@ -36,6 +38,18 @@ impl Pace {
         let average = self.average_nanos.load(Ordering::Relaxed);
         let average = average - average / AVERAGE_PARTS + nanos / AVERAGE_PARTS;
         self.average_nanos.store(average, Ordering::Relaxed);
+    }
+
+    /// Entries were staged while a step wrote to segments for so long. On average they have waited half of that.
+    pub(super) fn note_wait(&self, step: Duration) {
+        let nanos = u64::try_from(step.as_nanos() / 2).unwrap_or(u64::MAX);
+        self.waited_nanos.fetch_add(nanos, Ordering::Relaxed);
+    }
+
+    /// Like [`Pace::sums`], with the waits before the writes.
+    pub(super) fn delays(&self) -> (u64, Duration) {
+        let (writes, time) = self.sums();
+        (writes, time + Duration::from_nanos(self.waited_nanos.load(Ordering::Relaxed)))
     }
 
     /// Whether the disk is quick enough for network workers to write themselves.

@@ -53,10 +53,14 @@ impl<E: Env> Wal<E> {
         if large.is_empty() {
             return self.write_runs(files, runs, &[]);
         }
+        let (began, staged) = (self.env.now(), self.next_lsn());
         match self.store(large) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {
                     self.linger.lock().note_step(self.next_lsn() - self.durable());
+                    if self.next_lsn() > staged {
+                        self.pace.note_wait(self.env.now().since(began));
+                    }
                 }
                 self.write_runs(files, runs, &stored)
             }

@@ -216,6 +216,11 @@ impl<E: Env> Wal<E> {
         self.pace.sums()
     }
 
+    /// Number of writes since the start, and the total time that their entries have waited for the disk.
+    pub(crate) fn delays(&self) -> (u64, Duration) {
+        self.pace.delays()
+    }
+
     /// The writes since the start by their time in microseconds, and by their size in bytes.
     pub(crate) fn write_spread(&self) -> (BucketCounts, BucketCounts) {
         (self.pace.micros.read(), self.pace.bytes.read())

@@ -10,7 +10,7 @@ use super::file::FileState;
 use super::handle::SimDisk;
 use super::live::Live;
 use crate::buffer::ALIGNMENT;
-use crate::disk::{Advice, File, OpenOptions};
+use crate::disk::{Advice, File, OpenOptions, OtherUsers};
 
 /// Percentage of reads whose bytes are not in memory.
 const EVICTED_PERCENT: u64 = 10;
@@ -205,6 +205,17 @@ impl File for SimFile {
     }
 
     fn advise(&self, _position: u64, _len: u64, _advice: Advice) {}
+
+    /// A name that a power cut may restore counts too.
+    fn other_users(&self) -> OtherUsers {
+        let live = self.disk.live.lock();
+        match live.open.get(&self.inode) {
+            _ if live.state.restorable().contains(&self.inode) => OtherUsers::Possible,
+            Some(1) => OtherUsers::None,
+            Some(_) => OtherUsers::Handles,
+            None => OtherUsers::Possible,
+        }
+    }
 }
 
 impl Drop for SimFile {

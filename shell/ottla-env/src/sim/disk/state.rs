@@ -178,12 +178,18 @@ impl DiskState {
 
     /// Removes files that are not open and have no name, neither current nor durable.
     pub(super) fn forget_unnamed(&mut self, open: &BTreeMap<Inode, usize>) {
+        let kept = self.restorable();
+        self.files.retain(|inode, _| kept.contains(inode) || open.contains_key(inode));
+    }
+
+    /// The files that have a name, or may have one after a power cut.
+    pub(super) fn restorable(&self) -> BTreeSet<Inode> {
         let mut kept: BTreeSet<Inode> = self.tree.files().chain(self.durable.files()).collect();
         kept.extend(self.changes.iter().filter_map(|change| match change {
             NameChange::Link { inode, .. } => Some(*inode),
             NameChange::Unlink { .. } | NameChange::Rename { .. } => None,
         }));
-        self.files.retain(|inode, _| kept.contains(inode) || open.contains_key(inode));
+        kept
     }
 
     /// Makes all changes durable up to the last one that concerns the folder: a journal commits in

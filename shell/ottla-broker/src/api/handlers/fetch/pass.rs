@@ -13,7 +13,7 @@ use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
-use crate::log::{FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices};
+use crate::log::{ColdRead, FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices, WorkPiece};
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
@@ -155,6 +155,24 @@ fn is_news<F>(fetched: &FetchedPartition<F>, interest: &Interest) -> bool {
         || sent_offsets(fetched) != interest.sent
 }
 
+/// Reads from the disk. A consumer with a backlog gives way to appends. A follower does not, because acknowledgements may
+/// wait for the other partitions of its fetch.
+async fn read_cold<E: Env>(
+    env: &E,
+    reader: &FetchTerms,
+    partition: &HostedPartition<E>,
+    cold: ColdRead<E>,
+    upper: i64,
+) -> Result<PartitionRead<FileOf<E>>, ErrorCode> {
+    let began = env.now();
+    let read = env.run_blocking(|| cold.run()).await.map_err(|_| ErrorCode::KafkaStorageError)?;
+    let slices = read.map_err(|error| error.kafka_code())?;
+    if reader.sight() == Sight::Committed && slices.bytes > 0 && slices.next_offset < upper {
+        partition.log.give_way(WorkPiece { began, bytes: slices.bytes as u64 }).await;
+    }
+    Ok(PartitionRead::of(slices))
+}
+
 async fn read_one<E: Env>(
     node: &Arc<Node<E>>,
     reader: &FetchTerms,
@@ -173,12 +191,9 @@ async fn read_one<E: Env>(
             let run = match partition.log.read_for_sending(interest.fetch_offset, &options) {
                 Ok(Sendable::Hot(slices)) => Ok(PartitionRead::of(slices)),
                 Ok(Sendable::Warm(run)) => Ok(PartitionRead::in_file(run)),
-                Ok(Sendable::Cold(cold)) => match node.env.run_blocking(|| cold.run()).await {
-                    Ok(outcome) => {
-                        outcome.map(PartitionRead::of).map_err(|error| error.kafka_code())
-                    }
-                    Err(_stopped) => Err(ErrorCode::KafkaStorageError),
-                },
+                Ok(Sendable::Cold(cold)) => {
+                    read_cold(&node.env, reader, &partition, cold, upper).await
+                }
                 Err(error) => Err(error.kafka_code()),
             };
             run.and_then(|run| {
