@@ -119,6 +119,13 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<DataDirs<E>, OpenError> {
         let count = options.len().max(1);
         let mut dirs: Vec<DataDir<E>> = Vec::with_capacity(count);
+        let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
+        for from in roots.iter().filter(|_| count > 1) {
+            // A directory that fails is reported when it is opened.
+            if let Err(error) = crate::handover::carry_starts(env.disk(), from, &roots) {
+                tracing::warn!(%error, "cannot look for folders that were moved by hand");
+            }
+        }
         for options in options {
             let dir_index = DirIndex::new(dirs.len());
             let path = options.path.clone();

@@ -30,12 +30,14 @@ mod folder;
 mod kafka_log;
 mod leftovers;
 mod segments;
+mod starts;
 mod zookeeper;
 
 pub(crate) use adopt::{adopt, read_folder};
 pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
+pub(crate) use starts::carry_starts;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it

@@ -97,7 +97,8 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         if let Some(stored) = stored.filter(|stored| !stored.is_open && stored.end > log.log_end) {
             let present =
                 if is_own { offsets_in_files(disk, &folder, log.log_end)? } else { Vec::new() };
-            gaps.extend(without(std::slice::from_ref(&(log.log_end..stored.end)), &present));
+            let wanted = log.log_end.max(stored.start)..stored.end;
+            gaps.extend(without(&[wanted], &present));
         }
         let loss = |offsets| Loss {
             id: log.id.clone(),

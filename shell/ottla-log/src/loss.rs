@@ -40,6 +40,17 @@ pub enum LossStage {
     Vanished,
 }
 
+impl Loss {
+    /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
+    pub(crate) fn keep_from(&mut self, start: i64) -> bool {
+        // The first offset of a vanished segment names its file.
+        if self.stage != LossStage::Vanished {
+            self.offsets.start = self.offsets.start.max(start);
+        }
+        start < self.offsets.end
+    }
+}
+
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, path, from, last) =

@@ -1,6 +1,6 @@
 //! Parts of a data directory that all its partitions share: the disk, the write-ahead log, open files, and the pacer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -80,6 +80,9 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
     /// The path and the error of the first sync that has failed for good.
     failed_sync: OnceLock<(PathBuf, String)>,
+    /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
+    /// that has lost its folder.
+    pub(crate) replayed_starts: Mutex<BTreeMap<u64, i64>>,
 }
 
 impl<E: Env> Volume<E> {
@@ -110,6 +113,7 @@ impl<E: Env> Volume<E> {
             taken_in: Mutex::default(),
             earlier_gaps: Mutex::default(),
             failed_sync: OnceLock::new(),
+            replayed_starts: Mutex::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Finishes the moves that an operator has made by hand: one directory has lost a partition's folder, and another has
 //! taken it in.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,10 +9,12 @@ use ottla_env::Env;
 
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
+use crate::fault::LogError;
 use crate::ledger::RemovalReason;
 use crate::loss::{LossStage, merged, without};
 use crate::options::{AppendOptions, ReadOptions};
-use crate::partition::PartitionLog;
+use crate::partition::{Ending, Outcome, PartitionLog};
+use crate::producers::ProducerState;
 use crate::validate::BatchOrigin;
 
 /// Bytes that are copied at once.
@@ -51,7 +54,10 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                 }
                 // The replica has begun empty in another directory than the one that has its records.
                 None if had.log_end == 0 && !old.has_losses() => {
-                    from.delete_partition(id.topic_id, id.partition, RemovalReason::Empty).map(drop)
+                    delete_before(&new, old.replayed_start()).and_then(|()| {
+                        from.delete_partition(id.topic_id, id.partition, RemovalReason::Empty)
+                            .map(drop)
+                    })
                 }
                 None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
             };
@@ -72,12 +78,35 @@ fn continue_with<E: Env>(
     let had = old.offsets();
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
+    let gap = new.offsets().log_end..had.log_start;
+    let markers = old.stand_in_markers(&gap, ended_since(old, new), -1);
+    if !markers.is_empty() {
+        new.append(markers.into(), &copy).ok()?;
+    }
     while new.offsets().log_end < had.log_end {
         let slices = old.read_blocking(new.offsets().log_end.max(had.log_start), &read).ok()?;
         let batches =
             if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
         new.append(batches, &copy).ok()?;
     }
-    new.advance_high_watermark(lost.start);
-    new.delete_records_before(lost.start).ok().map(drop)
+    delete_before(new, lost.start).ok()
+}
+
+/// The transactions that are open in the moved log, and have ended in the old one. That log has forgotten how.
+fn ended_since<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Vec<Ending> {
+    let open: BTreeSet<_> =
+        old.producers().into_iter().map(|(id, state)| (id, state.transaction_start)).collect();
+    let ending = |(producer_id, state): (i64, ProducerState)| {
+        let first_offset =
+            state.transaction_start.filter(|first| !open.contains(&(producer_id, Some(*first))))?;
+        let (producer_epoch, outcome) = (state.epoch, Outcome::Unknown);
+        Some(Ending { producer_id, producer_epoch, first_offset, outcome })
+    };
+    new.producers().into_iter().filter_map(ending).collect()
+}
+
+fn delete_before<E: Env>(log: &Arc<PartitionLog<E>>, offset: i64) -> Result<(), LogError> {
+    let offset = offset.min(log.offsets().log_end);
+    log.advance_high_watermark(offset);
+    log.delete_records_before(offset).map(drop)
 }

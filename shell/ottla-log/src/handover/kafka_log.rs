@@ -11,7 +11,7 @@ use crate::checkpoint::SegmentRecord;
 use crate::epochs::EpochCache;
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
-use crate::index::{AbortedTransaction, TxnIndex};
+use crate::index::TxnIndex;
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, epoch_checkpoint};
 use crate::producers::{Producers, end_marker};
 use crate::segment::names::{FileStage, SegmentFileKind, name};
@@ -157,12 +157,7 @@ impl KafkaLog {
         }
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         if let Some(ended) = ended.filter(|ended| ended.aborted) {
-            self.aborted.append(AbortedTransaction {
-                producer_id: ended.producer_id,
-                first_offset: ended.first_offset,
-                last_offset: ended.last_offset,
-                last_stable_offset: ended.last_stable_offset,
-            });
+            self.aborted.append(ended.into());
         }
         Ok(())
     }

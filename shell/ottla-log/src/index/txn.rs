@@ -7,6 +7,7 @@ use ottla_plant::{Plant, planted};
 
 use super::array;
 use crate::error::Corruption;
+use crate::producers::CompletedTransaction;
 
 /// An aborted transaction. `read_committed` consumers skip its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +19,15 @@ pub struct AbortedTransaction {
     /// The first offset of the oldest transaction that was still open after the marker. Without one, the offset after
     /// the marker.
     pub last_stable_offset: i64,
+}
+
+impl From<CompletedTransaction> for AbortedTransaction {
+    fn from(ended: CompletedTransaction) -> AbortedTransaction {
+        let CompletedTransaction {
+            producer_id, first_offset, last_offset, last_stable_offset, ..
+        } = ended;
+        AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset }
+    }
 }
 
 /// The aborted transactions of one segment.

@@ -384,7 +384,7 @@ impl<E: Env> PartitionLog<E> {
         index.encode()
     }
 
-    fn write_indexes(
+    pub(super) fn write_indexes(
         &self,
         base_offset: i64,
         files: &IndexFiles,

@@ -36,6 +36,11 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.update(&self.id, 0, |loss| loss.offsets.end > log_start);
     }
 
+    /// The offset below which the entries of this start's replay have deleted all records.
+    pub(crate) fn replayed_start(&self) -> i64 {
+        self.volume.replayed_starts.lock().get(&self.number).copied().unwrap_or(0)
+    }
+
     /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
     pub(crate) fn awaits_records(&self) -> bool {
         self.volume.losses.of(&self.id).iter().any(|loss| loss.stage != LossStage::Accepted)
@@ -131,6 +136,7 @@ impl<E: Env> PartitionLog<E> {
     /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
     /// with an empty batch, so that readers and followers reach its end.
     pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
+        self.roll_behind_gap()?;
         self.flush(None)?;
         let (last, log_end) = {
             let mut state = self.state.lock();
@@ -157,6 +163,24 @@ impl<E: Env> PartitionLog<E> {
                 Ok(None) | Err(_) => return Ok(()),
             }
         }
+    }
+
+    /// Begins a segment for replayed records that follow a gap. In the segment before it, they would leave no place for a
+    /// stand-in or for the missing file.
+    fn roll_behind_gap(&self) -> Result<(), FlushError> {
+        let (last, offsets) = {
+            let state = self.state.lock();
+            (state.segments.list.last().copied(), state.offsets)
+        };
+        let from = offsets.flushed_end;
+        let ends_here = |loss: &Loss| loss.offsets.end == from && loss.stage != LossStage::Fetching;
+        if from < offsets.log_end
+            && last.is_some_and(|last| last.base_offset < from)
+            && self.volume.losses.of(&self.id).iter().any(ends_here)
+        {
+            self.roll(from, self.volume.env.wall_ms(), &mut self.files.lock())?;
+        }
+        Ok(())
     }
 
     /// The batch gets a segment of its own, which gives way if the missing file comes back.

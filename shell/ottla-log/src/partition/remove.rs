@@ -45,7 +45,7 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.update(&self.id, lsn, |loss| {
             match part {
                 // The records would be gone by now in any case.
-                RemovedPart::Below(offset) => return offset < loss.offsets.end,
+                RemovedPart::Below(offset) => return loss.keep_from(offset),
                 RemovedPart::From(offset) if offset > loss.offsets.start => {}
                 RemovedPart::From(_) | RemovedPart::All(_) => loss.stage = LossStage::Fetching,
             }

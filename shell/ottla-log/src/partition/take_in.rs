@@ -181,7 +181,7 @@ impl<E: Env> PartitionLog<E> {
 
 /// Calls `visit` for each batch from position `from` on, without reading the records of data batches. Ends at the first
 /// position without a whole batch, or if `visit` returns an error.
-fn walk(
+pub(super) fn walk(
     source: &impl ReadAt,
     from: u64,
     mut visit: impl FnMut(u64, &BatchHeader, &Bytes) -> Result<(), Corruption>,

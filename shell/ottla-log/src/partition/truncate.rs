@@ -162,6 +162,10 @@ impl<E: Env> PartitionLog<E> {
             );
             return Err(out_of_range(message));
         }
+        if why == RemovalReason::DeleteRecords && offset <= state.offsets.log_start {
+            // Missing files may have raised the log start. It goes down again when they are back.
+            self.volume.losses.update(&self.id, 0, |loss| loss.keep_from(offset));
+        }
         self.advance_log_start(&mut state, offset, why)
     }
 

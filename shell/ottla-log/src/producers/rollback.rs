@@ -50,9 +50,25 @@ impl Producers {
         let is_undecided = |first: &i64| {
             before.ongoing.contains_key(first) || before.unreplicated.contains_key(first)
         };
-        self.ongoing.retain(|first, _| is_undecided(first));
-        for state in self.states.values_mut() {
-            state.transaction_start = state.transaction_start.filter(is_undecided);
+        self.close_where(|_, first| !is_undecided(&first));
+    }
+
+    /// Forgets the open transactions for whose producer id and first offset `has_ended` returns true.
+    pub(crate) fn close_where(&mut self, has_ended: impl Fn(i64, i64) -> bool) {
+        self.ongoing.retain(|first, id| !has_ended(*id, *first));
+        for (id, state) in &mut self.states {
+            state.transaction_start.take_if(|first| has_ended(*id, *first));
+        }
+    }
+
+    /// Takes over those open transactions of `read` for whose producer id and first offset `is_wanted` returns true.
+    pub(crate) fn reopen(&mut self, read: &Producers, is_wanted: impl Fn(i64, i64) -> bool) {
+        for (&first, &id) in read.ongoing.iter().filter(|(first, id)| is_wanted(**id, **first)) {
+            let state = self.states.entry(id).or_insert_with(|| read.states[&id].clone());
+            let known = state.transaction_start.unwrap_or(first);
+            state.transaction_start = Some(known.min(first));
+            self.ongoing.remove(&known);
+            self.ongoing.insert(known.min(first), id);
         }
     }
 

@@ -4,7 +4,8 @@
 //! Folders are removed and renamed only after the replay. Until the checkpoint is replaced, nothing changes that the old checkpoint or the write-ahead log refers to. An
 //! interrupted recovery can therefore be repeated: it writes the same bytes again.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,9 +62,20 @@ pub(crate) fn apply<E: Env>(
     let mut findings = compare(disk, root, directory, &mut survey, &known)?;
     let cut = survey.cut_logs();
     let Survey {
-        checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
+        checkpoint,
+        files,
+        groups: found,
+        changes,
+        stored,
+        aside,
+        ended,
+        lists_ended,
+        entries,
+        ..
     } = survey;
     volume.shelf.fill(aside.iter().map(|note| note.log.clone()));
+    let starts = changes.iter().map(|(number, changes)| (*number, changes.start));
+    *volume.replayed_starts.lock() = starts.filter(|(_, start)| *start > 0).collect();
     let records = checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default();
     for record in records {
         let name = record.id.to_string();
@@ -85,7 +97,7 @@ pub(crate) fn apply<E: Env>(
     };
     sync_groups(disk, root, &files, &found[..groups])?;
     let recovered = replay.groups(&files, &found[..groups])?;
-    replay.stored.end(registry, &mut findings.gaps).map_err(|error| error.at(root))?;
+    replay.stored.end(registry, &mut findings).map_err(|error| error.at(root))?;
     registry.all().iter().try_for_each(|partition| partition.adopt_swaps())?;
     aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
     let follows_crash = case != RecoveryCase::Clean;
@@ -95,7 +107,7 @@ pub(crate) fn apply<E: Env>(
     let Mending { findings, taken_in, .. } = mending;
     if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {
         replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();
-        replay.finish(begin, directory)?;
+        replay.finish(begin, directory, &findings.changed)?;
     }
     // Until the checkpoint has these logs, their folders must look unknown to the next start.
     for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
@@ -247,6 +259,7 @@ impl<E: Env> Replay<'_, E> {
         mut self,
         begin: &SessionStart,
         directory: ottla_protocol::Uuid,
+        changed: &BTreeMap<u64, Vec<Range<i64>>>,
     ) -> Result<(), DiskError> {
         self.remove_strays()?;
         remove_deleted_folders(self.volume, u64::MAX, &mut self.written)?;
@@ -255,6 +268,9 @@ impl<E: Env> Replay<'_, E> {
         for partition in self.registry.all() {
             if self.with_gaps.contains(&partition.number()) {
                 flushed(partition.close_gaps().map(|()| 0))?;
+            }
+            if let Some(unseen) = changed.get(&partition.number()) {
+                flushed(partition.settle_outcomes(unseen).map(|()| 0))?;
             }
             if !planted(Plant::AheadKept) {
                 partition.note_ahead()?;

@@ -1,8 +1,7 @@
 //! Compares the logs of a checkpoint with their folders. It changes no file: it takes the segments that are missing out of
 //! the records, and reads those that differ. The log end stays, so no offset is given twice.
 //!
-//! A log that fits costs one listing, one small read and one stat(2); a compacted one, a stat(2) for each segment.
-//! A log without a folder costs nothing.
+//! A log that fits costs one listing, one small read and a stat(2) for each segment. A log without a folder costs nothing.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +20,7 @@ use crate::fault::OpenError;
 use crate::index::{AbortedTransaction, FileView};
 use crate::loss::{Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
+use crate::partition::stands_in;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::survey::{SegmentChanges, Survey};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
@@ -39,6 +39,8 @@ pub(crate) struct Findings {
     pub(crate) with_surplus: BTreeSet<u64>,
     /// The checkpoint's file does not describe the segments.
     pub(crate) differs: bool,
+    /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
+    pub(crate) changed: BTreeMap<u64, Vec<Range<i64>>>,
     /// Segments without fitting indexes: the log's number and the base offset.
     pub(crate) unindexed: Vec<(u64, i64)>,
 }
@@ -74,8 +76,6 @@ pub(crate) fn compare<D: Disk>(
             folder: root.join(record.id.to_string()),
             changes: changes.unwrap_or(&unchanged),
             has_entries: changes.is_some(),
-            // A folder from before a compaction differs only in its older segments.
-            looks_at_all: changes.is_some() || !gaps.is_empty() || record.cleaned_end > 0,
             files: Vec::new(),
             is_longer: Cell::new(false),
             gaps,
@@ -108,7 +108,7 @@ impl Findings {
             if loss.stage == LossStage::Fetching || cut <= loss.offsets.start {
                 self.fetching.push(Loss { stage: LossStage::Fetching, ..(*loss).clone() });
             } else {
-                let offsets = loss.offsets.start..loss.offsets.end.min(cut);
+                let offsets = loss.offsets.start.max(changes.start)..loss.offsets.end.min(cut);
                 self.earlier.push(Loss { offsets: offsets.clone(), ..(*loss).clone() });
                 gaps.push(offsets);
             }
@@ -123,8 +123,6 @@ struct ComparedLog<'a, D> {
     changes: &'a SegmentChanges,
     /// The write-ahead log has entries of the log behind the checkpoint.
     has_entries: bool,
-    /// Otherwise only the length of the last segment with records is compared, as long as all names are there.
-    looks_at_all: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
     /// A file is longer than the checkpoint says.
@@ -152,10 +150,13 @@ impl<D: Disk> ComparedLog<'_, D> {
             );
             return Ok(());
         }
-        self.looks_at_all = true;
         let listed = record.segments.clone();
         self.relist(record, has_folder)?;
-        if record.segments != listed || record.has_folder != has_folder {
+        if record.segments != listed
+            || record.has_folder != has_folder
+            || self.lacks_markers(record)?
+        {
+            findings.changed.entry(record.number).or_default();
             let place = |one: &SegmentRecord| {
                 listed.binary_search_by_key(&one.base_offset, |old| old.base_offset)
             };
@@ -167,6 +168,26 @@ impl<D: Disk> ComparedLog<'_, D> {
             (record.has_folder, record.index_saved, findings.differs) = (has_folder, false, true);
         }
         Ok(())
+    }
+
+    /// Whether an aborted transaction ends in a gap that has no markers. An earlier release has found that gap.
+    fn lacks_markers(&self, record: &PartitionRecord) -> Result<bool, DiskError> {
+        let has_abort =
+            |gap: &&Range<i64>| record.aborted.iter().any(|one| gap.contains(&one.last_offset));
+        for gap in self.gaps.iter().filter(has_abort) {
+            let at = record.segments.partition_point(|one| one.base_offset < gap.start);
+            let Some([before, next]) = record.segments[at.saturating_sub(1)..].first_chunk() else {
+                continue;
+            };
+            // A copy has the markers in the segment before the gap.
+            if at > 0
+                && (next.base_offset == gap.end || next.size == BATCH_HEADER_SIZE as u64)
+                && self.find_batch(before, |header| header.base_offset >= gap.start)?.is_none()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a file may have records that the log does not list.
@@ -227,9 +248,7 @@ impl<D: Disk> ComparedLog<'_, D> {
             return Ok(true);
         }
         let Some(path) = self.path_of(segment) else { return Ok(segment.size == 0) };
-        // An empty segment may follow, whose absence would not give an older folder away.
-        let is_newest = record.segments[at + 1..].iter().all(|later| later.size == 0);
-        if cut < end || !(is_newest || self.looks_at_all) {
+        if cut < end {
             return Ok(true);
         }
         let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
@@ -246,18 +265,18 @@ impl<D: Disk> ComparedLog<'_, D> {
             .then(|| self.folder.join(names::staged(base_offset, kind, stage)))
     }
 
-    /// The first batch of a segment that reaches `offset`.
-    fn batch_from(
+    /// The first batch of a segment for which `is_wanted` returns true.
+    fn find_batch(
         &self,
         segment: &SegmentRecord,
-        offset: i64,
+        is_wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Option<BatchHeader>, DiskError> {
         let Some(path) = self.path_of(segment) else { return Ok(None) };
         let walked = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
             let source = FileView { file: &file, size: segment.size.min(file.len()?) };
             let mut walk = HeaderWalk::new(&source, 0);
             while let Some((_, header)) = walk.next_batch()? {
-                if header.last_offset() >= offset {
+                if is_wanted(&header) {
                     return Ok(Some(header));
                 }
             }
@@ -274,10 +293,15 @@ impl<D: Disk> ComparedLog<'_, D> {
     fn relist(&mut self, record: &mut PartitionRecord, has_folder: bool) -> Result<(), DiskError> {
         let (mut segments, mut present) = (Vec::new(), Vec::new());
         let cut = self.changes.cut_from.unwrap_or(i64::MAX);
+        let start = record.log_start.max(self.changes.start);
         for (at, segment) in record.segments.iter().enumerate() {
-            // The empty batch at the end of a gap is read again, because the missing file may be back.
-            let is_in_gap = segment.size <= BATCH_HEADER_SIZE as u64
-                && self.gaps.iter().any(|gap| gap.end - 1 == segment.base_offset);
+            // A stand-in is read again, because the missing file may be back.
+            let is_in_gap = self.gaps.iter().any(|gap| {
+                let is_inside = gap.contains(&segment.base_offset) && end_of(record, at) <= gap.end;
+                is_inside && segment.size > 0 && !segment.is_swap
+                    || segment.size <= BATCH_HEADER_SIZE as u64
+                        && gap.end - 1 == segment.base_offset
+            });
             let is_useful = segment.size > 0 || at + 1 < record.segments.len();
             if has_folder && !is_in_gap && self.fits(record, at)? {
                 segments.push(*segment);
@@ -285,8 +309,17 @@ impl<D: Disk> ComparedLog<'_, D> {
                 let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
                 let mut from = segment.base_offset;
                 // A move begins a segment where the one before it ends, also in a gap.
-                if self.gaps[..later].last().is_some_and(|gap| gap.contains(&from)) {
-                    from = self.batch_from(segment, from)?.map_or(from, |first| first.base_offset);
+                if let Some(gap) = self.gaps[..later].last().filter(|gap| gap.contains(&from)) {
+                    let is_real = |header: &BatchHeader| {
+                        header.base_offset >= gap.end
+                            || header.records_count > 0 && !header.is_control()
+                    };
+                    let first = self.find_batch(segment, is_real)?.map(|first| first.base_offset);
+                    from = first.unwrap_or(if segment.size > 0 { gap.end } else { from });
+                }
+                // A deletion has shortened this gap, so its file may begin earlier.
+                if self.gaps.get(later).is_some_and(|gap| gap.start == start) {
+                    from = start;
                 }
                 let offsets = is_useful.then_some(from..end_of(record, at));
                 present.extend(without(offsets.as_slice(), &self.gaps[later..]));
@@ -294,7 +327,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         }
         let first = record.segments.first().map_or(record.log_end, |first| first.base_offset);
         let mut wanted = self.gaps.clone();
-        wanted.push(record.log_start.max(first).max(self.changes.start)..record.log_end.min(cut));
+        wanted.push(start.max(first)..record.log_end.min(cut));
         let wanted = merged(wanted);
         self.read_others(record, &wanted, &mut segments, &mut present)?;
         // Files that are back may begin below the log start, which a loss had raised. Only a deletion leaves it within a
@@ -336,9 +369,12 @@ impl<D: Disk> ComparedLog<'_, D> {
             {
                 continue;
             }
-            let before = segments[..at].last().filter(|one| Some(one.base_offset) != last_read);
+            let listed = record.segments.binary_search_by_key(&base_offset, |one| one.base_offset);
+            let before = segments[..at].last();
+            let before = before.filter(|one| listed.is_err() && Some(one.base_offset) != last_read);
             // The cleaner joins the segments on both sides of a gap.
-            if before.map_or(Ok(None), |before| self.batch_from(before, base_offset))?.is_some() {
+            let reaches = |header: &BatchHeader| header.last_offset() >= base_offset;
+            if before.map_or(Ok(None), |before| self.find_batch(before, reaches))?.is_some() {
                 continue;
             }
             let (found, end) =
@@ -370,29 +406,19 @@ impl<D: Disk> ComparedLog<'_, D> {
                 if header.base_offset < next || header.next_offset() > offsets.end {
                     return Err(Corruption::new(position, "another segment has these offsets"));
                 }
+                let marker = end_marker(header, batch)?;
                 // The log start and the cleaner may have dropped these transactions from the checkpoint.
-                if let Some(ended) = producers
-                    .apply(header, end_marker(header, batch)?)
-                    .filter(|ended| ended.aborted)
+                if let Some(ended) = producers.apply(header, marker).filter(|ended| ended.aborted)
                     && let Err(at) =
                         aborted.binary_search_by_key(&ended.last_offset, |one| one.last_offset)
                 {
-                    let (producer_id, first_offset, last_offset) =
-                        (ended.producer_id, ended.first_offset, ended.last_offset);
-                    let last_stable_offset = ended.last_stable_offset;
-                    aborted.insert(
-                        at,
-                        AbortedTransaction {
-                            producer_id,
-                            first_offset,
-                            last_offset,
-                            last_stable_offset,
-                        },
-                    );
+                    aborted.insert(at, ended.into());
                 }
                 record.note(header.last_offset(), header.max_timestamp, batch.len());
                 next = header.next_offset();
-                if header.records_count > 0 || header.has_producer_id() {
+                if (header.records_count > 0 || header.has_producer_id())
+                    && !stands_in(header, marker)
+                {
                     end = next;
                 }
                 Ok(())

@@ -18,7 +18,7 @@ use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
-use crate::partition::{PartitionLog, set_unknown_aside};
+use crate::partition::{PartitionLog, is_stand_in, set_unknown_aside};
 use crate::recovery::compare::{Findings, metadata_lost};
 use crate::registry::LogRegistry;
 use crate::segment::HeaderWalk;
@@ -180,7 +180,11 @@ impl<E: Env> Mending<'_, E> {
         };
         keep_start(disk, &folder, &mut record)?;
         let found = record.log_start..record.log_end;
-        let mut gaps = match missing_segments(disk, &folder, &record) {
+        let mut stand_ins = Vec::new();
+        for segment in &record.segments {
+            stand_ins.extend(is_stand_in(disk, &folder, segment)?.then_some(segment.base_offset));
+        }
+        let mut gaps = match missing_segments(disk, &folder, &record, &stand_ins) {
             // Readers report the damage.
             Err(error) if error.source.kind() == std::io::ErrorKind::InvalidData => Vec::new(),
             gaps => gaps?,
@@ -196,6 +200,8 @@ impl<E: Env> Mending<'_, E> {
         gaps.retain(|gap| gap.end > log.offsets().log_start);
         let known = self.findings.gaps.remove(&number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
+        let is_unseen = |gap: &Range<i64>| !stand_ins.iter().any(|base| gap.contains(base));
+        self.findings.changed.insert(number, gaps.iter().cloned().filter(is_unseen).collect());
         self.findings.gaps.insert(number, gaps);
         tracing::warn!(
             path = %folder.display(), from = found.start, to = found.end,
@@ -241,9 +247,10 @@ fn missing_segments<D: Disk>(
     disk: &D,
     folder: &Path,
     record: &PartitionRecord,
+    stand_ins: &[i64],
 ) -> Result<Vec<Range<i64>>, DiskError> {
     let mut present = Vec::new();
-    for segment in &record.segments {
+    for segment in record.segments.iter().filter(|one| !stand_ins.contains(&one.base_offset)) {
         let path = folder.join(names::name(segment.base_offset, SegmentFileKind::Log));
         let unread = |error| DiskError::at("read", &path)(error);
         let file = disk.open(&path, &OpenOptions::read_only()).map_err(unread)?;

@@ -13,6 +13,7 @@ use ottla_env::Env;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::partition::{EntryError, PartitionLog, moved_at};
+use crate::recovery::compare::Findings;
 use crate::recovery::survey::StoredRecords;
 use crate::registry::LogRegistry;
 use crate::wal::{EntryKind, WalEntry, end_offset};
@@ -116,12 +117,13 @@ impl StoredReplay {
         }
     }
 
-    /// Takes in all remaining records. Adds the offsets whose files are missing to the `gaps` of their log.
+    /// Takes in all remaining records. Adds the offsets whose files are missing to the gaps of their log.
     pub(super) fn end<E: Env>(
         &mut self,
         registry: &LogRegistry<E>,
-        gaps: &mut BTreeMap<u64, Vec<Range<i64>>>,
+        findings: &mut Findings,
     ) -> Result<(), EntryReplayError> {
+        let Findings { gaps, changed, .. } = findings;
         for (number, progress) in &mut self.partitions {
             let Some(partition) = registry.by_number(*number) else { continue };
             progress.settle(&partition)?;
@@ -136,7 +138,9 @@ impl StoredReplay {
                 }
             }
             if !progress.gaps.is_empty() {
-                gaps.entry(*number).or_default().append(&mut progress.gaps);
+                changed.insert(*number, progress.gaps.clone());
+                let kept = |gap: &Range<i64>| gap.start.max(progress.records.start)..gap.end;
+                gaps.entry(*number).or_default().extend(progress.gaps.iter().map(kept));
             }
         }
         Ok(())

@@ -49,6 +49,8 @@ pub(crate) struct StoredRecords {
     pub(crate) is_open: bool,
     /// A later entry deletes the partition. Its folder may belong to a new one with the same name.
     pub(crate) is_deleted: bool,
+    /// Records below this offset are deleted, so their absence is no loss.
+    pub(crate) start: i64,
 }
 
 /// Changes of a partition's segments by entries after the checkpoint.
@@ -156,7 +158,7 @@ impl SegmentChanges {
         let stored_end = if self.is_deleted { i64::MIN } else { self.stored_end? };
         let end = stored_end.min(self.removed_from.unwrap_or(i64::MAX));
         let (is_open, is_deleted) = (stored_end == OPEN_END, self.is_deleted);
-        Some(StoredRecords { end, is_open, is_deleted })
+        Some(StoredRecords { end, is_open, is_deleted, start: self.start })
     }
 
     fn note(&mut self, entry: &WalEntry) {

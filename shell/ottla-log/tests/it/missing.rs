@@ -15,6 +15,7 @@ use ottla_log::{
 use ottla_protocol::records::BatchOptions;
 
 mod put_back;
+mod transactions;
 
 use crate::aside::{Log, numbers, numbers_aside, write};
 use crate::cleaner::{clean, compacted, keyed};
@@ -45,10 +46,15 @@ fn options() -> Vec<DataDirOptions> {
 
 impl Node {
     fn start(disk: &SimDisk) -> Node {
+        Node::start_with(disk, |options| options)
+    }
+
+    fn start_with(disk: &SimDisk, change: impl Fn(DataDirOptions) -> DataDirOptions) -> Node {
+        let options = options().into_iter().map(change).collect();
         // A start must not draw the name of a folder that an earlier one has set aside.
         let seed = disk.read_dir(Path::new("/a")).map_or(1, |entries| entries.len() as u64);
         let (sim, disk) = (Sim::new(seed), disk.clone());
-        let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options(), false).unwrap();
+        let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
         Node { sim, disk, dirs }
     }
 
@@ -216,6 +222,26 @@ fn a_folder_from_a_backup_keeps_the_log_end() {
         let found =
             (numbers(&node.log()), node.lost(), node.log().offsets().log_end, node.has_confessed());
         assert_eq!(found, (all_but(13, &[]), vec![(13, 20)], 20, true), "{stop:?}");
+    }
+}
+
+#[test]
+fn a_shortened_segment_is_a_gap_until_it_is_whole() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let bytes = disk.read_file(&segment(3), 1 << 20).unwrap();
+    for (length, lost) in [(0, (3, 6)), (bytes.len() / 3, (4, 6)), (bytes.len() - 1, (5, 6))] {
+        let mut disk = disk.after(&LossPlan::kill());
+        disk.replace_file(&segment(3), &bytes[..length]).unwrap();
+        let checked = inspect::check(&disk, Path::new("/a")).unwrap().losses;
+        for _ in 0..2 {
+            let node = Node::start(&disk);
+            assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[lost]), vec![lost]));
+            assert_eq!((node.dirs.losses(), node.has_confessed()), (checked.clone(), true));
+            disk = node.stop(Stop::InOrder);
+        }
+        disk.replace_file(&segment(3), &bytes).unwrap();
+        let node = Node::start(&disk);
+        assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[]), vec![]), "{length}");
     }
 }
 

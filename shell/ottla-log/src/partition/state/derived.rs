@@ -96,12 +96,7 @@ impl DerivedState {
             && let Some(ended) = self.producers.apply(header, marker)
             && ended.aborted
         {
-            self.aborted.append(AbortedTransaction {
-                producer_id: ended.producer_id,
-                first_offset: ended.first_offset,
-                last_offset: ended.last_offset,
-                last_stable_offset: ended.last_stable_offset,
-            });
+            self.aborted.append(ended.into());
         }
     }
 
@@ -125,8 +120,8 @@ impl DerivedState {
         }
     }
 
-    /// Replaces the aborted transactions after the cleaner has removed some of them.
-    pub(super) fn set_aborted(&mut self, aborted: &[AbortedTransaction]) {
+    /// Replaces the aborted transactions after the cleaner or a person has changed the segments.
+    pub(crate) fn set_aborted(&mut self, aborted: &[AbortedTransaction]) {
         let mut index = TxnIndex::new();
         aborted.iter().for_each(|one| index.append(*one));
         self.aborted = index.into();

@@ -1,9 +1,31 @@
 //! Goal: a folder that is put back or moved hides no loss, revives no record, and keeps its records from a truncation.
 
+use ottla_log::{AppendError, FlushMode};
+
 use super::*;
 
-fn move_by_hand(disk: &SimDisk) {
+pub(super) fn move_by_hand(disk: &SimDisk) {
     disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+}
+
+/// Moves the log to `/b` with the calls of a follower.
+pub(super) fn move_by_copy(node: &Node) {
+    let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
+    let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
+    if offsets.log_start > 0 {
+        new.restart_at(offsets.log_start).unwrap();
+    }
+    while new.offsets().log_end < offsets.log_end {
+        let batch = old.read_blocking(new.offsets().log_end, &read).unwrap().into_bytes();
+        match new.append(batch, &copy) {
+            Err(AppendError::Busy) => node.sim.block_on(b.wait_for_space()),
+            appended => node.sim.block_on(b.wait_durable(appended.unwrap().lsn)).unwrap(),
+        }
+    }
+    node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
+    node.dirs.delete_replaced(&old).unwrap();
 }
 
 /// A stopped node that has lost the records 3 to 5.
@@ -110,17 +132,7 @@ fn an_accepted_gap_follows_a_move() {
         inspect::accept(&disk, Path::new("/a"), None).unwrap();
         let node = Node::start(&disk);
         if !is_by_hand {
-            let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
-            let new = node.dirs.begin_copy(&old, b.directory_id()).unwrap();
-            let copy =
-                AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-            let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
-            while new.offsets().log_end < 12 {
-                let batch = old.read_blocking(new.offsets().log_end, &read).unwrap().into_bytes();
-                node.sim.block_on(b.wait_durable(new.append(batch, &copy).unwrap().lsn)).unwrap();
-            }
-            node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
-            node.dirs.delete_replaced(&old).unwrap();
+            move_by_copy(&node);
         }
         disk = node.stop(Stop::InOrder);
         if is_by_hand {
@@ -159,6 +171,63 @@ fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
 
 fn export(disk: &SimDisk) {
     crate::handover::export(disk, options()).unwrap();
+}
+
+fn adopt(disk: &SimDisk) -> Node {
+    // An adoption needs a metadata log in the first directory.
+    disk.create_dir_all(Path::new("/a/__cluster_metadata-0")).unwrap();
+    disk.replace_file(Path::new("/a/__cluster_metadata-0/00000000000000000000.log"), b"").unwrap();
+    Node::start_with(disk, |one| DataDirOptions { expects_kafka: true, ..one })
+}
+
+fn delete_before(node: &Node, offset: i64) {
+    let deleted = node.log().delete_records_before(offset).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(deleted.lsn)).unwrap();
+}
+
+#[test]
+fn a_folder_that_is_moved_after_an_export_revives_no_deleted_record() {
+    let node = Node::filled();
+    delete_before(&node, 4);
+    let disk = node.stop(Stop::InOrder);
+    export(&disk);
+    move_by_hand(&disk);
+    assert_eq!(numbers(&adopt(&disk).log()), (4..12).collect::<Vec<_>>());
+}
+
+/// Only the segments have the records, and only the write-ahead log has their deletion.
+#[test]
+fn a_folder_that_is_moved_after_a_kill_revives_no_deleted_record() {
+    for flush in [FlushMode::Wal, FlushMode::None] {
+        let start = |disk: &SimDisk| Node::start_with(disk, |one| DataDirOptions { flush, ..one });
+        let node = start(&SimDisk::new(1));
+        node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        node.write(0..1);
+        node.sim.advance(Duration::from_secs(3));
+        node.write(1..9);
+        delete_before(&node, 7);
+        let disk = node.stop(Stop::Killed);
+        move_by_hand(&disk);
+        let losses = inspect::check(&disk, Path::new("/a")).unwrap().losses;
+        assert!(losses.iter().all(|loss| loss.offsets.start == 7), "{losses:?}");
+        let node = start(&disk);
+        let seen = numbers(&node.log());
+        assert!(seen.iter().all(|number| *number >= 7), "{flush:?}: {seen:?}");
+        assert!(flush == FlushMode::None || seen == [7, 8] && node.lost().is_empty());
+    }
+}
+
+#[test]
+fn records_that_are_deleted_while_they_are_missing_stay_deleted() {
+    let backup = Node::filled().stop(Stop::InOrder);
+    let disk = backup.after(&LossPlan::kill());
+    disk.remove_file(&segment(0)).unwrap();
+    let node = Node::start(&disk);
+    delete_before(&node, 2);
+    let disk = node.stop(Stop::InOrder);
+    disk.replace_file(&segment(0), &backup.read_file(&segment(0), 1 << 20).unwrap()).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), ((2..12).collect(), vec![]));
 }
 
 #[test]
@@ -204,13 +273,7 @@ fn a_restore_after_an_export_revives_no_deleted_record() {
     let (disk, aside) = with_log_aside();
     export(&disk);
     inspect::restore_aside(&disk, &aside).unwrap();
-    // An adoption needs a metadata log in the first directory.
-    disk.create_dir_all(Path::new("/a/__cluster_metadata-0")).unwrap();
-    disk.replace_file(Path::new("/a/__cluster_metadata-0/00000000000000000000.log"), b"").unwrap();
-    let adopting = options().into_iter().map(|one| DataDirOptions { expects_kafka: true, ..one });
-    let sim = Sim::new(1);
-    let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), adopting.collect(), false).unwrap();
-    let node = Node { sim, disk, dirs };
+    let node = adopt(&disk);
     assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
     assert!(!node.disk.try_exists(Path::new("/a/t-0/ottla.aside")).unwrap());
 }

@@ -1,0 +1,63 @@
+//! The log start of a folder that an operator has moved between Kafka's directories. Kafka keeps it in a file of the old
+//! directory, and without it the adoption would serve deleted records again.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use ottla_env::Disk;
+
+use super::folder::{DiskFolder, lock};
+use crate::checkpoint::FILE_NAME;
+use crate::error::DiskError;
+use crate::fault::OpenError;
+use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
+use crate::kafka_dir::{CLEAN_SHUTDOWN, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, dir_name};
+
+/// Copies the log starts of the folders that `from` has lost to those of `roots` that have them now. This must come before
+/// the adoption of either directory.
+pub(crate) fn carry_starts<D: Disk>(
+    disk: &D,
+    from: &Path,
+    roots: &[&Path],
+) -> Result<(), OpenError> {
+    let from = DiskFolder::new(disk, from);
+    // After a crash, the file may name a topic that was deleted and created anew.
+    if from.has(FILE_NAME)? || !from.has(CLEAN_SHUTDOWN)? {
+        return Ok(());
+    }
+    let mut lost = Vec::new();
+    for start in read(&from, LOG_START_CHECKPOINT)? {
+        if !from.has(&folder_of(&start))? {
+            lost.push(start);
+        }
+    }
+    for root in roots.iter().filter(|_| !lost.is_empty()) {
+        let to = DiskFolder::new(disk, root);
+        if to.has(FILE_NAME)? {
+            continue;
+        }
+        let mut starts = read(&to, LOG_START_CHECKPOINT)?;
+        let own = read(&to, RECOVERY_POINT_CHECKPOINT)?;
+        let own: BTreeSet<_> = own.iter().chain(&starts).map(folder_of).collect();
+        let count = starts.len();
+        for start in lost.iter().filter(|start| !own.contains(&folder_of(start))) {
+            if to.has(&folder_of(start))? {
+                starts.push(start.clone());
+            }
+        }
+        if starts.len() > count {
+            let _lock = lock(disk, root)?;
+            to.write(LOG_START_CHECKPOINT, offset_checkpoint::format(&starts).as_bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// The adoption reports a damaged file.
+fn read<D: Disk>(root: &DiskFolder<'_, D>, file: &str) -> Result<Vec<PartitionOffset>, DiskError> {
+    Ok(offset_checkpoint::parse(&root.text(file)?).unwrap_or_default())
+}
+
+fn folder_of(offset: &PartitionOffset) -> String {
+    dir_name::current(&offset.topic, offset.partition)
+}

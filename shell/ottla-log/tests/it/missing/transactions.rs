@@ -1,0 +1,191 @@
+//! Goal: whichever segments are missing, no aborted record counts as committed, and no committed one is hidden while its
+//! outcome is known. This also holds in every copy of the log.
+
+use ottla_env::sim::Random;
+use ottla_protocol::records::control;
+
+use super::put_back::{move_by_copy, move_by_hand};
+use super::*;
+use crate::cleaner::consume;
+
+/// A log with the transactions of three producers, all ended.
+struct History {
+    disk: SimDisk,
+    committed: Vec<i64>,
+    bases: Vec<i64>,
+}
+
+impl History {
+    fn new(seed: u64, stop: Stop) -> History {
+        let (node, mut random) = (Node::start(&SimDisk::new(1)), Random::new(seed));
+        let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        let (mut open, mut sequences) = ([const { Vec::new() }; 3], [0; 3]);
+        let mut committed = Vec::new();
+        for step in 0..33_usize {
+            let at = step.checked_sub(30).unwrap_or_else(|| random.below(3) as usize);
+            let (producer_id, producer_epoch) = (at as i64, 0);
+            let options = BatchOptions { producer_id, producer_epoch, ..BatchOptions::default() };
+            let (records, origin) = if step >= 30 || !open[at].is_empty() && random.below(2) == 0 {
+                let commit = random.below(2) == 0;
+                committed.extend(open[at].drain(..).filter(|_| commit));
+                (control::end_transaction(options, 5, commit, 0).unwrap(), BatchOrigin::Coordinator)
+            } else {
+                let base_sequence = sequences[at];
+                sequences[at] += 1;
+                open[at].push(step as i64);
+                let options = BatchOptions { transactional: true, base_sequence, ..options };
+                (keyed(options, &[(0, Some(&[0; 1000]))]), BatchOrigin::Client)
+            };
+            let appended =
+                log.append(records, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
+            node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+            if step == 0 {
+                // Once the log has a folder, large records go only to its segments.
+                node.sim.advance(Duration::from_secs(3));
+            }
+        }
+        committed.sort_unstable();
+        let disk = node.stop(stop);
+        let bases = (0..33).filter(|base| disk.try_exists(&segment(*base)).unwrap()).collect();
+        History { disk, committed, bases }
+    }
+
+    fn without(&self, bases: &[i64]) -> SimDisk {
+        let disk = self.disk.after(&LossPlan::kill());
+        bases.iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
+        disk
+    }
+
+    fn put_back(&self, base: i64, disk: &SimDisk, root: &str) {
+        let bytes = self.disk.read_file(&segment(base), 1 << 20).unwrap();
+        disk.replace_file(Path::new(&format!("{root}/t-0/{base:020}.log")), &bytes).unwrap();
+    }
+
+    /// The committed offsets outside the segments `bases`.
+    fn left(&self, bases: &[i64]) -> Vec<i64> {
+        let base_of = |offset: &i64| *self.bases.iter().rfind(|base| *base <= offset).unwrap();
+        self.committed.iter().copied().filter(|offset| !bases.contains(&base_of(offset))).collect()
+    }
+
+    fn assert_none_aborted(&self, node: &Node, case: &str) {
+        let seen = committed(node);
+        assert!(seen.iter().all(|offset| self.committed.contains(offset)), "{case}: {seen:?}");
+    }
+}
+
+/// The offsets that a `read_committed` consumer gets. No transaction may hold it up.
+#[track_caller]
+fn committed(node: &Node) -> Vec<i64> {
+    let log = node.log();
+    log.set_replicated(false).unwrap();
+    node.sim.advance(Duration::from_millis(100));
+    assert_eq!(log.offsets().last_stable, log.offsets().log_end);
+    consume(&log).0.into_iter().map(|record| record.0).collect()
+}
+
+fn histories(stop: Stop) -> impl Iterator<Item = (u64, History)> {
+    (0..3).map(move |seed| (seed, History::new(seed, stop)))
+}
+
+#[test]
+fn an_outcome_outlives_its_segment_in_each_copy() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for gone in history.bases.chunks(1).chain(history.bases.windows(2)) {
+            let (left, case) = (history.left(gone), format!("seed {seed}, without {gone:?}"));
+            let node = Node::start(&history.without(gone));
+            assert_eq!(committed(&node), left, "{case}");
+            let (lost, disk) = (node.lost(), node.stop(Stop::InOrder));
+            let by_hand = disk.after(&LossPlan::kill());
+            move_by_hand(&by_hand);
+            let node = Node::start(&by_hand);
+            assert_eq!((committed(&node), node.lost()), (left.clone(), lost), "{case}, by hand");
+            inspect::accept(&disk, Path::new("/a"), None).unwrap();
+            let node = Node::start(&disk);
+            let gap_starts = node.log().gap_starts();
+            move_by_copy(&node);
+            let node = Node::start(&node.stop(Stop::InOrder));
+            assert_eq!((committed(&node), node.log().gap_starts()), (left, gap_starts), "{case}");
+        }
+    }
+}
+
+#[test]
+fn files_that_are_back_restore_each_outcome() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for gone in history.bases.windows(2) {
+            for order in [[gone[0], gone[1]], [gone[1], gone[0]]] {
+                let case = format!("seed {seed}, {order:?}");
+                let mut node = Node::start(&history.without(gone));
+                for base in order {
+                    let disk = node.stop(Stop::InOrder);
+                    history.put_back(base, &disk, "/a");
+                    node = Node::start(&disk);
+                    history.assert_none_aborted(&node, &case);
+                }
+                let disk = node.stop(Stop::InOrder);
+                move_by_hand(&disk);
+                let node = Node::start(&disk);
+                let found = (committed(&node), node.lost(), node.dirs.aside());
+                assert_eq!(found, (history.committed.clone(), vec![], vec![]), "{case}");
+            }
+        }
+    }
+}
+
+/// After a kill, no checkpoint has seen the markers. In another directory, none describes the folder.
+#[test]
+fn an_unknown_outcome_counts_as_aborted_until_the_file_is_back() {
+    for (stop, root) in [(Stop::Killed, "/a"), (Stop::InOrder, "/b")] {
+        for (seed, history) in histories(stop) {
+            for gone in &history.bases {
+                let case = format!("{stop:?}, seed {seed}, without {gone}");
+                let disk = history.without(&[*gone]);
+                if root == "/b" {
+                    move_by_hand(&disk);
+                }
+                let node = Node::start(&disk);
+                history.assert_none_aborted(&node, &case);
+                if Some(gone) != history.bases.last() {
+                    let disk = node.stop(Stop::InOrder);
+                    history.put_back(*gone, &disk, root);
+                    assert_eq!(committed(&Node::start(&disk)), history.committed, "{case}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_start_that_writes_markers_may_be_interrupted() {
+    for stop in [Stop::InOrder, Stop::Killed] {
+        let history = History::new(1, stop);
+        for gone in [history.bases[2], *history.bases.last().unwrap()] {
+            let disk = history.without(&[gone]);
+            let recording = disk.record();
+            let node = Node::start(&disk);
+            let (effects, expected) = (recording.len(), (committed(&node), node.lost()));
+            for effect in 0..effects {
+                let again = Node::start(&recording.state_at(effect, &LossPlan::kill()));
+                let found = (committed(&again), again.lost());
+                assert_eq!(found, expected, "{stop:?}, without {gone}, effect {effect}");
+            }
+        }
+    }
+}
+
+/// The write-ahead log has a small record that would fit into the segment before the gap.
+#[test]
+fn a_replay_appends_to_no_segment_before_a_gap() {
+    let history = History::new(1, Stop::InOrder);
+    let (node, last) = (Node::start(&history.without(&[])), *history.bases.last().unwrap());
+    let record = keyed(BatchOptions::default(), &[(0, None)]);
+    let appended = node.log().append(record, &AppendOptions::client(0, 1)).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    let disk = node.stop(Stop::Killed);
+    disk.remove_file(&segment(last)).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!(committed(&node), [history.left(&[last]), vec![33]].concat());
+    let disk = node.stop(Stop::InOrder);
+    history.put_back(last, &disk, "/a");
+    assert_eq!(committed(&Node::start(&disk)), [history.committed, vec![33]].concat());
+}
