@@ -62,7 +62,7 @@ pub use hold::CleaningHold;
 pub use moving::FormerRole;
 pub(crate) use moving::moved_at;
 pub(crate) use replay::EntryError;
-pub(crate) use stand_in::{Ending, Outcome, is_stand_in, stands_in};
+pub(crate) use stand_in::{LostMarker, Outcome, is_stand_in, stands_in};
 pub(crate) use surplus::Surplus;
 pub use view::ReadView;
 pub use warm::{FileRun, Sendable};

@@ -13,7 +13,7 @@ use crate::fault::LogError;
 use crate::ledger::RemovalReason;
 use crate::loss::{LossStage, merged, without};
 use crate::options::{AppendOptions, ReadOptions};
-use crate::partition::{Ending, Outcome, PartitionLog};
+use crate::partition::{LostMarker, Outcome, PartitionLog};
 use crate::producers::ProducerState;
 use crate::validate::BatchOrigin;
 
@@ -22,21 +22,30 @@ const COPY_BYTES: usize = 256 << 10;
 
 /// Leaves one log of each partition that a directory has taken in. A folder that only repeats a whole log is set aside.
 pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
-    for to in dirs {
-        for new in to.taken_in() {
+    for to in dirs.iter().filter(|_| dirs.len() > 1) {
+        let taken_in: BTreeSet<u64> = to.taken_in().iter().map(|log| log.number()).collect();
+        for new in to.partitions() {
             let id = new.id();
             let others = dirs.iter().filter(|dir| dir.directory_id() != to.directory_id());
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
             let Some((from, old)) = found.next() else { continue };
             let (had, has) = (old.offsets(), new.offsets());
+            // An earlier start may have taken the folder in, and ended before it got here.
+            let is_new = taken_in.contains(&new.number());
+            let is_resumed = had.log_start >= has.log_end
+                && new.missing().is_none()
+                && old.epoch_of_last_record() == new.epoch_of_last_record();
             let lost =
                 old.missing().filter(|lost| lost.end <= had.log_start && lost.start < has.log_end);
+            if !is_new && !(is_resumed && lost.is_some()) {
+                continue;
+            }
             let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
                 Some(lost) => {
                     let mut gaps =
                         without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end)));
-                    let earlier = from.earlier_gaps(id);
+                    let earlier = if is_new { from.earlier_gaps(id) } else { Vec::new() };
                     let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
                     gaps.extend(
                         open.map(|loss| loss.offsets.clone())
@@ -93,14 +102,14 @@ fn continue_with<E: Env>(
 }
 
 /// The transactions that are open in the moved log, and have ended in the old one. That log has forgotten how.
-fn ended_since<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Vec<Ending> {
+fn ended_since<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Vec<LostMarker> {
     let open: BTreeSet<_> =
         old.producers().into_iter().map(|(id, state)| (id, state.transaction_start)).collect();
     let ending = |(producer_id, state): (i64, ProducerState)| {
         let first_offset =
             state.transaction_start.filter(|first| !open.contains(&(producer_id, Some(*first))))?;
         let (producer_epoch, outcome) = (state.epoch, Outcome::Unknown);
-        Some(Ending { producer_id, producer_epoch, first_offset, outcome })
+        Some(LostMarker { producer_id, producer_epoch, first_offset, outcome })
     };
     new.producers().into_iter().filter_map(ending).collect()
 }

@@ -10,7 +10,7 @@ use ottla_env::Env;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
-use super::stand_in::{Ending, Outcome, each_header, is_stand_in};
+use super::stand_in::{LostMarker, Outcome, each_header, is_stand_in};
 use super::{FlushError, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
@@ -44,7 +44,7 @@ impl<E: Env> PartitionLog<E> {
         // Readers report the damage.
         let Some(found) = self.find_holes(&segments, &gaps, &known)? else { return Ok(()) };
         let (has_transactions, mut list) = (found.has_transactions, segments);
-        for Hole { before, offsets, endings, is_crossed } in found.end() {
+        for GapPart { before, offsets, endings, is_crossed } in found.end() {
             if is_crossed || old.iter().any(|base_offset| offsets.contains(base_offset)) {
                 list.push(self.write_stand_in(&before, &offsets, endings)?);
             }
@@ -184,10 +184,10 @@ impl KnownOutcomes<'_> {
 }
 
 /// The part of a gap between two segments.
-struct Hole {
+struct GapPart {
     before: SegmentRecord,
     offsets: Range<i64>,
-    endings: Vec<Ending>,
+    endings: Vec<LostMarker>,
     /// A transaction is open where the hole begins.
     is_crossed: bool,
 }
@@ -195,12 +195,12 @@ struct Hole {
 /// Finds the markers that each hole needs, from the batches in their order.
 #[derive(Default)]
 struct HoleSearch {
-    holes: Vec<Hole>,
+    holes: Vec<GapPart>,
     /// First offset and epoch of each open transaction, by producer id.
     open: BTreeMap<i64, (i64, i16)>,
     /// Transactions that were open at the last hole. One may go on behind it, so it needs no marker if its producer's next
     /// one has the same outcome.
-    waiting: BTreeMap<i64, Ending>,
+    waiting: BTreeMap<i64, LostMarker>,
     has_transactions: bool,
 }
 
@@ -210,7 +210,7 @@ impl HoleSearch {
         self.has_transactions |= header.is_transactional();
         if let Some(marker) = marker {
             self.open.remove(&id);
-            let differs = |one: &Ending| (one.outcome == Outcome::Committed) != marker.commit;
+            let differs = |one: &LostMarker| (one.outcome == Outcome::Committed) != marker.commit;
             let ending = self.waiting.remove(&id).filter(differs);
             self.add(ending);
         } else if header.is_transactional() && !header.is_control() {
@@ -231,20 +231,21 @@ impl HoleSearch {
         }
         self.open.retain(|&producer_id, &mut (first_offset, producer_epoch)| {
             let outcome = known.outcome(producer_id, first_offset, is_unseen);
-            let ending = |outcome| Ending { producer_id, producer_epoch, first_offset, outcome };
+            let ending =
+                |outcome| LostMarker { producer_id, producer_epoch, first_offset, outcome };
             self.waiting.extend(outcome.map(|outcome| (producer_id, ending(outcome))));
             outcome.is_none()
         });
-        self.holes.push(Hole { before: *before, offsets, endings: Vec::new(), is_crossed });
+        self.holes.push(GapPart { before: *before, offsets, endings: Vec::new(), is_crossed });
     }
 
-    fn add(&mut self, endings: impl IntoIterator<Item = Ending>) {
+    fn add(&mut self, endings: impl IntoIterator<Item = LostMarker>) {
         if let Some(hole) = self.holes.last_mut() {
             hole.endings.extend(endings);
         }
     }
 
-    fn end(mut self) -> Vec<Hole> {
+    fn end(mut self) -> Vec<GapPart> {
         let waiting = std::mem::take(&mut self.waiting);
         self.add(waiting.into_values());
         self.holes

@@ -21,7 +21,7 @@ use crate::segment::{Incoming, Segment};
 
 /// The end of a transaction whose marker may be missing.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ending {
+pub(crate) struct LostMarker {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
     pub(crate) first_offset: i64,
@@ -45,14 +45,14 @@ impl<E: Env> PartitionLog<E> {
     pub(crate) fn stand_in_markers(
         &self,
         gap: &Range<i64>,
-        mut endings: Vec<Ending>,
+        mut endings: Vec<LostMarker>,
         timestamp: i64,
     ) -> Vec<u8> {
         endings.sort_by_key(|ending| ending.outcome);
         endings.truncate(usize::try_from(gap.end - gap.start).unwrap_or(0));
         let mut markers = Vec::new();
         for (base_offset, ending) in (gap.end - endings.len() as i64..).zip(endings) {
-            let Ending { producer_id, producer_epoch, first_offset, outcome } = ending;
+            let LostMarker { producer_id, producer_epoch, first_offset, outcome } = ending;
             if outcome == Outcome::Unknown {
                 tracing::error!(
                     partition = %self.id, producer_id, first_offset,
@@ -82,7 +82,7 @@ impl<E: Env> PartitionLog<E> {
         &self,
         before: &SegmentRecord,
         gap: &Range<i64>,
-        endings: Vec<Ending>,
+        endings: Vec<LostMarker>,
     ) -> Result<SegmentRecord, DiskError> {
         // With the age of the segment before it, it does not hold up retention.
         let bytes = match endings.is_empty() {

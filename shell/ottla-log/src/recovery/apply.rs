@@ -59,25 +59,14 @@ pub(crate) fn apply<E: Env>(
 ) -> Result<ReplayTotals, OpenError> {
     let (disk, root, directory) = (volume.env.disk(), volume.path(), volume.directory_id);
     let known = crate::loss::read(disk, root)?;
+    *volume.replayed_starts.lock() = survey.log_starts();
     let mut findings = compare(disk, root, directory, &mut survey, &known)?;
     let cut = survey.cut_logs();
     let Survey {
-        checkpoint,
-        files,
-        groups: found,
-        changes,
-        stored,
-        aside,
-        ended,
-        lists_ended,
-        entries,
-        ..
+        checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
     } = survey;
     volume.shelf.fill(aside.iter().map(|note| note.log.clone()));
-    let starts = changes.iter().map(|(number, changes)| (*number, changes.start));
-    *volume.replayed_starts.lock() = starts.filter(|(_, start)| *start > 0).collect();
-    let records = checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default();
-    for record in records {
+    for record in checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default() {
         let name = record.id.to_string();
         let partition = PartitionLog::restore(record, volume.clone()).ok_or_else(|| {
             let what = format!("the leader epochs of {name} are out of order");
@@ -118,8 +107,7 @@ pub(crate) fn apply<E: Env>(
     *volume.taken_in.lock() = taken_in;
     volume.is_recovering.store(false, Ordering::Release);
     begin_session(volume, begin)?;
-    let leftover = files.into_iter().map(|file| file.path).collect();
-    volume.wal.adopt(leftover)?;
+    volume.wal.adopt(files.into_iter().map(|file| file.path).collect())?;
     Ok(recovered)
 }
 

@@ -129,6 +129,12 @@ impl Survey {
         cut.map(|record| record.number).collect()
     }
 
+    /// The log starts that entries behind the checkpoint set, by the number of their log.
+    pub(super) fn log_starts(&self) -> BTreeMap<u64, i64> {
+        let starts = self.changes.iter().map(|(number, changes)| (*number, changes.start));
+        starts.filter(|(_, start)| *start > 0).collect()
+    }
+
     fn find_aside<D: Disk>(
         &mut self,
         disk: &D,

@@ -218,6 +218,21 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_deleted_record() {
 }
 
 #[test]
+fn a_later_start_finishes_a_move_by_hand() {
+    let node = Node::filled();
+    delete_before(&node, 4);
+    let disk = node.stop(Stop::InOrder);
+    move_by_hand(&disk);
+    let recording = disk.record();
+    let _node = Node::start(&disk);
+    for effects in 0..=recording.len() {
+        let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+        let found = (numbers(&node.log()), node.lost());
+        assert_eq!(found, ((4..12).collect(), vec![]), "effect {effects}");
+    }
+}
+
+#[test]
 fn records_that_are_deleted_while_they_are_missing_stay_deleted() {
     let backup = Node::filled().stop(Stop::InOrder);
     let disk = backup.after(&LossPlan::kill());
