@@ -43,9 +43,11 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
             }
             let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
                 Some(lost) => {
+                    let mut earlier = from.earlier_gaps(id);
+                    // An interrupted start has recorded the absence of the whole folder.
+                    earlier.retain(|loss| loss.offsets != lost);
                     let mut gaps =
                         without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end)));
-                    let earlier = if is_new { from.earlier_gaps(id) } else { Vec::new() };
                     let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
                     gaps.extend(
                         open.map(|loss| loss.offsets.clone())
