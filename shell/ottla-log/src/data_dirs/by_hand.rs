@@ -38,7 +38,7 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                 && old.epoch_of_last_record() == new.epoch_of_last_record();
             let lost =
                 old.missing().filter(|lost| lost.end <= had.log_start && lost.start < has.log_end);
-            if !is_new && !(is_resumed && lost.is_some()) {
+            if !(is_new || is_resumed && lost.is_some()) {
                 continue;
             }
             let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {

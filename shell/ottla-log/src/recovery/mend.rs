@@ -200,8 +200,8 @@ impl<E: Env> Mending<'_, E> {
         gaps.retain(|gap| gap.end > log.offsets().log_start);
         let known = self.findings.gaps.remove(&number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
-        let is_unseen = |gap: &Range<i64>| !stand_ins.iter().any(|base| gap.contains(base));
-        self.findings.changed.insert(number, gaps.iter().cloned().filter(is_unseen).collect());
+        let is_unseen = |gap: &&Range<i64>| !stand_ins.iter().any(|base| gap.contains(base));
+        self.findings.changed.insert(number, gaps.iter().filter(is_unseen).cloned().collect());
         self.findings.gaps.insert(number, gaps);
         tracing::warn!(
             path = %folder.display(), from = found.start, to = found.end,
