@@ -1,82 +1,111 @@
-"""Reads figures about processes and the machine from the kernel, in seconds and bytes."""
+"""Reads figures about processes and the machine from the kernel, in seconds and bytes, and prepares the page cache."""
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
 import os
 import pathlib
 import platform
+import resource
 import time
+from collections.abc import Iterable, Sequence
 
-TICKS = os.sysconf("SC_CLK_TCK")
-
-
-def cpu(pid):
-    """User and system seconds of a process, with its threads and its ended children."""
-    rest = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(rest[11]) + int(rest[12])) / TICKS
+MIB = 1 << 20
+# The kernel keeps some memory free whatever is read.
+FREE_BYTES = 150 * MIB
+FILL_STEP, FILL_LIMIT_S = 64 * MIB, 40
 
 
-def status(pid):
-    """Resident memory, its peak and anonymous memory in bytes, and the numbers of open files and threads."""
-    fields = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines() if ":" in line)
-    kib = lambda name: int(fields.get(name, "0 kB").split()[0]) * 1024
-    return {"rss": kib("VmRSS"), "peak": kib("VmHWM"), "anonymous": kib("RssAnon"),
-            "files": len(os.listdir(f"/proc/{pid}/fd")), "threads": int(fields["Threads"])}
+def cpu(pid: int) -> float:
+    """User and system seconds of all threads of a process."""
+    # The id that clock_getcpuclockid(3) returns. /proc counts only hundredths of a second.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
-def whole():
-    """Busy, idle and stolen seconds of all processors."""
-    n = [int(x) / TICKS for x in pathlib.Path("/proc/stat").read_text().splitlines()[0].split()[1:]]
-    return {"busy": n[0] + n[1] + n[2] + n[5] + n[6], "idle": n[3] + n[4], "stolen": n[7]}
+def numbers(path: str) -> dict[str, int]:
+    """The lines `name: number` of a file in /proc, with sizes in bytes."""
+    lines = (line.split() for line in pathlib.Path(path).read_text().splitlines())
+    return {words[0].rstrip(":"): int(words[1]) * (1024 if words[-1] == "kB" else 1) for words in lines if words[1:] and words[1].isdigit()}
 
 
-def own_cpu():
-    times = os.times()
-    return times.user + times.system + times.children_user + times.children_system
+def whole() -> tuple[float, float]:
+    """Busy and all seconds of all processors. Time that the host took counts as busy."""
+    ticks = [int(word) for word in pathlib.Path("/proc/stat").read_text().split()[1:9]]
+    return (sum(ticks) - ticks[3] - ticks[4]) / os.sysconf("SC_CLK_TCK"), sum(ticks) / os.sysconf("SC_CLK_TCK")
 
 
 class Window:
-    """Measures the CPU that brokers, clients (our child processes) and the rest of the machine use during an interval."""
+    """Measures what brokers use from now on, and the CPU of the clients that end meanwhile."""
 
-    def __init__(self, *pids):
-        self.pids, self.at = pids, time.monotonic()
-        self.broker, self.client, self.machine = sum(map(cpu, pids)), own_cpu(), whole()
+    def __init__(self, pids: Sequence[int]) -> None:
+        self.pids = pids
+        self.before = self.read()
 
-    def end(self):
-        seconds = time.monotonic() - self.at
-        broker, client = sum(map(cpu, self.pids)) - self.broker, own_cpu() - self.client
-        machine = {key: value - self.machine[key] for key, value in whole().items()}
-        every = max(sum(machine.values()), 1e-9)
-        return {"seconds": seconds, "broker_cpu_s": broker, "client_cpu_s": client,
-                "system_cpu_s": max(machine["busy"] - client, 0),
-                "foreign_share": max(machine["busy"] - client - broker, 0) / every,
-                "stolen_share": machine["stolen"] / every}
+    def read(self) -> dict[str, float]:
+        disks, children = [numbers(f"/proc/{pid}/io") for pid in self.pids], resource.getrusage(resource.RUSAGE_CHILDREN)
+        each = {f"cpu_s_{at}": cpu(pid) for at, pid in enumerate(self.pids)}
+        return {**each, "cpu_s": sum(each.values()), "seconds": time.monotonic(), "machine_cpu_s": whole()[0],
+                "client_cpu_s": children.ru_utime + children.ru_stime, "disk_read": sum(disk["read_bytes"] for disk in disks),
+                "disk_written": sum(disk["write_bytes"] for disk in disks)}
+
+    def end(self) -> dict[str, float]:
+        return {key: value - self.before[key] for key, value in self.read().items()}
 
 
-def wait_for_idle(limit=20.0, busy_max=0.15):
-    """Waits until the machine has been nearly idle for a second, but at most `limit` seconds. Returns how busy it still is."""
+def wait_for_idle(limit_s: float) -> float:
+    """Waits until the machine is nearly idle, but at most so long. Returns the share of its processors that is still busy."""
     # The kernel would write what one broker has left in the page cache half a minute later, during the sample of another.
     os.sync()
-    begin = time.monotonic()
+    end = time.monotonic() + limit_s
     while True:
         before = whole()
-        time.sleep(1.0)
-        after = whole()
-        spent = {key: after[key] - before[key] for key in after}
-        busy = 1 - spent["idle"] / max(sum(spent.values()), 1e-9)
-        if busy <= busy_max or time.monotonic() - begin > limit:
-            return busy
+        time.sleep(0.3)
+        busy, every = (after - earlier for after, earlier in zip(whole(), before))
+        if busy <= 0.2 * every or time.monotonic() > end:
+            return busy / max(every, 0.01)
 
 
-def prefault(folder, gigabytes):
-    """Uses memory for the page cache once. On a virtual machine the first use of a page costs ten times the second."""
-    path = pathlib.Path(folder) / "prefault"
-    block = os.urandom(1 << 20) * 8
-    with open(path, "wb") as file:
-        for _ in range(int(gigabytes * (1 << 30)) // len(block)):
-            file.write(block)
-    path.unlink()
+class CacheFiller:
+    """Fills the free memory with clean page cache, as a broker in service finds it.
+
+    The host of a virtual machine may take free pages back. Their next use then costs several times as much, by chance.
+    """
+
+    def __init__(self, path: pathlib.Path) -> None:
+        self.path, self.size = path, 0
+
+    def fill(self) -> float:
+        """Reads holes of a file that it has not read before. Returns the MiB that are still free."""
+        end = time.monotonic() + FILL_LIMIT_S
+        with open(self.path, "ab") as holes, concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+            # Another program may free memory meanwhile, so the amount is fixed first.
+            steps = max(numbers("/proc/meminfo")["MemFree"] - FREE_BYTES, 0) // FILL_STEP
+            offsets = range(self.size, self.size + steps * FILL_STEP, FILL_STEP)
+            self.size = holes.truncate(offsets.stop)
+            list(pool.map(lambda offset: time.monotonic() < end and self.read(offset), offsets))
+        return numbers("/proc/meminfo")["MemFree"] / MIB
+
+    def read(self, offset: int) -> int:
+        with open(self.path, "rb") as holes, open(os.devnull, "wb") as nowhere:
+            return os.sendfile(nowhere.fileno(), holes.fileno(), offset, FILL_STEP)
 
 
-def describe():
-    model = [line.split(":", 1)[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")]
-    memory = int(open("/proc/meminfo").readline().split()[1]) / 1048576
-    return {"cpu": model[0] if model else platform.machine(), "processors": os.cpu_count(), "memory_gib": round(memory, 1),
-            "kernel": platform.release(), "load_at_start": os.getloadavg()}
+def evict(files: Iterable[pathlib.Path]) -> None:
+    """Removes these files from the page cache, and no others."""
+    for path in files:
+        with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+            os.fdatasync(file.fileno())
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def allow_open_files() -> None:
+    """Raises the soft limit of this process and its children to the hard one, as a JVM does for itself."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+
+def describe() -> str:
+    lines = pathlib.Path("/proc/cpuinfo").read_text().splitlines()
+    model = next((line.split(":", 1)[1].strip() for line in lines if line.startswith("model name")), platform.machine())
+    kind = "a virtual machine" if any("hypervisor" in line for line in lines) else "a machine"
+    return (f"{kind} with {os.cpu_count()} processors ({model}), {numbers('/proc/meminfo')['MemTotal'] / (1 << 30):.1f} GiB of memory, "
+            f"Linux {'.'.join(platform.release().split('.')[:2])}, and {resource.getrlimit(resource.RLIMIT_NOFILE)[1]:,} open files a process")

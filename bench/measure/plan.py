@@ -1,104 +1,105 @@
-"""All cells, and the order in which a run measures them."""
+"""All cells in the order of a run, with the nodes that they share and the time that they take."""
+from __future__ import annotations
+
 import functools
-import shutil
+from collections.abc import Callable
+from typing import NamedTuple
 
-import brokers
-import cells
-import clusters
-import goals
-import machine
-import security
-import volumes
-from run import Run
+import background
+import failover
+import messaging
+import scale
+import throughput
+from brokers import Cluster
+from clients import Clients, Figures
 
-LOAD = ["librdkafka_1k", "librdkafka_100", "lean_64k", "lean_100x1k", "lean_one", "backlog", "consume_lagging", "consume_1",
-        "consume_6", "latency_100", "end_to_end_200", "end_to_end_10k", "java_16", "java_left_out"]
-# These come after the peak of memory is read: the map of the log cleaner has a size of its own.
-AFTER_LOAD = ["rebalance", "compaction"]
-ALONE = ["first_record", "recovery", "partitions"]
-CELLS = LOAD + AFTER_LOAD + ALONE + volumes.CELLS + [volumes.REPLICATED] + clusters.CELLS + security.CELLS
-# Cells that run rdkafka_performance.
-LIBRDKAFKA = {"librdkafka_1k", "librdkafka_100", "backlog", "consume_lagging", "consume_1", "consume_6", "replicated_1k",
-              "capped_1", "capped_4", volumes.REPLICATED}
+# Sets of nodes. Each sample of the first gets a new node that is not started; the others last for all their cells.
+NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "three nodes"
+# A run that is short of time leaves out the steps of the last rank first.
+NEEDED, WANTED, SPARE = range(3)
+WARM_UP = "warm_up"
+# The page cache is not filled before these cells.
+WRITE_LITTLE = {WARM_UP, "start", "partitions", "requests", "requests_3", "latency", "logged_in", "quiet", "quiet_3", "kill", "freeze"}
 
 
-def measure_all(run):
-    """Measures every wanted cell and removes all files."""
-    try:
-        machine.prefault(run.folder.parent, 1 if run.flags.quick else run.flags.prefault_gb)
-        load_cells(run)
-        volumes.run(run)
-        clusters.run(run)
-        alone_cells(run)
-        security.run(run)
-    finally:
-        shutil.rmtree(run.folder, ignore_errors=True)
-        run.save()
+class Step(NamedTuple):
+    """One round of a cell: a sample of each variant. `seconds` is the time of all of them on two processors."""
+
+    nodes: str
+    cell: str
+    measure: Callable[[Clients, Cluster], Figures]
+    variants: str
+    seconds: float
+    rank: int = NEEDED
+    # The figures of a step that only warms a JVM do not count.
+    counts: bool = True
 
 
-def load_cells(run):
-    if not set(LOAD + AFTER_LOAD) & set(run.flags.cells):
-        return
-    running = {variant: run.broker(variant, f"load-{variant}", 2 * index) for index, variant in enumerate(run.flags.variants)}
-    try:
-        for broker in running.values():
-            broker.start()
-        warm_up(run, running)
-        take_in_turns(run, LOAD, running)
-        for variant, broker in running.items():
-            held = broker.held()
-            run.data["samples"].append({"cell": "load", "variant": variant, "round": 0, "values": {
-                "peak_mib": held["peak"] / 1048576, "rss_mib": held["rss"] / 1048576, "files": held["files"], "threads": held["threads"]}})
-        take_in_turns(run, AFTER_LOAD, running)
-    finally:
-        for broker in running.values():
-            broker.remove()
+def messaging_steps(nodes: str, suffix: str) -> list[Step]:
+    fixed = {count: functools.partial(messaging.fixed, partitions=count) for count in (1, 16, 100)}
+    return [Step(nodes, f"highest{suffix}", messaging.highest, "K", 13, WANTED, counts=False),
+            Step(nodes, f"fixed_16{suffix}", fixed[16], "KO", 17, WANTED, counts=False),
+            Step(nodes, f"fixed_16{suffix}", fixed[16], "KFO", 26, WANTED),
+            Step(nodes, f"highest{suffix}", messaging.highest, "KFO", 32, WANTED),
+            Step(nodes, f"drain{suffix}", messaging.drain, "KFO", 28, WANTED),
+            Step(nodes, f"fixed_1{suffix}", fixed[1], "KFO", 26, WANTED),
+            Step(nodes, f"fixed_100{suffix}", fixed[100], "KFO", 29, WANTED)]
 
 
-def take_in_turns(run: Run, names: list[str], running: dict[str, brokers.Broker]) -> None:
-    for cell in (cell for cell in names if cell in run.flags.cells):
-        for number in range(run.flags.rounds):
-            order = run.flags.variants if number % 2 == 0 else run.flags.variants[::-1]
-            for variant in order:
-                broker = running[variant]
-                if not broker.alive():
-                    run.note(f"{goals.NAMES[variant]} had ended and was restarted before {cell}")
-                    broker.launch().connect().close()
-                run.take(cell, variant, number, functools.partial(getattr(cells, cell), run.bench, broker))
+STEPS = [
+    Step(NEW, "start", scale.start, "KO", 18),
+    *[Step(NEW, "start", scale.start, "O", 4)] * 2,
+    Step(NEW, "recovery", scale.recovery, "KO", 70),
+    Step(NEW, "partitions", scale.partitions, "O", 40),
+
+    Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
+    Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
+    Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, counts=False),
+    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 9)] * 3,
+    *[Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11), Step(ONE, "produce_100", throughput.produce_100, "KO", 10)] * 2,
+    Step(ONE, "requests", throughput.requests, "KO", 8),
+    Step(ONE, "latency", throughput.latency, "KO", 23),
+    Step(ONE, "tls", throughput.tls, "K", 12, counts=False),
+    Step(ONE, "tls", throughput.tls, "KO", 18),
+    *messaging_steps(ONE, ""),
+    Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, SPARE),
+    Step(ONE, "produce_100", throughput.produce_100, "KO", 10, SPARE),
+    *[Step(ONE, "tls", throughput.tls, "KO", 18, SPARE)] * 2,
+    Step(ONE, "logged_in", scale.logged_in, "KO", 62),
+
+    Step(TWO_DIRECTORIES, WARM_UP, throughput.warm_up, "KO", 30),
+    Step(TWO_DIRECTORIES, "quiet", background.quiet, "KO", 26),
+    Step(TWO_DIRECTORIES, "compaction", background.compaction, "KO", 55),
+    Step(TWO_DIRECTORIES, "cold_read", background.cold_read, "KO", 36),
+    Step(TWO_DIRECTORIES, "move", background.move, "KO", 42),
+    Step(TWO_DIRECTORIES, "deletion", background.deletion, "KO", 38),
+
+    Step(THREE, WARM_UP, throughput.warm_up, "KO", 50),
+    *[Step(THREE, WARM_UP, throughput.warm_up, "K", 10)] * 2,
+    Step(THREE, "steady", failover.steady, "KO", 32),
+    *[Step(THREE, "replicated", throughput.replicated, "KO", 15)] * 2,
+    Step(THREE, "requests_3", throughput.requests, "KO", 8),
+    Step(THREE, "quiet_3", background.quiet, "KO", 25),
+    Step(THREE, "catch_up", background.catch_up, "KO", 38),
+    *messaging_steps(THREE, "_3"),
+    Step(THREE, "replicated", throughput.replicated, "KO", 15, SPARE),
+    Step(THREE, "steady", failover.steady, "KO", 32, SPARE),
+    # These come last: a JVM that starts again is cold.
+    Step(THREE, "kill", failover.kill_quorum_leader, "KO", 45),
+    Step(THREE, "kill", failover.kill_other_leader, "KO", 45),
+    Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
+    Step(THREE, "kill", failover.kill_other_leader, "O", 10),
+    Step(THREE, "freeze", failover.freeze, "KO", 100),
+]
+CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
 
 
-def warm_up(run, running):
-    """Runs a first load, which creates the log's files. Kafka gets three times as much, so that the JVM compiles its hot code."""
-    for variant, broker in running.items():
-        seconds = (24 if variant == "K" else 8) * run.bench.scale
-        for words in (["--batch-bytes", "65536"], ["--batch-bytes", "1100", "--record-bytes", "1000", "--partitions-per-request", "20"],
-                      ["--batch-bytes", "100"]):
-            topic = run.bench.topic("warm")
-            run.bench.lean(broker, "produce", "--topic", topic, *words, seconds=seconds / 3, warm_up=0)
-            cells.drop(broker, topic)
-        topic = run.bench.topic("warm")
-        run.bench.lean(broker, "fetch", "--topic", topic, "--preload-mb", "200", seconds=seconds / 3, warm_up=0)
-        cells.drop(broker, topic)
-
-
-def alone_cells(run):
-    """Runs cells that need a new broker on an empty folder, one at a time."""
-    for cell in (cell for cell in ALONE if cell in run.flags.cells):
-        for number in range(run.flags.rounds if cell == "first_record" else 1):
-            for variant in run.flags.variants:
-                broker = run.broker(variant, f"{cell}-{variant}-{number}", 0)
-                try:
-                    run.take(cell, variant, number, functools.partial(alone, run, cell, variant, broker))
-                finally:
-                    broker.remove()
-
-
-def alone(run, cell, variant, broker):
-    if cell == "first_record":
-        found = cells.first_record(broker)
-        return {**found, "idle_rss_mib": found["idle_rss"] / 1048576}
-    if cell == "recovery":
-        return cells.recovery(run.bench, broker, 1 if run.flags.quick else run.flags.recovery_gb)
-    # Kafka keeps files open for every partition, and a process has a limit of open files.
-    count = run.flags.partitions if variant != "K" else min(run.flags.partitions, run.flags.kafka_partitions)
-    return cells.partitions(broker, max(count // 10, 1) if run.flags.quick else count)
+def chosen(cells: list[str], variants: str, is_once: bool) -> list[Step]:
+    """The steps of these cells and variants, with the warm-up of their nodes."""
+    nodes = {step.nodes for step in STEPS if step.cell in cells}
+    steps = [step._replace(variants="".join(one for one in step.variants if one in variants))
+             for step in STEPS if step.cell in cells or (step.cell == WARM_UP and step.nodes in nodes)]
+    if is_once:
+        names = [(step.nodes, step.cell) if step.counts else None for step in steps]
+        steps = [step for at, step in enumerate(steps) if step.counts and names.index(names[at]) == at]
+    return [step for step in steps if step.variants]

@@ -1,136 +1,94 @@
-"""Renders the raw data: the tables of `docs/benchmarks/README.md`, a page with more figures, and plots."""
-import pathlib
-import statistics
+"""Writes the figures of a run into the docs. A page has `<!-- figures: NAME -->` before each place, and `<!-- end -->` after it."""
+from __future__ import annotations
 
-import goals
+import re
+import sys
+from collections.abc import Iterable
+
 import svg
-from goals import NAMES
+from tables import NAMES, PLOTS, TABLES, Figure, Results, number
+from tools import ROOT
 
-FOREIGN_MAX = 0.20
-
-
-def samples(data, cell, variant, key):
-    found = [sample["values"].get(key) for sample in data["samples"]
-             if sample["cell"] == cell and sample["variant"] == variant and "values" in sample]
-    return [value for value in found if isinstance(value, (int, float))]
+PAGE, SIZING = ROOT / "docs/benchmarks/README.md", ROOT / "docs/guide/sizing.md"
+# The load of the sizing page, beside 1 GB/s.
+REPLICAS, REQUESTS_PER_S, PARTITIONS, NODES = 3, 20_000, 10_000, 6
 
 
-def median(data, cell, variant, key):
-    found = samples(data, cell, variant, key)
-    return statistics.median(found) if found else None
+def publish(results: Results, raw_data: str) -> None:
+    files, plots = {PAGE.with_name("run.json"): raw_data}, {}
+    for name, (title, rows) in PLOTS.items():
+        groups = {label: {variant: one for variant in "KO" if (one := results.figure(key, variant))} for label, key in rows.items()}
+        files[PAGE.with_name(f"{name}.svg")] = svg.bars(title, {label: group for label, group in groups.items() if group})
+        plots[f"plot_{name}"] = f"![{title}]({name}.svg)"
+    for page, places in (PAGE, {"about": about(results), **tables(results), **plots}), (SIZING, sizing(results)):
+        text = page.read_text()
+        for name, figures in places.items():
+            found = re.search(f"<!-- figures: {name} -->\n(.*?)<!-- end -->", text, re.DOTALL)
+            if not found:
+                sys.exit(f"{page} lacks the lines <!-- figures: {name} --> and <!-- end -->. Nothing was written.")
+            text = f"{text[:found.start(1)]}\n{figures or 'Not measured.'}\n\n{text[found.end(1):]}"
+        files[page] = text
+    for path, text in files.items():
+        path.write_text(text)
 
 
-def three(data, cell, variant, key):
-    found = samples(data, cell, variant, key)
-    return (statistics.median(found), min(found), max(found)) if found else None
+def about(results: Results) -> str:
+    run = results.about
+    lines = [f"One run of commit {run['commit']} on {run['date']}, on {run['machine']}.", f"{run['versions']}. Raw data: [run.json](run.json)."]
+    if run["scale"] != 1:
+        lines.append("**This was a quick run: its loads were far smaller than the rows say.**")
+    if not run["fill_cache"]:
+        lines.append("The page cache was not filled before the samples.")
+    # A step that was left out for lack of time has no duration.
+    if failed := [f"`{one['cell']}` of {NAMES[one['variant']]}" for one in results.samples if "failed" in one and "took_s" in one]:
+        lines.append(f"These samples failed: {', '.join(failed)}.")
+    return "\n".join(lines)
 
 
-def shown(row, found):
-    if not found:
+def tables(results: Results) -> dict[str, str]:
+    found = {}
+    for name, (variants, rows) in TABLES.items():
+        short = {"K": "Kafka", "F": "flushing Kafka", "L": "limit"}
+        head = ["measure", *(NAMES[variant] for variant in variants), *(f"Ottla / {short[variant]}" for variant in variants[:-1])]
+        figures = {label: [results.figure(key, variant) for variant in variants] for label, key in rows.items()}
+        lines = [[label, *(str(one or "-") for one in row), *(ratio(row[-1], other) for other in row[:-1])] for label, row in figures.items()]
+        found[name] = table(head, lines) if any(map(any, figures.values())) else ""
+    return found
+
+
+def ratio(ottla: Figure | None, other: Figure | None) -> str:
+    if not ottla or not other or not other.median or (ottla.is_cut and other.is_cut):
         return "-"
-    texts = (row.form.format(value) for value in found)
-    # A difference just below zero is not shown as -0.
-    middle, least, most = (text.lstrip("-") if not text.strip("-0.") else text for text in texts)
-    return middle if least == most else f"{middle} ({least}-{most})"
+    return ("more than " if ottla.is_cut else "less than " if other.is_cut else "") + number(ottla.median / other.median)
 
 
-def tables(data):
-    """The tables of the page in Markdown, each with the rows that were measured."""
-    out = []
-    for title, rows in goals.TABLES.items():
-        found = [(row, {variant: three(data, row.cell, variant, row.key) for variant in NAMES}) for row in rows]
-        found = [(row, figures) for row, figures in found if any(figures.values())]
-        if found:
-            out += [f"## {title}", "", *table(found), ""]
-    for sample in data["samples"]:
-        if "failed" in sample:
-            out.append(f"- not measured: {sample['cell']} of {NAMES[sample['variant']]}: {sample['failed']}")
-    return "\n".join(out).rstrip()
+def table(head: list[str], rows: Iterable[list[str]]) -> str:
+    return "\n".join([f"| {' | '.join(head)} |", "|--|" + "--:|" * (len(head) - 1), *(f"| {' | '.join(row)} |" for row in rows)])
 
 
-def table(rows):
-    variants = [variant for variant in NAMES if any(figures[variant] for _, figures in rows)]
-    has_goals = any(row.goal for row, _ in rows)
-    yield "| measure | " + " | ".join(NAMES[variant] for variant in variants) + (" | goal | |" if has_goals else " |")
-    yield "|--|" + "--:|" * len(variants) + ("--|--|" if has_goals else "")
-    for row, figures in rows:
-        line = f"| {row.measure} | " + " | ".join(shown(row, figures[variant]) for variant in variants) + " |"
-        if has_goals:
-            met = row.met(*(figures[variant] and figures[variant][0] for variant in "KWN"))
-            line += f" {row.goal} | {({True: 'met', False: 'missed', None: '-'}[met])} |"
-        yield line
-
-
-def disturbed(data):
-    return [sample for sample in data["samples"] if "values" in sample and max(
-        sample["values"].get("foreign_share") or 0, sample["values"].get("stolen_share") or 0) > FOREIGN_MAX]
-
-
-def page(data, stem):
-    machine = data["machine"]
-    out = [f"# Ottla beside Apache Kafka {data['kafka_version']}, {data['date']}", "",
-           f"One run on one machine: {machine['processors']} processors ({machine['cpu']}), {machine['memory_gib']} GiB, kernel "
-           f"{machine['kernel']}, {data['filesystem']}; {data['versions']}. Rounds per cell: {data['rounds']}, in alternating order; "
-           "medians, with the lowest and highest value in brackets. The method: `docs/benchmarks/README.md`. Raw data: "
-           f"[{stem}.json]({stem}.json). Command:", "", "```", data["command"], "```", "", *(f"- {note}" for note in data["notes"]), "",
-           tables(data), ""]
-    out += ["", "## All cells", "", "| cell | broker | CPU-s/GB | us/request | MB/s | system CPU-s/GB | client CPU-s/GB | foreign CPU % |",
-            "|--|--|--:|--:|--:|--:|--:|--:|"]
-    for cell in data["cells"]:
-        for variant, name in NAMES.items():
-            if not (samples(data, cell, variant, "cpu_s_per_gb") and samples(data, cell, variant, "mb_per_s")):
-                continue
-            at = lambda key, form, scale=1: "-" if median(data, cell, variant, key) is None else form.format(median(data, cell, variant, key) * scale)
-            out.append(f"| {cell} | {name} | {at('cpu_s_per_gb', '{:.3f}')} | {at('us_per_request', '{:.1f}')} | {at('mb_per_s', '{:.0f}')} | "
-                       f"{at('system_cpu_s_per_gb', '{:.3f}')} | {at('client_cpu_s_per_gb', '{:.3f}')} | {at('foreign_share', '{:.0f}', 100)} |")
-    out += ["", "| cell | broker | p50 ms | p99 ms | p99.9 ms | max ms | broker CPU us/record | client late, p99 ms |", "|--|--|--:|--:|--:|--:|--:|--:|"]
-    for cell in data["cells"]:
-        for variant, name in NAMES.items():
-            if samples(data, cell, variant, "p50_ms"):
-                values = [median(data, cell, variant, key) for key in
-                          ("p50_ms", "p99_ms", "p999_ms", "max_ms", "cpu_us_per_record", "client_late_p99_ms")]
-                out.append(f"| {cell} | {name} | " + " | ".join("-" if v is None else f"{v:.3f}" for v in values) + " |")
-    for cell in ("recovery", "partitions"):
-        rows = [s for s in data["samples"] if s["cell"] == cell and "values" in s]
-        if rows:
-            keys = list(rows[0]["values"])
-            out += ["", f"| {cell} | " + " | ".join(keys) + " |", "|--|" + "--:|" * len(keys)]
-            out += [f"| {NAMES[s['variant']]} | " + " | ".join(f"{s['values'][k]:.4g}" for k in keys) + " |" for s in rows]
-    busy = disturbed(data)
-    if busy:
-        out += ["", f"Other processes used more than {FOREIGN_MAX:.0%} of the machine during these samples: "
-                + ", ".join(sorted({f"{s['cell']} {s['variant']}" for s in busy})) + "."]
-    out += ["", "## Plots", "", f"![CPU per GB]({stem}-cpu.svg)", ""]
-    out += [f"![latency, {cell}]({stem}-{cell.replace('_', '-')}.svg)\n" for cell in latency_cells(data)]
-    return "\n".join(out).rstrip() + "\n"
-
-
-def latency_cells(data):
-    return [cell for cell in data["cells"] if any(s["cell"] == cell and "curve" in s.get("values", {}) for s in data["samples"])]
-
-
-def plots(data, stem):
-    """Yields the file name and the SVG of each plot."""
-    groups = []
-    for cell in data["cells"]:
-        values = {variant: three(data, cell, variant, "cpu_s_per_gb") for variant in NAMES}
-        values = {variant: found for variant, found in values.items() if found}
-        if values and cell != "lean_one":
-            groups.append((cell, values))
-    yield f"{stem}-cpu.svg", svg.bars("CPU of the broker, seconds per GB", groups, NAMES)
-    for cell in latency_cells(data):
-        series = {}
-        for variant in NAMES:
-            curves = [s["values"]["curve"] for s in data["samples"] if s["cell"] == cell and s["variant"] == variant and "values" in s]
-            if curves:
-                series[variant] = [(point[0], statistics.median(c[i][1] for c in curves) / 1e3) for i, point in enumerate(curves[0])]
-        yield f"{stem}-{cell.replace('_', '-')}.svg", svg.curves(f"{cell}: milliseconds by percentile, median of the rounds", series, NAMES)
-
-
-def write(data, file):
-    """Writes the page and the plots beside the JSON file."""
-    file = pathlib.Path(file)
-    stem = file.stem
-    file.with_suffix(".md").write_text(page(data, stem))
-    for name, text in plots(data, stem):
-        (file.parent / name).write_text(text)
+def sizing(results: Results) -> dict[str, str]:
+    of = results.median
+    leader, follower, read = of("replicated.leader_cpu_s_per_gb"), of("replicated.follower_cpu_s_per_gb"), of("backlog.cached_cpu_s_per_gb")
+    tls_in, tls_out = max(of("tls.produce_cpu_s_per_gb") - of("backlog.produce_cpu_s_per_gb"), 0), max(of("tls.fetch_cpu_s_per_gb") - read, 0)
+    request, partition = of("requests_3.cpu_us"), of("partitions.idle_bytes")
+    written, node_mib = of("replicated.disk_written_per_byte") / REPLICAS, of("replicated.peak_mib") / REPLICAS
+    costs = {"a GB at its leader, with sending it to two followers: CPU-s": leader, "a GB at a follower: CPU-s": follower,
+             "a GB to a consumer, from the page cache: CPU-s": read, "a GB to a consumer, from the disk: CPU-s": of("backlog.cold_cpu_s_per_gb"),
+             "TLS adds to a GB that a node receives: CPU-s": tls_in, "TLS adds to a GB that a node sends: CPU-s": tls_out,
+             "a produce request, on all three replicas together: CPU-µs": request, "an idle partition: bytes of memory": partition,
+             "bytes that a replica writes for a byte of records": written, "most memory of a node under load: MiB": node_mib}
+    parts = {"leaders": leader, "two followers": (REPLICAS - 1) * follower, "one group of consumers": read,
+             f"{REQUESTS_PER_S:,} produce requests a second": REQUESTS_PER_S * request / 1e6}
+    plain = sum(parts.values())
+    # Each byte arrives at three nodes, and leaves for two followers and a consumer.
+    secure = plain + REPLICAS * (tls_in + tls_out)
+    needs = {**{f"busy processors: {name}": value for name, value in parts.items()},
+             "**processors, half of them idle**": 2 * plain, "**the same with TLS for clients and replicas**": 2 * secure,
+             "writes to disks: MB/s": 1000 * REPLICAS * written, "disk space for a day: TB": REPLICAS * 86.4,
+             "network, in each direction: Gbit/s": REPLICAS * 8,
+             f"memory of the processes, with {PARTITIONS:,} partitions: MiB": NODES * node_mib + REPLICAS * PARTITIONS * partition / (1 << 20),
+             "page cache for consumers that lag by a minute: GB": REPLICAS * 60}
+    return {"costs": f"Measured at commit {results.about['commit']}, on {results.about['machine']}.\n\n"
+                     + table(["cost", "Ottla"], ([name, number(value)] for name, value in costs.items())),
+            "needs": table(["calculated", "the cluster", f"each of {NODES} nodes"],
+                           ([name, number(value), number(value / NODES)] for name, value in needs.items()))}

@@ -1,128 +1,178 @@
-"""One run: its brokers, its samples, and the file to which they are saved after each cell."""
+"""Carries out the steps of a run within its time, and saves the samples after each."""
+from __future__ import annotations
+
+import argparse
+import contextlib
 import datetime
 import json
-import os
 import pathlib
-import platform
-import subprocess
+import shutil
+import signal
 import sys
+import tempfile
 import time
+from collections.abc import Iterator
+from typing import Any
 
+import background
 import brokers
-import harness
-import librdkafka
 import machine
+import plan
+import tools
+from brokers import Cluster
+from clients import Clients
+from plan import Step
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-# Figures that are printed after each cell.
-TOLD = ["cpu_s_per_gb", "mb_per_s", "us_per_request", "disk_bytes_per_byte", "librdkafka_gap_s", "p50_ms", "p99_ms", "acknowledged_ms",
-        "acknowledged_s", "start_s", "bytes_per_partition", "records_per_s", "records_per_cpu_s", "calm_p99_ms", "rebalance_ms",
-        "produce_mb_per_s", "read_mb_per_s", "foreign_share"]
+import harness
+
+# A sample may take this many times as long as its whole step should, and some seconds more.
+PATIENCE, PATIENCE_S = 2, 45
+# Left for the removal of the nodes and their files.
+END_S = 15
 
 
-class Bench:
-    """Tools and durations of a run."""
+class OutOfTime(Exception):
+    pass
 
-    def __init__(self, generator, librdkafka, scale=1.0):
-        self.generator, self.librdkafka, self.scale = generator, librdkafka, scale
-        self.topics = 0
 
-    def topic(self, kind):
-        self.topics += 1
-        return f"{kind}-{self.topics}"
+@contextlib.contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Interrupts whatever waits, and does so again if the cleanup waits too."""
 
-    def seconds(self, full):
-        return max(1.0, full * self.scale)
+    def interrupt(*_: object) -> None:
+        raise OutOfTime(f"not done after {seconds:.0f} s")
 
-    def lean(self, broker, *words, seconds, warm_up=1.5):
-        """Runs the lean generator once against a running broker."""
-        done = subprocess.run([self.generator, *words, "--bootstrap", broker.address, "--pid", str(broker.pid), "--seconds",
-                               str(seconds), "--warm-up", str(warm_up), "-o", "json"],
-                              capture_output=True, text=True, timeout=600)
-        if done.returncode:
-            raise RuntimeError(done.stderr.strip() or f"the generator ended with {done.returncode}")
-        return json.loads(done.stdout)
+    signal.signal(signal.SIGALRM, interrupt)
+    signal.setitimer(signal.ITIMER_REAL, max(seconds, 0.1), 3)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 class Run:
-    """State of one run: brokers, samples, and the file that they are saved to after each cell."""
-
-    def __init__(self, flags, needs_librdkafka):
+    def __init__(self, flags: argparse.Namespace) -> None:
         self.flags, self.begin = flags, time.monotonic()
-        self.folder = pathlib.Path(flags.data or ROOT / "target/measure").resolve() / f"run-{os.getpid()}"
-        self.libs = kafka_libs(flags.kafka) if "K" in flags.variants else None
-        performance = (flags.librdkafka or librdkafka.build(ROOT)) if needs_librdkafka else None
-        self.bench = Bench(flags.generator, performance, 0.3 if flags.quick else 1.0)
-        self.data = {"date": datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%d %H:%M UTC"), "machine": machine.describe(),
-                     "kafka_version": brokers.KAFKA_VERSION, "filesystem": filesystem(self.folder.parent), "versions": versions(flags),
-                     "what": flags.what, "rounds": flags.rounds, "command": command(), "cells": flags.cells, "notes": [], "samples": []}
+        built = tools.Tools(flags.tools, flags.kafka)
+        machine.allow_open_files()
+        self.data: dict[str, Any] = {"about": about(flags), "samples": []}
+        for folder in flags.data, flags.out.parent:
+            folder.mkdir(parents=True, exist_ok=True)
+        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="run-", dir=flags.data))
+        self.clients = Clients(built, flags.generator, self.folder, flags.scale)
+        self.filler = machine.CacheFiller(self.folder / "holes")
+        # By program: K or O.
+        self.clusters: dict[str, Cluster] = {}
 
-    def broker(self, variant, folder, offset):
-        return self.node(variant, self.folder / folder, self.flags.port + offset, {})
+    @property
+    def left_s(self) -> float:
+        return float(self.flags.minutes * 60 - END_S - (time.monotonic() - self.begin))
 
-    def node(self, variant, folder, port, settings):
-        if variant == "K":
-            return brokers.Kafka(folder, port, self.libs, settings)
-        cluster = {"ottla.cluster.id": harness.CLUSTER_ID} if settings else {}
-        return brokers.Broker(folder, port, self.flags.ottla, {**settings, **cluster, "ottla.flush": {"W": "wal", "N": "none"}[variant]})
+    def measure(self, steps: list[Step]) -> None:
+        try:
+            tools.output(self.flags.ottla, "cert", "dev", "--host", "127.0.0.1", self.clients.certificates)
+            for at, step in enumerate(steps):
+                if at and step.nodes != steps[at - 1].nodes:
+                    self.remove_nodes()
+                reserved = sum(later.seconds for later in steps[at:] if later.rank < step.rank)
+                # A needed step is tried in whatever time is left.
+                if self.left_s < (reserved + step.seconds if step.rank > plan.NEEDED else 10):
+                    self.keep(step, step.variants, {"failed": "left out: the run is short of time"})
+                    continue
+                rounds = sum(earlier.cell == step.cell and earlier.counts for earlier in steps[:at])
+                for variant in step.variants[::-1] if rounds % 2 else step.variants:
+                    self.keep(step, variant, self.sample(step, variant))
+        finally:
+            self.clients.stop_java()
+            self.remove_nodes()
+            shutil.rmtree(self.folder, ignore_errors=True)
 
-    def note(self, text):
-        self.data["notes"].append(text)
+    def sample(self, step: Step, variant: str) -> dict[str, Any]:
+        """One failure must not end the run. The next sample gets new nodes if these cannot be brought back."""
+        program, begin = variant.replace("F", "K"), time.monotonic()
+        if program not in self.clusters:
+            self.clusters[program] = self.new_cluster(step.nodes, program)
+        cluster, is_shared = self.clusters[program], step.nodes != plan.NEW and program != "L"
+        cluster.topic_settings = {"flush.messages": "1"} if variant == "F" else {}
+        found: dict[str, Any] = {}
+        try:
+            with time_limit(min(PATIENCE * step.seconds + PATIENCE_S, self.left_s)):
+                if is_shared:
+                    cluster.start()
+                if self.flags.fill_cache and step.cell not in plan.WRITE_LITTLE:
+                    found["free_mib"] = round(self.filler.fill())
+                found["busy_before"] = round(self.clients.settle(), 2)
+                found["before_s"] = round(time.monotonic() - begin, 1)
+                found["values"] = {key: float(f"{value:.5g}") for key, value in step.measure(self.clients, cluster).items()}
+        except Exception as error:  # noqa: BLE001
+            found["failed"] = f"{type(error).__name__}: {error}".replace(str(self.folder), "")[:400]
+            self.clients.stop_java()
+            self.keep_logs(cluster, f"{step.cell}-{variant}")
+        ended = time.monotonic()
+        if not (is_shared and self.restore(cluster)):
+            self.clusters.pop(program).remove()
+        return {**found, "after_s": round(time.monotonic() - ended, 1), "took_s": round(time.monotonic() - begin, 1)}
 
-    def take(self, cell, variant, number, work):
-        """Waits until the machine is idle, runs `work` and keeps its result. If it fails, the run continues and reports that."""
-        left = self.flags.minutes * 60 - (time.monotonic() - self.begin)
-        sample = {"cell": cell, "variant": variant, "round": number}
-        if left < 0:
-            sample["failed"] = "not started: the time of the run is over"
-        else:
-            sample["busy_before"] = round(machine.wait_for_idle(), 3)
-            begin = time.monotonic()
-            try:
-                sample["values"] = work()
-            except Exception as error:  # one failure must not end the whole run
-                sample["failed"] = f"{type(error).__name__}: {error}"[:400]
-            sample["took_s"] = round(time.monotonic() - begin, 1)
-        self.data["samples"].append(sample)
-        self.save()
-        values = sample.get("values") or {}
-        told = sample.get("failed") or "  ".join(f"{key} {values[key]:.4g}" for key in TOLD if isinstance(values.get(key), (int, float)))
-        minutes = (time.monotonic() - self.begin) / 60
-        print(f"[{minutes:5.1f} min] {cell:<23} {variant} round {number}  {told}", file=sys.stderr, flush=True)
-        return values
+    def restore(self, cluster: Cluster) -> bool:
+        try:
+            with time_limit(min(PATIENCE_S, self.left_s)):
+                cluster.start()
+                cluster.drop_topics()
+        except Exception as error:  # noqa: BLE001
+            print(f"the nodes are replaced: {error}", file=sys.stderr)
+            return False
+        return True
 
-    def fail(self, cell, variant, error):
-        """Keeps the reason for which a cell was not measured."""
-        self.data["samples"].append({"cell": cell, "variant": variant, "round": 0, "failed": f"{type(error).__name__}: {error}"[:400]})
-        self.save()
-        print(f"{cell} {variant} failed: {error}", file=sys.stderr, flush=True)
+    def new_cluster(self, kind: str, program: str) -> Cluster:
+        count = 0 if program == "L" else 3 if kind == plan.THREE else 1
+        ports = [self.flags.port + brokers.PORTS * (at + 3 * (program == "K")) for at in range(count)]
+        nodes: list[brokers.Broker] = []
+        for port in ports:
+            folder, settings = self.folder / f"{program}-{port}", brokers.voter(port, ports)
+            if kind != plan.NEW:
+                settings |= brokers.PROMPT_REMOVAL
+            if kind == plan.ONE:
+                settings |= brokers.secured(port, self.clients.certificates)
+            if kind == plan.TWO_DIRECTORIES:
+                settings |= {**background.SETTINGS, "log.dirs": ",".join(map(str, background.directories(folder)))}
+            if program == "K":
+                nodes.append(brokers.Kafka(folder, port, self.clients.tools.jars, settings))
+            else:
+                settings |= {"ottla.cluster.id": harness.CLUSTER_ID, "ottla.http.listen": f"127.0.0.1:{port + brokers.HTTP}"}
+                nodes.append(brokers.Broker(folder, port, self.flags.ottla, settings))
+        return Cluster(nodes)
 
-    def save(self):
-        self.flags.out.parent.mkdir(parents=True, exist_ok=True)
-        self.flags.out.write_text(json.dumps(self.data, indent=1) + "\n")
+    def remove_nodes(self) -> None:
+        while self.clusters:
+            self.clusters.popitem()[1].remove()
 
+    def keep_logs(self, cluster: Cluster, name: str) -> None:
+        for at, node in enumerate(cluster.nodes, 1):
+            with contextlib.suppress(OSError):
+                shutil.copy(node.folder / "node.log", self.flags.out.with_name(f"failed-{name}-{at}.log"))
 
-def kafka_libs(given):
-    if not given:
-        return harness.kafka_jars("server", brokers.KAFKA_VERSION)
-    given = pathlib.Path(given).resolve()
-    return given / "libs" if (given / "libs").is_dir() else given
-
-
-def filesystem(folder):
-    folder.mkdir(parents=True, exist_ok=True)
-    done = subprocess.run(["stat", "-f", "-c", "%T", str(folder)], capture_output=True, text=True)
-    return done.stdout.strip() or "file system unknown"
-
-
-def versions(flags):
-    java = subprocess.run(["java", "-version"], capture_output=True, text=True).stderr.splitlines() if "K" in flags.variants else []
-    revision = subprocess.run(["git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"], capture_output=True, text=True).stdout.strip()
-    return (f"Ottla at {revision or 'no revision'}; librdkafka {librdkafka.VERSION}; {java[0] if java else 'no Java'}; "
-            f"Python {platform.python_version()}")
+    def keep(self, step: Step, variant: str, sample: dict[str, Any]) -> None:
+        counts = step.counts and step.cell != plan.WARM_UP
+        if counts:
+            self.data["samples"].append({"cell": step.cell, "variant": variant, **sample})
+            lines = ",\n".join(map(json.dumps, self.data["samples"]))
+            part = self.flags.out.with_suffix(".part")
+            part.write_text(f'{{"about": {json.dumps(self.data["about"])},\n"samples": [\n{lines}\n]}}\n')
+            part.replace(self.flags.out)
+        shown = (f"{key} {value:.4g}" for key, value in sample.get("values", {}).items() if counts and value and is_told(key))
+        print(f"[{(time.monotonic() - self.begin) / 60:4.1f} min] {step.cell:<12} {variant} {sample.get('took_s', 0):5.1f} s  "
+              f"{sample.get('failed') or '  '.join(shown)}", file=sys.stderr, flush=True)
 
 
-def command():
-    hidden = str(pathlib.Path.home())
-    words = [pathlib.Path(word).name if word.startswith("/") or hidden in word else word for word in sys.argv[1:]]
-    return "python3 bench/measure " + " ".join(words)
+def is_told(key: str) -> bool:
+    return not any(word in key for word in ("client_", "machine_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records"))
+
+
+def about(flags: argparse.Namespace) -> dict[str, Any]:
+    commit = "unknown"
+    with contextlib.suppress(RuntimeError, OSError):
+        commit = tools.output("git", "-C", tools.ROOT, "rev-parse", "--short", "HEAD").strip()
+    return {"date": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"), "commit": commit, "machine": machine.describe(),
+            "scale": flags.scale, "fill_cache": flags.fill_cache,
+            "versions": f"Apache Kafka and its Java client {tools.KAFKA} on {tools.output('java', '--version').splitlines()[0]}, "
+                        f"librdkafka of confluent-kafka {tools.LIBRDKAFKA}, kafkajs {tools.KAFKAJS}"}

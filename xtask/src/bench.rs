@@ -4,13 +4,13 @@ use std::process::Command;
 
 use crate::source;
 
-/// Runs `bench/measure goals` with these arguments.
+/// Runs `bench/measure` with these arguments.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if !args.iter().any(|arg| arg == "--help" || arg == "-h") {
         let build = ["build", "--release", "--locked", "-p", "ottla", "-p", "ottla-bench"];
         execute(Command::new("cargo").args(build))?;
     }
-    execute(Command::new("python3").args(["bench/measure", "goals"]).args(args))
+    execute(Command::new("python3").arg("bench/measure").args(args))
 }
 
 fn execute(command: &mut Command) -> Result<(), String> {

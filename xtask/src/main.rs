@@ -35,7 +35,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   fix                     format, apply clippy's suggestions, regenerate code
   conformance [CLIENT...] [--against HOST:PORT] [--binary PATH]
                           run real clients against the real binary (or another broker)
-  bench [--quick] [--cells A,B|all] [--rounds N] [--help]
+  bench [--quick] [--cells A,B] [--minutes M] [--help]
                           measure Ottla and Apache Kafka side by side; see docs/benchmarks
   torture [--rounds N] [--seed X] [--control] [--help]
                           kill the real binary under load; no acknowledged record may be lost

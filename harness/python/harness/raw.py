@@ -97,7 +97,7 @@ def produce(sock, topic, partitions=(0,)):
 
 
 def end_offsets(sock, topic, partitions):
-    """The next offset of each partition."""
+    """The next offset of each partition that this node leads."""
     parts = b"".join(struct.pack(">iq", p, -1) for p in range(partitions))
     body = struct.pack(">ibi", -1, 0, 1) + string(topic) + struct.pack(">i", partitions) + parts
     got = call(sock, 2, 2, body)
@@ -105,42 +105,8 @@ def end_offsets(sock, topic, partitions):
     found = {}
     for i in range(partitions):
         index, code, _, offset = struct.unpack_from(">ihqq", got, at + 22 * i)
-        if code:
-            raise RuntimeError(f"ListOffsets of {topic}-{index}: error {code}")
-        found[index] = offset
-    return found
-
-
-def leaders(sock, topic):
-    """The leader and the number of replicas in sync of each partition."""
-    got = call(sock, 3, 1, struct.pack(">i", 1) + string(topic))
-    at = 0
-
-    def take(form):
-        nonlocal at
-        found, = struct.unpack_from(form, got, at)
-        at += struct.calcsize(form)
-        return found
-
-    def skip(size):
-        nonlocal at
-        at += size
-
-    for _ in range(take(">i")):
-        skip(4)  # id
-        skip(take(">h") + 4)  # host and port
-        skip(max(take(">h"), 0))  # rack
-    skip(4)  # Kafka names any broker as the controller here
-    if take(">i") != 1 or take(">h"):
-        return {}
-    skip(take(">h") + 1)  # name, and whether it is internal
-    found = {}
-    for _ in range(take(">i")):
-        _, index, leader = take(">h"), take(">i"), take(">i")
-        skip(4 * take(">i"))  # replicas
-        in_sync = take(">i")
-        skip(4 * in_sync)
-        found[index] = leader, in_sync
+        if not code:
+            found[index] = offset
     return found
 
 
@@ -155,14 +121,6 @@ def quorum_leader(sock):
     if code:
         raise RuntimeError(f"DescribeQuorum: error {code}")
     return leader
-
-
-def end_offset(sock, topic, partition):
-    """The next offset of one partition; `None` if this node is not its leader."""
-    body = struct.pack(">ibi", -1, 0, 1) + string(topic) + struct.pack(">iiq", 1, partition, -1)
-    got = call(sock, 2, 2, body)
-    _, code, _, offset = struct.unpack_from(">ihqq", got, 4 + 4 + 2 + len(topic) + 4)
-    return None if code else offset
 
 
 def until_acknowledged(port, topic, partitions=(0,), create=None, alive=lambda: True, limit=300.0):

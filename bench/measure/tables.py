@@ -1,0 +1,121 @@
+"""The rows of the published tables, and the figures of a run that they show."""
+from __future__ import annotations
+
+import math
+import statistics
+from typing import Any, NamedTuple
+
+NAMES = {"K": "Kafka", "F": "Kafka, `flush.messages=1`", "L": "the limit", "O": "Ottla"}
+
+
+class Figure(NamedTuple):
+    """A figure over the rounds of its cell. If it is cut, the run stopped waiting, and the true one is larger."""
+
+    median: float
+    least: float
+    most: float
+    is_cut: bool
+
+    def __str__(self) -> str:
+        if self.is_cut:
+            return f"more than {math.floor(self.median)}"
+        return number(self.median) + ("" if number(self.least) == number(self.most) else f" ({number(self.least)}-{number(self.most)})")
+
+
+class Results:
+    def __init__(self, data: dict[str, Any]) -> None:
+        self.about, self.samples = data["about"], data["samples"]
+
+    def figure(self, name: str, variant: str) -> Figure | None:
+        """`name` is `cell.key`. The limit has a cell of its own, with the keys of `backlog`."""
+        cell, key = (name.replace("backlog.", "limit.") if variant == "L" else name).split(".")
+        rounds = [one["values"] for one in self.samples if (one["cell"], one["variant"]) == (cell, variant) and key in one.get("values", ())]
+        values = [one[key] for one in rounds]
+        cut = sum(one.get(f"{key}_is_cut", 0) for one in rounds)
+        return Figure(statistics.median(values), min(values), max(values), 2 * cut >= len(values)) if values else None
+
+    def median(self, name: str, variant: str = "O") -> float:
+        """Not a number if it was not measured."""
+        found = self.figure(name, variant)
+        return found.median if found else math.nan
+
+
+def number(value: float) -> str:
+    """Three digits, but at most two after the point."""
+    if math.isnan(value):
+        return "-"
+    if 0 < value < 0.01:
+        return f"{value:.1g}"
+    return f"{value:,.{0 if value >= 99.95 or value == int(value) else 1 if value >= 9.995 else 2}f}"
+
+
+def speed(what: str, name: str) -> dict[str, str]:
+    return {f"{what}: MB/s": f"{name}mb_per_s", f"{what}: CPU-s/GB": f"{name}cpu_s_per_gb"}
+
+
+def beside(what: str, cell: str) -> dict[str, str]:
+    return {f"{what}: p99 ms": f"{cell}.p99_ms", f"{what}: duration, s": f"{cell}.work_s"}
+
+
+def gaps(what: str, cell: str) -> dict[str, str]:
+    return {f"{what}: another leader after, s": f"{cell}.leader_s",
+            **{f"{what}: gap for {client}, s": f"{cell}.{client.lower()}_s" for client in ("librdkafka", "Java", "kafkajs")}}
+
+
+def messaging(rate: str, backlog: str, suffix: str) -> dict[str, str]:
+    rows = {}
+    for count, name in (1, "1 partition"), (16, "16 partitions"), (100, "100 partitions"):
+        for what, key in ("acknowledgement, p99 ms", "ack_p99_ms"), ("end to end, p50 ms", "p50_ms"), ("end to end, p99 ms", "p99_ms"):
+            rows[f"{rate}/s, {name}: {what}"] = f"fixed_{count}{suffix}.{key}"
+    return {**rows, f"{rate}/s, 16 partitions: MB/s received": f"fixed_16{suffix}.mb_per_s",
+            f"{rate}/s, 16 partitions: CPU-s/GB": f"fixed_16{suffix}.cpu_s_per_gb", **speed("highest rate", f"highest{suffix}."),
+            f"a backlog of {backlog} drains: MB/s": f"drain{suffix}.mb_per_s", "acknowledgement meanwhile, p99 ms": f"drain{suffix}.ack_p99_ms"}
+
+
+BACKLOG = {**speed("write a backlog of 2 GB", "backlog.produce_"), **speed("read it, cached", "backlog.cached_"),
+           **speed("read it, cold", "backlog.cold_")}
+# The name of a table's marker, its variants, and its rows. Ottla comes last, and is divided by each of the others.
+TABLES: dict[str, tuple[str, dict[str, str]]] = {
+    "throughput": ("KO", {
+        **speed("produce 1 KiB", "produce_1k."), **speed("produce 100 B", "produce_100."), **BACKLOG,
+        "write and first read together: CPU-s/GB": "backlog.both_cpu_s_per_gb",
+        **speed("produce through TLS", "tls.produce_"), **speed("fetch through TLS", "tls.fetch_"),
+        "one small record a request: requests/s": "requests.per_s", "one small record a request: CPU-µs": "requests.cpu_us"}),
+    "limit": ("LO", BACKLOG),
+    "background": ("KO", {
+        "a quiet node, a client that does not linger: p50 ms": "latency.p50_ms",
+        "a quiet node, a client that does not linger: p99 ms": "latency.p99_ms", "a quiet node: p99 ms": "quiet.p99_ms",
+        **beside("compaction of 1.5 GB", "compaction"), **beside("cold read of 2 GB", "cold_read"),
+        **beside("move of 1.5 GB to another directory", "move"), **beside("deletion of 3 GB", "deletion"),
+        "three quiet nodes: p99 ms": "quiet_3.p99_ms", **beside("a replica catches up on 1.5 GB", "catch_up")}),
+    "failover": ("KO", {**gaps("`kill -9`", "kill"), **gaps("frozen", "freeze"), "changes of leaders under full load": "steady.leader_changes"}),
+    "scale": ("KO", {
+        "100 logged-in clients: p99 ms": "logged_in.few_p99_ms", "10,000 logged-in clients: p99 ms": "logged_in.many_p99_ms",
+        "100 partitions, all busy: p99 ms": "partitions.few_p99_ms", "100,000 partitions, 1,000 busy: p99 ms": "partitions.many_p99_ms",
+        "100,000 idle partitions: bytes of memory for each": "partitions.idle_bytes",
+        "100,000 idle partitions: % of one processor": "partitions.idle_cpu_percent"}),
+    "start": ("KO", {
+        "start in an empty folder to the first acknowledged record: ms": "start.ms",
+        "`kill -9` with 3 GB in 100 partitions, to an acknowledged record in each: s": "recovery.seconds",
+        "memory while idle: MiB": "start.idle_mib", "most memory under load: MiB": "backlog.peak_mib"}),
+    "three": ("KO", {
+        **speed("produce 1 KiB", "replicated."), "of that, the leader": "replicated.leader_cpu_s_per_gb",
+        "of that, each follower": "replicated.follower_cpu_s_per_gb", "one small record a request: requests/s": "requests_3.per_s",
+        "one small record a request: CPU-µs": "requests_3.cpu_us", "most memory of all three: MiB": "replicated.peak_mib"}),
+    "messaging": ("KFO", messaging("50,000", "1 GB", "")),
+    "messaging_3": ("KFO", messaging("10,000", "0.5 GB", "_3")),
+}
+# The name of a plot, its title, and its groups of bars.
+PLOTS = {
+    "cpu": ("CPU seconds of the broker for a GB (less is better)", {
+        "produce 1 KiB": "produce_1k.cpu_s_per_gb", "produce 100 B": "produce_100.cpu_s_per_gb",
+        "read a backlog, cached": "backlog.cached_cpu_s_per_gb", "read a backlog, cold": "backlog.cold_cpu_s_per_gb",
+        "produce through TLS": "tls.produce_cpu_s_per_gb", "fetch through TLS": "tls.fetch_cpu_s_per_gb",
+        "produce to three replicas": "replicated.cpu_s_per_gb"}),
+    "latency": ("p99 of an acknowledgement at 100 records a second, in ms (less is better)", {
+        "a quiet node": "quiet.p99_ms", "compaction": "compaction.p99_ms", "cold read": "cold_read.p99_ms", "move": "move.p99_ms",
+        "deletion": "deletion.p99_ms", "three quiet nodes": "quiet_3.p99_ms", "a replica catches up": "catch_up.p99_ms"}),
+    "gaps": ("Longest gap between two acknowledgements, in seconds (less is better)", {
+        f"{what} leader, {client}": f"{cell}.{client.lower()}_s"
+        for what, cell in (("killed", "kill"), ("frozen", "freeze")) for client in ("librdkafka", "Java", "kafkajs")}),
+}
