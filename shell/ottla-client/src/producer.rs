@@ -53,7 +53,8 @@ pub struct ProducerOptions {
     pub idempotent: bool,
     /// Longest time that a record waits for others in its batch.
     pub linger: Duration,
-    /// Most bytes in a batch, before compression. A larger record is sent alone.
+    /// Most bytes in a batch, before compression. A larger record is sent alone. A batch that is too large for its topic
+    /// is split.
     pub batch_bytes: usize,
     /// Most bytes in a record and in a request.
     pub request_bytes_max: usize,

@@ -13,6 +13,8 @@
 //!
 //! A broker that has forgotten the producer, for example in a recreated topic, accepts any batch as the first. Earlier
 //! batches that it has overtaken fail: under a new id they would be written out of order.
+//!
+//! A batch that is too large for its topic is split in halves. They share its sequences, so later batches still follow.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::MonoTime;
 use ottla_protocol::records::{BatchBuilder, BatchOptions, NO_PRODUCER_ID};
-use ottla_protocol::{Str, Uuid};
+use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{Delivered, PendingRecord, ProducerOptions};
 use crate::error::{Error, Result};
@@ -31,15 +33,17 @@ pub(super) struct ProducerBatch {
     records: Vec<PendingRecord>,
     size: usize,
     opened: MonoTime,
-    /// Position among the batches of its partition, from 1. Unlike the sequence, it outlasts a producer id.
+    /// Position of its first record in its partition, from 1. Unlike the sequence, it outlasts a producer id.
     number: u64,
-    /// Set when the batch is first sent. Its bytes do not change after that.
+    /// Set when the batch is first sent. Its bytes do not change after that, unless it is split.
     pub(super) sequence: Option<i32>,
     /// The producer id and epoch that the sequence belongs to.
     producer: Option<(i64, i16)>,
     bytes: Option<Bytes>,
     /// The last error, reported if the batch expires.
     pub(super) last_error: Option<Error>,
+    /// It is part of a batch that may be in the log. The broker recognises no part, so its rejection proves nothing.
+    pub(super) is_in_doubt: bool,
 }
 
 #[derive(Default)]
@@ -51,7 +55,7 @@ struct PartitionQueue {
     /// Batches that were sent under an old producer id and are not in the log. They are sent as new ones, before
     /// `ready`.
     requeued: VecDeque<ProducerBatch>,
-    /// Number of the newest batch, and of the newest one that is known to be in the log.
+    /// Number of the newest record, and of the newest batch that is known to be in the log.
     last_number: u64,
     appended_number: u64,
     in_flight: usize,
@@ -66,6 +70,8 @@ struct PartitionQueue {
     known: bool,
     /// Id of the topic that the batches go to. The broker of a recreated topic does not know the producer.
     topic_id: Uuid,
+    /// Half the size of the smallest batch that had to be split. Larger ones are split before they are sent.
+    split_above: Option<usize>,
     not_before: MonoTime,
 }
 
@@ -178,7 +184,7 @@ impl Accumulator {
         }
         let begins = queue.gathering.is_none();
         self.unfinished += usize::from(begins);
-        queue.last_number += u64::from(begins);
+        queue.last_number += 1;
         let number = queue.last_number;
         let batch = queue.gathering.get_or_insert_with(|| ProducerBatch::new(now, number));
         batch.size += size;
@@ -219,6 +225,7 @@ impl Accumulator {
                     Some((_, topic_id)) if !queue.may_send_to(topic_id) => {}
                     Some((leader, _)) => {
                         let producer = self.producer.filter(|_| self.idempotent);
+                        self.unfinished += queue.shrink_next();
                         let batch = queue.take(producer, &self.compression);
                         self.in_flight += 1;
                         due.by_leader.entry(leader).or_default().push((partition.clone(), batch));
@@ -283,6 +290,23 @@ impl Accumulator {
         queue.not_before = not_before;
         let at = queue.retries.partition_point(|other| other.number < batch.number);
         queue.retries.insert(at, batch);
+    }
+
+    /// Queues both halves of a batch for a retry. It has several records, and the broker has found it too large.
+    pub(super) fn split(&mut self, partition: &TopicPartition, mut batch: ProducerBatch) {
+        let Some(queue) = self.queues.get_mut(partition) else { return };
+        queue.split_above = Some(queue.split_above.unwrap_or(usize::MAX).min(batch.size / 2));
+        // An earlier attempt may have succeeded, before the topic's limit was lowered.
+        let is_unsure = |error: Error| error.code() != Some(ErrorCode::OutOfOrderSequenceNumber);
+        batch.is_in_doubt |= batch.last_error.take().is_some_and(is_unsure);
+        let mut second = batch.split_off();
+        batch.encode(&self.compression);
+        second.encode(&self.compression);
+        let at = queue.retries.partition_point(|other| other.number < second.number);
+        queue.retries.insert(at, second);
+        self.unfinished += 1;
+        let not_before = queue.not_before;
+        self.retry(partition, batch, not_before);
     }
 
     /// Whether a batch was sent under an old producer id.
@@ -374,6 +398,20 @@ impl PartitionQueue {
         self.known || self.in_flight == 0
     }
 
+    /// Splits the next new batch until it is within `split_above`. Returns the number of batches that this adds.
+    fn shrink_next(&mut self) -> usize {
+        let Some(limit) = self.split_above else { return 0 };
+        if self.retries.is_empty() && self.requeued.is_empty() && self.ready.is_empty() {
+            self.ready.extend(self.gathering.take());
+        }
+        let before = self.ready.len();
+        while let Some(next) = self.ready.front_mut().filter(|b| b.size > limit && b.can_split()) {
+            let second = next.split_off();
+            self.ready.insert(1, second);
+        }
+        self.ready.len() - before
+    }
+
     /// Takes the next batch. A new one gets its sequence and is encoded.
     fn take(&mut self, producer: Option<(i64, i16)>, options: &BatchOptions) -> ProducerBatch {
         self.in_flight += 1;
@@ -386,13 +424,7 @@ impl PartitionQueue {
         let mut batch = first.expect("taken only when a batch is due");
         let sequence = self.next_sequence;
         (batch.sequence, batch.producer) = (producer.map(|_| sequence), producer);
-        let (producer_id, producer_epoch) = producer.unwrap_or((NO_PRODUCER_ID, -1));
-        batch.bytes = Some(batch.build(BatchOptions {
-            producer_id,
-            producer_epoch,
-            base_sequence: batch.sequence.unwrap_or(-1),
-            ..options.clone()
-        }));
+        batch.encode(options);
         self.next_sequence = wrap(sequence, batch.records.len());
         batch
     }
@@ -432,10 +464,35 @@ impl ProducerBatch {
             producer: None,
             bytes: None,
             last_error: None,
+            is_in_doubt: false,
         }
     }
 
-    fn build(&self, options: BatchOptions) -> Bytes {
+    pub(super) fn can_split(&self) -> bool {
+        self.records.len() > 1
+    }
+
+    /// Takes off the second half of the records, with their sequences.
+    fn split_off(&mut self) -> ProducerBatch {
+        let kept = self.records.len() / 2;
+        let records = self.records.split_off(kept);
+        let size = records.iter().map(|pending| pending.record.size()).sum();
+        self.size = self.size.saturating_sub(size);
+        ProducerBatch {
+            records,
+            size,
+            sequence: self.sequence.map(|sequence| wrap(sequence, kept)),
+            producer: self.producer,
+            is_in_doubt: self.is_in_doubt,
+            ..ProducerBatch::new(self.opened, self.number + kept as u64)
+        }
+    }
+
+    fn encode(&mut self, options: &BatchOptions) {
+        let (producer_id, producer_epoch) = self.producer.unwrap_or((NO_PRODUCER_ID, -1));
+        let base_sequence = self.sequence.unwrap_or(-1);
+        let options =
+            BatchOptions { producer_id, producer_epoch, base_sequence, ..options.clone() };
         let mut builder = BatchBuilder::new(options);
         for pending in &self.records {
             let record = &pending.record;
@@ -448,7 +505,7 @@ impl ProducerBatch {
                 &headers,
             );
         }
-        builder.build()
+        self.bytes = Some(builder.build());
     }
 
     /// The encoded batch.

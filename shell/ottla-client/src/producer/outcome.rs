@@ -72,6 +72,9 @@ fn answered<E: Env>(
         }
         // The batch is in the log, but the broker does not remember its offset.
         ErrorCode::DuplicateSequenceNumber => complete(shared, partition, batch, -1, -1),
+        ErrorCode::MessageTooLarge if batch.can_split() => {
+            shared.state.lock().split(partition, batch)
+        }
         _ => {
             let record_error = answer.record_errors.first();
             let record_error =
@@ -80,7 +83,10 @@ fn answered<E: Env>(
             let doing = format!("send to {partition}");
             let error = Error::answer(answer.error_code, doing, message);
             let is_out_of_order = code == ErrorCode::OutOfOrderSequenceNumber;
-            if is_out_of_order && shared.state.lock().has_old_producer_id(&batch) {
+            if is_out_of_order
+                && !batch.is_in_doubt
+                && shared.state.lock().has_old_producer_id(&batch)
+            {
                 batch.last_error = Some(error);
                 shared.state.lock().requeue_as_new(partition, batch);
                 shared.wake.notify_one();

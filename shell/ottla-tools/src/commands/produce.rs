@@ -90,6 +90,8 @@ enum Input {
 const DELIVERIES_MAX: usize = 10_000;
 /// A topic may reject a larger record. Later lines wait for its answer, so that they leave no gap.
 const LARGE_BYTES: usize = 1_000_000;
+/// Without answers the producer cannot learn that its batches are too large. So they have the size of Java's.
+const UNANSWERED_BATCH_BYTES: usize = 16 << 10;
 
 pub fn run(flags: Produce) -> Exit {
     let unused = match flags.input {
@@ -109,7 +111,7 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
     // Fail before reading any input if the topic does not exist.
     client.topics(std::slice::from_ref(&topic), true).await?;
     let env = client.env().clone();
-    let options = ProducerOptions {
+    let mut options = ProducerOptions {
         acks: flags.acks,
         idempotent: flags.acks == Acks::All,
         compression: flags.compression,
@@ -119,6 +121,9 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         request_bytes_max: usize::MAX,
         ..ProducerOptions::default()
     };
+    if flags.acks == Acks::None {
+        options.batch_bytes = UNANSWERED_BATCH_BYTES;
+    }
     if let Some(id) = &flags.transactional_id {
         return transactions::produce(client, id, options, &topic, flags).await;
     }

@@ -64,6 +64,23 @@ fn the_topic_decides_how_large_a_record_may_be() {
 }
 
 #[test]
+fn small_lines_reach_a_topic_with_a_small_limit_once_and_in_order() {
+    let here = BashSession::new("", "exec ottla server -d data -l 127.0.0.1:0");
+    here.check("seq 20000 > lines", true, "");
+    for (topic, flags) in ["", "-a 1", "-z lz4", "--transactional-id x"].iter().enumerate() {
+        let create = format!("ottla topic create {topic} -c max.message.bytes=5000 $S");
+        here.check(&format!("{create}; ottla produce {topic} {flags} $S < lines"), true, "");
+        here.check(&format!("ottla consume {topic} -n 20000 $S | cmp - lines"), true, "");
+        here.check(&format!("ottla consume {topic} -e $S | cmp - lines"), true, "");
+    }
+    // Only the line that is too large fails.
+    here.check("ottla topic create t -c max.message.bytes=5000 $S", true, "");
+    here.check("sed \"700a $(printf %6000s x | tr ' ' x)\" lines | head -1500 > mixed", true, "");
+    here.check("ottla produce t $S < mixed", false, "max.message.bytes");
+    here.check("ottla consume t -e $S | cmp - <(head -1499 lines)", true, "");
+}
+
+#[test]
 fn a_new_group_starts_at_a_time_ago() {
     let here = Linked::new(PLAINTEXT);
     let lines = r#"printf '{"value":"old","timestamp":1}\n{"value":"new"}\n'"#;

@@ -21,12 +21,16 @@ struct Broker {
     log: Vec<Bytes>,
     next_sequence: i32,
     known: VecDeque<(i32, i64)>,
+    records_max: Option<i32>,
 }
 
 impl Broker {
     /// Appends a batch and returns its base offset, or an error code.
     fn append(&mut self, batch: &Bytes) -> Result<i64, ErrorCode> {
         let header = BatchHeader::parse(batch).unwrap();
+        if self.records_max.is_some_and(|max| header.records_count > max) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
         if let Some((_, offset)) = self.known.iter().find(|(s, _)| *s == header.base_sequence) {
             return Ok(*offset);
         }
@@ -107,6 +111,7 @@ impl Sender {
                 self.accumulator.end(&partition(), &batch, true);
                 batch.delivered(&partition(), offset, -1, MonoTime::default());
             }
+            Err(ErrorCode::MessageTooLarge) => self.accumulator.split(&partition(), batch),
             Err(code) => {
                 let overtaken = code == ErrorCode::OutOfOrderSequenceNumber;
                 assert!(
@@ -123,14 +128,16 @@ proptest! {
     fn every_record_is_logged_once_and_in_order(
         transfers in prop::collection::vec(transfer(), 0..40),
         steps in prop::collection::vec((0..4usize, any::<bool>()), 1..60),
+        batch_bytes in prop_oneof![Just(60usize), Just(300)],
+        records_max in prop::option::of(1..4),
     ) {
-        let options = ProducerOptions { batch_bytes: 60, ..ProducerOptions::default() };
+        let options = ProducerOptions { batch_bytes, ..ProducerOptions::default() };
         let memory = Arc::new(Semaphore::new(10_000));
         let mut accumulator = Accumulator::new(&options);
         accumulator.producer = Some(PRODUCER);
         let mut sender = Sender {
             accumulator,
-            broker: Broker::default(),
+            broker: Broker { records_max, ..Broker::default() },
             in_flight: VecDeque::new(),
             now: MonoTime::default(),
         };
@@ -358,6 +365,28 @@ fn an_overtaken_batch_is_not_sent_under_a_new_id() {
         }
         assert_eq!([old_id.log, new_id.log].concat(), ["3", "4"]);
         assert_eq!((failed, accumulator.unfinished), (vec![3], 0));
+    }
+}
+
+/// The batch may be in the log, if the topic's limit was lowered after its first attempt.
+#[test]
+fn the_parts_of_a_batch_whose_answer_was_lost_are_in_doubt() {
+    let memory = Arc::new(Semaphore::new(10));
+    for last_error in [None, Some(Error::Closed)] {
+        let mut accumulator = Accumulator::new(&ProducerOptions::default());
+        accumulator.producer = Some(PRODUCER);
+        for number in 0..2 {
+            let (pending, _result) = pending(number, &memory);
+            accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), || 0).unwrap();
+        }
+        let is_lost = last_error.is_some();
+        let whole = take_due(&mut accumulator).pop().unwrap();
+        accumulator.split(&partition(), ProducerBatch { last_error, ..whole });
+        for sequence in 0..2 {
+            let half = take_due(&mut accumulator).pop().unwrap();
+            assert_eq!((half.sequence, half.is_in_doubt), (Some(sequence), is_lost));
+            accumulator.end(&partition(), &half, true);
+        }
     }
 }
 
