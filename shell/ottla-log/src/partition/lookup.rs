@@ -10,7 +10,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
-use super::cold::{SegmentView, io_error};
+use super::cold::{SegmentView, io_error, view_in};
 use crate::fault::ReadError;
 use crate::index::{FileView, TimeIndex};
 use crate::options::{ReadOptions, TimestampedOffset};
@@ -32,7 +32,15 @@ impl<E: Env> PartitionLog<E> {
         timestamp: i64,
         upper: i64,
     ) -> Result<Option<TimestampedOffset>, ReadError> {
-        let mut from = self.offsets().log_start;
+        self.find_from(timestamp, self.offsets().log_start, upper)
+    }
+
+    fn find_from(
+        &self,
+        timestamp: i64,
+        mut from: i64,
+        upper: i64,
+    ) -> Result<Option<TimestampedOffset>, ReadError> {
         while let Some(view) = self.view(from)? {
             if view.record.max_timestamp >= timestamp {
                 let found = self.find_in_segment(&view, timestamp, from);
@@ -183,7 +191,7 @@ impl<E: Env> PartitionLog<E> {
         Ok(entry.map_or(base_offset, |entry| entry.offset))
     }
 
-    fn find_in_tail(
+    pub(super) fn find_in_tail(
         &self,
         timestamp: i64,
         from: i64,
@@ -193,6 +201,11 @@ impl<E: Env> PartitionLog<E> {
         loop {
             let candidate = {
                 let state = self.state.lock();
+                // A flush since the last look may have let these batches leave memory.
+                if view_in(&state, from).is_some() {
+                    drop(state);
+                    return self.find_from(timestamp, from, upper);
+                }
                 let found = state.tail.from(from).find(|batch| batch.max_timestamp >= timestamp);
                 found.map(|batch| (batch.share(), batch.last_offset + 1))
             };

@@ -41,6 +41,8 @@ fn a_batch_that_leaves_memory_during_a_read_is_not_skipped() {
     let slices = partition.read_blocking(0, &read).unwrap();
     let (first, _) = batches(&slices.into_bytes()).next().unwrap().unwrap();
     assert_eq!(first.base_offset, 0);
+    let by_time = partition.find_in_tail(1000, 0, 2).unwrap();
+    assert_eq!(by_time.map(|found| found.offset), Some(0));
 }
 
 /// Goal: a gap between offsets makes a read check its surroundings, not the whole segment. Damage behind them is found by
