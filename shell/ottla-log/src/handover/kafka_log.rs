@@ -50,6 +50,12 @@ impl KafkaLog {
         let trusted = log.read_small_files(folder, bases, flushed.indexes)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
+                // The missing file is back, and replaces the stand-in of its gap.
+                if segments::is_stand_in(folder, base_offset)? {
+                    folder.remove_where(|file| file.base_offset == base_offset)?;
+                    let others = [&bases[..index], &bases[index + 1..]].concat();
+                    return KafkaLog::read(folder, &others, flushed);
+                }
                 let what = format!("the segment {base_offset} overlaps the one before it");
                 return Err(OpenError::Corrupt { path: folder.path().to_path_buf(), what });
             }

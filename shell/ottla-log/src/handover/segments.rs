@@ -13,6 +13,8 @@ use crate::config::LogConfig;
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::index::{AbortedTransaction, FileView, TxnIndex};
+use crate::partition::stands_in;
+use crate::producers::end_marker;
 use crate::segment::names::SegmentFileKind::{self, Index, Log, TimeIndex};
 use crate::segment::names::name;
 use crate::segment::{HeaderWalk, IndexFiles, Segment, recover};
@@ -112,6 +114,18 @@ pub(super) fn scan<D: Disk>(
                     delete these records or copy them to a new topic, then start Ottla again";
         refusal(folder.path().join(log), what)
     })
+}
+
+/// Whether a segment has batches, and all of them only fill a gap.
+pub(super) fn is_stand_in<D: Disk>(
+    folder: &DiskFolder<'_, D>,
+    base_offset: i64,
+) -> Result<bool, OpenError> {
+    let mut only_fills = true;
+    let scanned = scan(folder, base_offset, |header, batch| {
+        only_fills &= end_marker(header, batch).is_ok_and(|marker| stands_in(header, marker));
+    })?;
+    Ok(only_fills && scanned.damage.is_none() && scanned.found.record.size > 0)
 }
 
 /// Whether a whole message of format 0 or 1 begins at `position`. It must not be cut off as damage.

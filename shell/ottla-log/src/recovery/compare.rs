@@ -150,13 +150,21 @@ impl<D: Disk> ComparedLog<'_, D> {
             );
             return Ok(());
         }
-        let listed = record.segments.clone();
+        let (listed, earlier) = (record.segments.clone(), self.gaps.clone());
         self.relist(record, has_folder)?;
-        if record.segments != listed
+        // An adoption lists the files that are back, but Kafka's small files do not have their transactions.
+        let has_returned = !without(&earlier, &self.gaps).is_empty();
+        if has_returned
+            || record.segments != listed
             || record.has_folder != has_folder
             || self.lacks_markers(record)?
         {
-            findings.changed.entry(record.number).or_default();
+            let is_unseen = |gap: &Range<i64>| {
+                let is_known = |loss: &Loss| loss.id == record.id && loss.offsets == *gap;
+                has_returned && may_be_adopted(record) && !findings.earlier.iter().any(is_known)
+            };
+            let unseen = self.gaps.iter().filter(|gap| is_unseen(gap)).cloned().collect();
+            findings.changed.insert(record.number, unseen);
             let place = |one: &SegmentRecord| {
                 listed.binary_search_by_key(&one.base_offset, |old| old.base_offset)
             };
@@ -303,7 +311,7 @@ impl<D: Disk> ComparedLog<'_, D> {
                         && gap.end - 1 == segment.base_offset
             });
             let is_useful = segment.size > 0 || at + 1 < record.segments.len();
-            if has_folder && !is_in_gap && self.fits(record, at)? {
+            if has_folder && !is_in_gap && self.fits(record, at)? && !self.has_grown(record, at)? {
                 segments.push(*segment);
                 // A cleaned segment may go on behind a gap.
                 let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
@@ -331,9 +339,11 @@ impl<D: Disk> ComparedLog<'_, D> {
         let wanted = merged(wanted);
         self.read_others(record, &wanted, &mut segments, &mut present)?;
         // Files that are back may begin below the log start, which a loss had raised. Only a deletion leaves it within a
-        // segment.
-        let oldest = record.segments.iter().find(|one| one.size > 0);
-        let was_deleted = oldest.is_some_and(|one| one.base_offset < record.log_start);
+        // segment. After an adoption, the list has the files below it too.
+        let below = record.segments.partition_point(|one| one.base_offset < record.log_start);
+        let was_deleted = below.checked_sub(1).is_some_and(|at| {
+            record.segments[at].size > 0 && record.log_start < end_of(record, at)
+        });
         let front = wanted
             .iter()
             .filter(|_| !was_deleted)
@@ -343,6 +353,19 @@ impl<D: Disk> ComparedLog<'_, D> {
         }
         (record.segments, self.gaps) = (segments, without(&wanted, &merged(present)));
         Ok(())
+    }
+
+    /// Whether a segment has records of the gap behind it. Its whole file is back, and an adoption has listed that.
+    fn has_grown(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
+        let (segment, end) = (&record.segments[at], end_of(record, at));
+        let is_behind = |gap: &&Range<i64>| segment.base_offset < gap.start && gap.start < end;
+        let Some(gap) = self.gaps.iter().rfind(is_behind).filter(|_| may_be_adopted(record)) else {
+            return Ok(false);
+        };
+        let is_back = |header: &BatchHeader| {
+            gap.contains(&header.base_offset) && header.records_count > 0 && !header.is_control()
+        };
+        Ok(self.find_batch(segment, is_back)?.is_some())
     }
 
     /// Reads the files that lie between the `segments`, and adds those with wanted offsets.
@@ -427,6 +450,11 @@ impl<D: Disk> ComparedLog<'_, D> {
         });
         Ok((read.map_err(DiskError::at("read", &path))?, end))
     }
+}
+
+/// Whether the log has had no entry, as after an adoption.
+fn may_be_adopted(record: &PartitionRecord) -> bool {
+    record.applied_lsn == 0
 }
 
 fn end_of(record: &PartitionRecord, at: usize) -> i64 {

@@ -169,11 +169,11 @@ fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
     (node.stop(Stop::InOrder), aside)
 }
 
-fn export(disk: &SimDisk) {
+pub(super) fn export(disk: &SimDisk) {
     crate::handover::export(disk, options()).unwrap();
 }
 
-fn adopt(disk: &SimDisk) -> Node {
+pub(super) fn adopt(disk: &SimDisk) -> Node {
     // An adoption needs a metadata log in the first directory.
     disk.create_dir_all(Path::new("/a/__cluster_metadata-0")).unwrap();
     disk.replace_file(Path::new("/a/__cluster_metadata-0/00000000000000000000.log"), b"").unwrap();

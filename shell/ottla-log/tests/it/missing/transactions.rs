@@ -4,7 +4,7 @@
 use ottla_env::sim::Random;
 use ottla_protocol::records::control;
 
-use super::put_back::{move_by_copy, move_by_hand};
+use super::put_back::{adopt, export, move_by_copy, move_by_hand};
 use super::*;
 use crate::cleaner::consume;
 
@@ -59,6 +59,16 @@ impl History {
     fn put_back(&self, base: i64, disk: &SimDisk, root: &str) {
         let bytes = self.disk.read_file(&segment(base), 1 << 20).unwrap();
         disk.replace_file(Path::new(&format!("{root}/t-0/{base:020}.log")), &bytes).unwrap();
+    }
+
+    /// With its indexes, an adoption does not read the segment.
+    fn put_back_indexed(&self, base: i64, disk: &SimDisk) {
+        for kind in ["log", "index", "timeindex", "txnindex"] {
+            let path = segment(base).with_extension(kind);
+            if let Some(bytes) = self.disk.read_file_if_any(&path, 1 << 20).unwrap() {
+                disk.replace_file(&path, &bytes).unwrap();
+            }
+        }
     }
 
     /// The committed offsets outside the segments `bases`.
@@ -128,6 +138,52 @@ fn files_that_are_back_restore_each_outcome() {
                 let found = (committed(&node), node.lost(), node.dirs.aside());
                 assert_eq!(found, (history.committed.clone(), vec![], vec![]), "{case}");
             }
+        }
+    }
+}
+
+/// A node that came from Kafka exports at each stop, so no checkpoint knows that the files are new.
+#[test]
+fn files_that_are_back_after_an_export_restore_each_outcome() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for gone in history.bases.windows(2) {
+            for order in [[gone[0], gone[1]], [gone[1], gone[0]]] {
+                let case = format!("seed {seed}, {order:?}");
+                let mut node = Node::start(&history.without(gone));
+                for base in order {
+                    let disk = node.stop(Stop::InOrder);
+                    export(&disk);
+                    history.put_back_indexed(base, &disk);
+                    node = adopt(&disk);
+                    history.assert_none_aborted(&node, &case);
+                }
+                let found = (committed(&node), node.lost(), node.dirs.aside());
+                assert_eq!(found, (history.committed.clone(), vec![], vec![]), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_file_may_come_back_to_a_folder_that_no_checkpoint_describes() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for gone in &history.bases {
+            let case = format!("seed {seed}, {gone}");
+            let disk = Node::start(&history.without(&[*gone])).stop(Stop::InOrder);
+            history.put_back(*gone, &disk, "/a");
+            move_by_hand(&disk);
+            let node = Node::start(&disk);
+            assert_eq!(committed(&node), history.committed, "{case}, moved by hand");
+
+            let disk = history.without(&[]);
+            let bytes = disk.read_file(&segment(*gone), 1 << 20).unwrap();
+            disk.replace_file(&segment(*gone), &bytes[..bytes.len() / 2]).unwrap();
+            let disk = Node::start(&disk).stop(Stop::InOrder);
+            export(&disk);
+            history.put_back_indexed(*gone, &disk);
+            let node = adopt(&disk);
+            let found = (committed(&node), node.lost());
+            assert_eq!(found, (history.committed.clone(), vec![]), "{case}, shorter");
         }
     }
 }
