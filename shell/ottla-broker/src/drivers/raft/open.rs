@@ -121,11 +121,6 @@ pub(super) async fn open<E: Env>(
     let (log_view, committed) = (log.view(&snapshots), log.committed);
     let own_endpoints = endpoints::named(&env, config, bound).await;
     let me = ReplicaKey::new(NodeId(node.node_id), node.directory_id);
-    if !config.has_peers()
-        && file.as_ref().is_some_and(|text| quorum_state::names_other_voter(text, me.id))
-    {
-        refuse_lone_start(&data_dir, config).map_err(RaftStartError::Disk)?;
-    }
     let is_empty = log_view.end == 0 && file.is_none();
     let is_alone = config.founds_quorum()
         && (founds || file.as_ref().is_some_and(|text| quorum_state::names_voter(text, me.id)));
@@ -143,12 +138,17 @@ pub(super) async fn open<E: Env>(
     let mut sets = Vec::new();
     sets.extend(snapshot::voters(&env, &folder, snapshots.last().copied())?);
     sets.extend(voters_in(&env, &log, sets.last().map_or(i64::MIN, |(offset, _)| *offset)).await?);
+    let had_peers = file.as_ref().is_some_and(|text| quorum_state::names_other_voter(text, me.id));
+    // The file keeps its list until the next election, also if the log has the voters by now.
+    if had_peers && sets.is_empty() && (is_alone || !config.has_peers()) {
+        refuse_lone_start(&data_dir, config).map_err(RaftStartError::Disk)?;
+    }
     let start = RaftStart {
         me,
         listener: endpoints::listener_name(config),
         settings: settings(config),
         bootstrap: voters::bootstrap(config, &own_endpoints),
-        static_voters: voters::configured(config, &own_endpoints, is_alone),
+        static_voters: voters::configured(config, &own_endpoints, is_alone && !had_peers),
         endpoints: own_endpoints,
         kraft_versions: voters::KRAFT_VERSIONS,
         auto_join: config.quorum.auto_join_enable && config.is_controller(),
@@ -166,13 +166,16 @@ pub(super) async fn open<E: Env>(
     Ok(driver)
 }
 
-/// A node of a larger cluster that starts without its settings would elect itself, and split the cluster. A list with only
-/// this node is the operator's word that the others are gone, except while the directory may go back to Kafka.
+/// A node of a larger cluster that starts without its list of voters would elect itself, and split the cluster. A list with
+/// only this node is the operator's word that the others are gone, except while the directory may go back to Kafka.
 fn refuse_lone_start<E: Env>(
     data_dir: &DataDir<E>,
     config: &BrokerConfig,
 ) -> Result<(), OpenError> {
-    let what = if data_dir.is_on_trial()? {
+    let what = if config.has_peers() {
+        "its quorum has kraft.version 0, so controller.quorum.bootstrap.servers cannot replace the list of \
+         voters; set controller.quorum.voters as before, and raise kraft.version to 1 before you remove it"
+    } else if data_dir.is_on_trial()? {
         "it belongs to a cluster with other controllers, but the configuration names none; set \
          controller.quorum.voters as Kafka had it"
     } else if config.quorum.voters.is_empty() {

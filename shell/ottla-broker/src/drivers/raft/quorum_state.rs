@@ -83,9 +83,10 @@ pub(super) fn names_voter(text: &[u8], id: NodeId) -> bool {
     any_voter(text, |voter| voter == i64::from(id.0))
 }
 
-/// Whether the file lists a voter besides `id`.
+/// Whether the file names a voter besides `id`. A node that has only bootstrap servers knows none but the leader.
 pub(super) fn names_other_voter(text: &[u8], id: NodeId) -> bool {
-    any_voter(text, |voter| voter != i64::from(id.0))
+    let leader = parse(text).ok().and_then(|state| state.leader);
+    leader.is_some_and(|leader| leader != id) || any_voter(text, |voter| voter != i64::from(id.0))
 }
 
 fn any_voter(text: &[u8], fits: impl Fn(i64) -> bool) -> bool {

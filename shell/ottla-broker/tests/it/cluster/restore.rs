@@ -6,7 +6,8 @@ use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
 use ottla_config::BrokerConfig;
 use ottla_env::sim::{Call, DiskFault, Errno, SimDisk};
 use ottla_env::{Disk, FileKind};
-use ottla_protocol::messages::InitProducerIdRequest;
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_protocol::messages::{InitProducerIdRequest, UpdateFeaturesRequest};
 use ottla_protocol::records::BatchOptions;
 
 use super::*;
@@ -15,6 +16,7 @@ use crate::world::batch;
 const TOPIC: &str = "kept";
 const APART: [&str; 3] = ["controller", "broker", "broker"];
 const DATA: &str = "/data";
+const VOTERS: &str = "controller.quorum.voters";
 
 /// The files of a folder with their bytes, by their path in it. Folders have no bytes.
 type Backup = Vec<(std::path::PathBuf, Option<Vec<u8>>)>;
@@ -76,6 +78,21 @@ impl Cluster {
         let outcome = outcome.await.unwrap();
         self.halt(at);
         outcome
+    }
+
+    /// Starts and kills a node with these settings left out, and the first `servers` nodes as bootstrap servers.
+    async fn start_without(&self, at: usize, keys: &[&str], servers: usize) -> Result<(), String> {
+        let mut settings = self.settings(&self.seats[at]);
+        settings.retain(|(key, _)| !keys.contains(&key.as_str()));
+        let servers: Vec<_> =
+            (0..servers).map(|at| self.controller_address(at).to_string()).collect();
+        if !servers.is_empty() {
+            settings.push(("controller.quorum.bootstrap.servers".to_owned(), servers.join(",")));
+        }
+        let flags: Vec<_> =
+            settings.into_iter().map(|(key, value)| Setting::flag(key, value)).collect();
+        let start = async |env, _| ottla_on_sim::start(env, Layers::new(flags)).await.map(drop);
+        self.on_machine(at, start).await.map_err(|error| error.to_string())
     }
 
     /// `ottla storage save-metadata`.
@@ -202,20 +219,51 @@ fn a_copy_of_a_running_voter_is_refused() {
     }
 }
 
-/// Goal: the node would lead a quorum of its own, and acknowledge records that the cluster never gets.
+/// Goal: the node would lead a quorum of its own, and acknowledge records that the cluster never gets. So would the
+/// first of the bootstrap servers.
 #[test]
 fn a_voter_without_its_list_of_voters_is_refused() {
     Cluster::combined(92).run(async |cluster| {
         let _nodes = cluster.start().await;
         cluster.halt(0);
-        let mut settings = cluster.settings(&cluster.seats[0]);
-        settings.retain(|(key, _)| key != "controller.quorum.voters");
-        let flags: Vec<_> =
-            settings.into_iter().map(|(key, value)| Setting::flag(key, value)).collect();
-        let start = async |env, _| ottla_on_sim::start(env, Layers::new(flags)).await.map(drop);
-        let refusal = cluster.on_machine(0, start).await.unwrap_err().to_string();
-        assert!(refusal.contains("set controller.quorum.voters as before"), "{refusal}");
+        for servers in [0, 1, 3] {
+            let refusal = cluster.start_without(0, &[VOTERS], servers).await.unwrap_err();
+            assert!(refusal.contains("set controller.quorum.voters as before"), "{refusal}");
+        }
         cluster.start_one(0).await;
+    });
+}
+
+/// Goal: the same for a broker that never had the list. Without its roles it is a controller too.
+#[test]
+fn a_broker_without_its_bootstrap_servers_is_refused() {
+    Cluster::new(94, &APART[..2]).run(async |cluster| {
+        let _controller = cluster.start_one(0).await;
+        cluster.start_without(1, &[VOTERS], 1).await.unwrap();
+        let keys = [VOTERS, "process.roles", "controller.listener.names"];
+        let refusal = cluster.start_without(1, &keys, 0).await.unwrap_err();
+        assert!(refusal.contains("the configuration names none"), "{refusal}");
+        cluster.start_without(1, &[VOTERS], 1).await.unwrap();
+    });
+}
+
+/// Goal: the list is not needed at `kraft.version` 1, although `quorum-state` has it until the next election.
+#[test]
+fn a_voter_needs_no_list_once_the_log_has_the_voters() {
+    Cluster::combined(93).run(async |cluster| {
+        let nodes = cluster.start().await;
+        cluster.client.sleep(FORMING_MAX).await;
+        let raise = FeatureUpdateKey {
+            feature: Str::from("kraft.version"),
+            max_version_level: 1,
+            upgrade_type: 1,
+            ..Default::default()
+        };
+        let request = UpdateFeaturesRequest { feature_updates: vec![raise], ..Default::default() };
+        assert_eq!(cluster.connect(&nodes[1]).await.call(1, &request).await.error_code, 0);
+        cluster.until_voters(&nodes[1], &[1, 2, 3]).await;
+        cluster.halt(0);
+        cluster.start_without(0, &[VOTERS], 1).await.unwrap();
     });
 }
 
