@@ -64,7 +64,7 @@ pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), Str
     output::print(&format!(
         "Recovered the metadata of cluster {} on node {}: epoch={} offset={} topics={}\n{next}\nA partition gets a \
          leader once all its replicas are up. If a broker is gone for good, start all others and run `ottla cluster \
-         elect --unclean`.\n",
+         elect --unclean TOPIC` for each topic.\n",
         saved.cluster_id,
         config.node_id,
         base.epoch,
