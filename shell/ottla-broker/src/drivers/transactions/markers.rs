@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_coordinator::{DueMarkers, TransactionCommand, TransactionPartitions, TransactionShard};
 use ottla_env::{Env, Task};
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers_request::{
@@ -104,7 +105,7 @@ impl<E: Env> MarkerDriver<E> {
             version: client_version,
         };
         // Each leader's partitions are retried on their own, so that a broker that does not answer delays no other.
-        let leaders = self.by_leader(partitions).into_iter();
+        let leaders = self.by_leader(&live, partitions).into_iter();
         let writes =
             leaders.map(|leader| self.write_all(&live, &end, MarkersByLeader::from([leader])));
         if together::all(writes).await.contains(&false) {
@@ -134,7 +135,7 @@ impl<E: Env> MarkerDriver<E> {
             }
             self.handles.env.sleep(pause).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
-            partitions = self.by_leader(left);
+            partitions = self.by_leader(live, left);
         }
         false
     }
@@ -166,22 +167,13 @@ impl<E: Env> MarkerDriver<E> {
         left
     }
 
-    /// Groups partitions by their leader. Deleted ones need no marker.
-    fn by_leader(&self, partitions: TransactionPartitions) -> MarkersByLeader {
+    fn by_leader(
+        &self,
+        live: &LiveShard<E, TransactionShard>,
+        partitions: TransactionPartitions,
+    ) -> MarkersByLeader {
         let image = self.metadata.image();
-        let mut by_leader = MarkersByLeader::new();
-        for (topic, indexes) in partitions {
-            let Some(known) = image.topics.get(&topic) else { continue };
-            for index in indexes {
-                let Some(partition) = known.partitions.get(&index) else { continue };
-                let leader = Some(partition.leader).filter(|leader| *leader >= 0);
-                if leader.is_none() && planted(Plant::LeaderlessMarkerDropped) {
-                    continue;
-                }
-                by_leader.entry(leader).or_default().push((topic.clone(), index));
-            }
-        }
-        by_leader
+        leaders_in(&image, live.is_led_in(&image), partitions)
     }
 
     /// Has another node write markers.
@@ -309,6 +301,29 @@ impl<E: Env> MarkerDriver<E> {
     }
 }
 
+/// Groups partitions by their leader. Deleted ones need no marker, but only a current image proves a deletion: a node
+/// takes its roles before it publishes the image that has them.
+fn leaders_in(
+    image: &MetadataImage,
+    is_current: bool,
+    partitions: TransactionPartitions,
+) -> MarkersByLeader {
+    let mut by_leader = MarkersByLeader::new();
+    for (topic, indexes) in partitions {
+        let known = image.topics.get(&topic);
+        for index in indexes {
+            let partition = known.and_then(|known| known.partitions.get(&index));
+            let leader = partition.map(|partition| partition.leader).filter(|leader| *leader >= 0);
+            let is_deleted = partition.is_none() && is_current;
+            if is_deleted || leader.is_none() && planted(Plant::LeaderlessMarkerDropped) {
+                continue;
+            }
+            by_leader.entry(leader).or_default().push((topic.clone(), index));
+        }
+    }
+    by_leader
+}
+
 /// Whether a marker must be sent again. After the other errors another coordinator has taken over, or the transaction is
 /// ended already.
 fn is_retried(error: ErrorCode) -> bool {
@@ -322,4 +337,18 @@ fn is_retried(error: ErrorCode) -> bool {
             | ErrorCode::TransactionCoordinatorFenced
             | ErrorCode::ProducerFenced
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_an_old_image_lacks_keeps_its_marker() {
+        let (image, topic) = (MetadataImage::default(), Str::from("new"));
+        let partitions = TransactionPartitions::from([(topic.clone(), vec![3])]);
+        let waiting = MarkersByLeader::from([(None, vec![(topic, 3)])]);
+        assert_eq!(leaders_in(&image, false, partitions.clone()), waiting);
+        assert_eq!(leaders_in(&image, true, partitions), MarkersByLeader::new());
+    }
 }
