@@ -8,25 +8,29 @@ use crate::isr::{IsrMember, PendingIsr, ReplicaIds};
 use crate::progress::UNKNOWN;
 
 impl Leader {
-    /// Proposes a follower that has reached the records of the ISR and the start of this epoch. All committed records
-    /// are below one of the two.
+    /// Proposes a follower that may join the ISR.
     pub(super) fn expand(&mut self, now_ms: i64, id: i32, out: &mut Vec<LeaderAction>) {
         let must_wait = now_ms < self.no_growth_until_ms;
         let never = planted(Plant::IsrNeverGrows);
         if self.isr.is_pending() || must_wait || never || self.isr.committed.contains(&id) {
             return;
         }
-        let Some(follower) = self.followers.iter().find(|follower| follower.id == id) else {
-            return;
-        };
-        let has_committed = follower.end >= self.replicated_end && follower.end >= self.epoch_start
-            || planted(Plant::JoinsBehind);
-        if !follower.is_eligible || follower.end == UNKNOWN || !has_committed {
+        if !self.may_join(id) {
             return;
         }
         let mut members = self.isr.committed.clone();
         members.push(id);
         self.propose(&members, out);
+    }
+
+    /// Whether a follower has reached the records of the ISR and the start of this epoch. All committed records are below
+    /// one of the two.
+    fn may_join(&self, id: i32) -> bool {
+        self.followers.iter().find(|follower| follower.id == id).is_some_and(|follower| {
+            let has_committed = follower.end >= self.replicated_end.max(self.epoch_start)
+                || planted(Plant::JoinsBehind);
+            follower.is_eligible && follower.end != UNKNOWN && has_committed
+        })
     }
 
     /// Sends a pending proposal again if it is due. Otherwise removes lagging followers, or adds those that have caught
@@ -116,10 +120,11 @@ impl Leader {
         if id == self.node_id {
             return IsrMember { id, broker_epoch: self.broker_epoch };
         }
-        // A repeated proposal names the registration that had caught up. A later one may have an empty disk (KIP-903).
+        // A repeated proposal names the last registration that has caught up. A later one may have an empty disk (KIP-903).
         let mut proposed = self.isr.pending.iter().flat_map(|pending| &pending.members);
         if let Some(joining) = proposed.find(|member| member.id == id)
             && !self.isr.committed.contains(&id)
+            && !self.may_join(id)
         {
             return *joining;
         }

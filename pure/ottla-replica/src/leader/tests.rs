@@ -148,6 +148,9 @@ fn a_repeated_proposal_names_the_registration_that_had_caught_up() {
     };
     step(&mut leader, 3, LeaderEvent::Fetched(emptied));
     assert_eq!(step(&mut leader, 502, LeaderEvent::Tick), [proposal(&[(1, 11), (2, 22)])]);
+    step(&mut leader, 503, LeaderEvent::Altered(unknown));
+    step(&mut leader, 504, LeaderEvent::Fetched(FollowerFetch { offset: 10, ..emptied }));
+    assert_eq!(step(&mut leader, 1003, LeaderEvent::Tick), [proposal(&[(1, 11), (2, 23)])]);
 }
 
 #[test]
