@@ -471,6 +471,18 @@ fn tls_refused(address: &str, reason: &str) -> Error {
     Error::Invalid(format!("the TLS handshake with {address} failed: {reason}"))
 }
 
+/// The error of a read or a write. Either may be the first to learn that the broker has refused our certificate.
+fn connection_lost(address: &str, error: &std::io::Error) -> Error {
+    if let Some(reason) = certificate_refusal(error) {
+        return tls_refused(address, reason);
+    }
+    let reason = match error.kind() {
+        std::io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
+        _ => error.to_string(),
+    };
+    Error::Disconnected { address: address.to_owned(), reason }
+}
+
 async fn write_frames<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut queue: mpsc::Receiver<Vec<Bytes>>,
@@ -494,11 +506,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
         match written {
             Ok(true) => {}
             Ok(false) => break,
-            Err(error) => {
-                let reason = error.to_string();
-                waiting.fail(Error::Disconnected { address: address.to_string(), reason });
-                return;
-            }
+            Err(error) => return waiting.fail(connection_lost(&address, &error)),
         }
     }
     let _ = writer.shutdown().await;
@@ -542,16 +550,7 @@ async fn read_frame<R: AsyncRead + Unpin>(
     address: &Arc<str>,
 ) -> Result<(i32, Bytes)> {
     const STEP: usize = 1 << 20;
-    let lost = |error: std::io::Error| {
-        if let Some(reason) = certificate_refusal(&error) {
-            return tls_refused(address, reason);
-        }
-        let reason = match error.kind() {
-            std::io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
-            _ => error.to_string(),
-        };
-        Error::Disconnected { address: address.to_string(), reason }
-    };
+    let lost = |error| connection_lost(address, &error);
     let length = reader.read_i32().await.map_err(lost)?;
     let length = match usize::try_from(length) {
         Ok(length) if (4..=FRAME_BYTES_MAX).contains(&length) => length,

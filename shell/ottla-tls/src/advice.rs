@@ -9,7 +9,7 @@ pub fn handshake_failure(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref().map(explain)
 }
 
-/// Explains the error of a read if the peer has refused our certificate. In TLS 1.3 a client learns this after its
+/// Explains the error of a read or a write if the peer has refused our certificate. In TLS 1.3 a client learns this after its
 /// handshake.
 pub fn certificate_refusal(error: &io::Error) -> Option<&'static str> {
     match error.get_ref()?.downcast_ref()? {
