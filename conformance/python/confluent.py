@@ -204,8 +204,11 @@ def cooperative():
     for i, member in enumerate(members):
         member.subscribe([name])
         settle(i + 1)
-    for member in members:
-        member.close()
+    # librdkafka can deadlock in `close` if a rebalance has just begun, so each one ends before the next member leaves.
+    for count in (2, 1):
+        members[count].close()
+        settle(count)
+    members[0].close()
 
 
 @check
