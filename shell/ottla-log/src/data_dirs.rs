@@ -126,7 +126,11 @@ impl<E: Env> DataDirs<E> {
                 tracing::warn!(%error, "cannot look for folders that were moved by hand");
             }
         }
-        for options in options {
+        // A file that cannot be read is reported when its directory is opened.
+        let losses = roots.iter().flat_map(|root| crate::loss::read(env.disk(), root));
+        let node_losses: Arc<[_]> = losses.flatten().map(|loss| (loss.id, loss.offsets)).collect();
+        for mut options in options {
+            options.node_losses = node_losses.clone();
             let dir_index = DirIndex::new(dirs.len());
             let path = options.path.clone();
             let cluster_id = dirs.first().map(|first| first.cluster_id().to_owned());

@@ -1,6 +1,8 @@
 //! Arguments and results of the log's functions. Plain values.
 
+use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::{Str, Uuid};
@@ -114,6 +116,8 @@ pub struct DataDirOptions {
     pub aside_retention_ms: i64,
     /// A producer id expires after this time without a write.
     pub producer_id_expiration_ms: i64,
+    /// The losses of all directories before this start, for folders that were moved by hand. `DataDirs::open` sets them.
+    pub node_losses: Arc<[(TopicIdPartition, Range<i64>)]>,
 }
 
 impl DataDirOptions {
@@ -149,6 +153,7 @@ impl DataDirOptions {
             retention_check_ms: 300_000,
             aside_retention_ms: 604_800_000,
             producer_id_expiration_ms: 86_400_000,
+            node_losses: Arc::default(),
         }
     }
 

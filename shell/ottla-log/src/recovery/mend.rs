@@ -200,7 +200,13 @@ impl<E: Env> Mending<'_, E> {
         gaps.retain(|gap| gap.end > log.offsets().log_start);
         let known = self.findings.gaps.remove(&number).unwrap_or_default();
         gaps.extend(without(&merged(known), std::slice::from_ref(&found)));
-        let is_unseen = |gap: &&Range<i64>| !stand_ins.iter().any(|base| gap.contains(base));
+        // A stand-in has the markers only for the gap that it was written for.
+        let earlier = volume.options.node_losses.iter().filter(|(id, _)| id == log.id());
+        let earlier = merged(earlier.map(|(_, offsets)| offsets.clone()).collect());
+        let is_unseen = |gap: &&Range<i64>| {
+            !stand_ins.iter().any(|base| gap.contains(base))
+                || !earlier.is_empty() && !earlier.contains(gap)
+        };
         self.findings.changed.insert(number, gaps.iter().filter(is_unseen).cloned().collect());
         self.findings.gaps.insert(number, gaps);
         tracing::warn!(

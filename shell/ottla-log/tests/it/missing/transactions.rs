@@ -188,6 +188,30 @@ fn a_file_may_come_back_to_a_folder_that_no_checkpoint_describes() {
     }
 }
 
+#[test]
+fn a_stand_in_is_not_trusted_in_another_directory_if_its_gap_has_changed() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for pair in history.bases[..history.bases.len() - 1].windows(2) {
+            for (at, grows) in [(0, false), (1, false), (0, true), (1, true)] {
+                let case = format!("seed {seed}, {pair:?}, {at}, grows: {grows}");
+                let gone = if grows { &pair[1 - at..][..1] } else { pair };
+                let disk = Node::start(&history.without(gone)).stop(Stop::InOrder);
+                if grows {
+                    disk.remove_file(&segment(pair[at])).unwrap();
+                } else {
+                    history.put_back(pair[at], &disk, "/a");
+                }
+                move_by_hand(&disk);
+                let node = Node::start(&disk);
+                history.assert_none_aborted(&node, &case);
+                let disk = node.stop(Stop::InOrder);
+                pair.iter().for_each(|base| history.put_back(*base, &disk, "/b"));
+                assert_eq!(committed(&Node::start(&disk)), history.committed, "{case}");
+            }
+        }
+    }
+}
+
 /// After a kill, no checkpoint has seen the markers. In another directory, none describes the folder.
 #[test]
 fn an_unknown_outcome_counts_as_aborted_until_the_file_is_back() {
