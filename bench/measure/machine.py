@@ -1,7 +1,6 @@
 """Reads figures about processes and the machine from the kernel, in seconds and bytes, and prepares the page cache."""
 from __future__ import annotations
 
-import concurrent.futures
 import contextlib
 import os
 import pathlib
@@ -11,9 +10,6 @@ import time
 from collections.abc import Iterable, Sequence
 
 MIB = 1 << 20
-# The kernel keeps some memory free whatever is read.
-FREE_BYTES = 150 * MIB
-FILL_STEP, FILL_LIMIT_S = 64 * MIB, 40
 
 
 def cpu(pid: int) -> float:
@@ -63,31 +59,6 @@ def wait_for_idle(limit_s: float) -> float:
         busy, every = (after - earlier for after, earlier in zip(whole(), before))
         if busy <= 0.2 * every or time.monotonic() > end:
             return busy / max(every, 0.01)
-
-
-class CacheFiller:
-    """Fills the free memory with clean page cache, as a broker in service finds it.
-
-    The host of a virtual machine may take free pages back. Their next use then costs several times as much, by chance.
-    """
-
-    def __init__(self, path: pathlib.Path) -> None:
-        self.path, self.size = path, 0
-
-    def fill(self) -> float:
-        """Reads holes of a file that it has not read before. Returns the MiB that are still free."""
-        end = time.monotonic() + FILL_LIMIT_S
-        with open(self.path, "ab") as holes, concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-            # Another program may free memory meanwhile, so the amount is fixed first.
-            steps = max(numbers("/proc/meminfo")["MemFree"] - FREE_BYTES, 0) // FILL_STEP
-            offsets = range(self.size, self.size + steps * FILL_STEP, FILL_STEP)
-            self.size = holes.truncate(offsets.stop)
-            list(pool.map(lambda offset: time.monotonic() < end and self.read(offset), offsets))
-        return numbers("/proc/meminfo")["MemFree"] / MIB
-
-    def read(self, offset: int) -> int:
-        with open(self.path, "rb") as holes, open(os.devnull, "wb") as nowhere:
-            return os.sendfile(nowhere.fileno(), holes.fileno(), offset, FILL_STEP)
 
 
 def evict(files: Iterable[pathlib.Path]) -> None:

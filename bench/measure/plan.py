@@ -18,8 +18,6 @@ NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "
 # A run that is short of time leaves out the steps of the last rank first.
 NEEDED, WANTED, SPARE = range(3)
 WARM_UP = "warm_up"
-# The page cache is not filled before these cells.
-WRITE_LITTLE = {WARM_UP, "start", "partitions", "requests", "requests_3", "latency", "logged_in", "quiet", "quiet_3", "kill", "freeze"}
 
 
 class Step(NamedTuple):

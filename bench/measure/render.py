@@ -37,8 +37,6 @@ def about(results: Results) -> str:
     lines = [f"One run of commit {run['commit']} on {run['date']}, on {run['machine']}.", f"{run['versions']}. Raw data: [run.json](run.json)."]
     if run["scale"] != 1:
         lines.append("**This was a quick run: its loads were far smaller than the rows say.**")
-    if not run["fill_cache"]:
-        lines.append("The page cache was not filled before the samples.")
     # A step that was left out for lack of time has no duration.
     if failed := [f"`{one['cell']}` of {NAMES[one['variant']]}" for one in results.samples if "failed" in one and "took_s" in one]:
         lines.append(f"These samples failed: {', '.join(failed)}.")

@@ -60,7 +60,6 @@ class Run:
             folder.mkdir(parents=True, exist_ok=True)
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="run-", dir=flags.data))
         self.clients = Clients(built, flags.generator, self.folder, flags.scale)
-        self.filler = machine.CacheFiller(self.folder / "holes")
         # By program: K or O.
         self.clusters: dict[str, Cluster] = {}
 
@@ -99,8 +98,6 @@ class Run:
             with time_limit(min(PATIENCE * step.seconds + PATIENCE_S, self.left_s)):
                 if is_shared:
                     cluster.start()
-                if self.flags.fill_cache and step.cell not in plan.WRITE_LITTLE:
-                    found["free_mib"] = round(self.filler.fill())
                 found["busy_before"] = round(self.clients.settle(), 2)
                 found["before_s"] = round(time.monotonic() - begin, 1)
                 found["values"] = {key: float(f"{value:.5g}") for key, value in step.measure(self.clients, cluster).items()}
@@ -173,6 +170,6 @@ def about(flags: argparse.Namespace) -> dict[str, Any]:
     with contextlib.suppress(RuntimeError, OSError):
         commit = tools.output("git", "-C", tools.ROOT, "rev-parse", "--short", "HEAD").strip()
     return {"date": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"), "commit": commit, "machine": machine.describe(),
-            "scale": flags.scale, "fill_cache": flags.fill_cache,
+            "scale": flags.scale,
             "versions": f"Apache Kafka and its Java client {tools.KAFKA} on {tools.output('java', '--version').splitlines()[0]}, "
                         f"librdkafka of confluent-kafka {tools.LIBRDKAFKA}, kafkajs {tools.KAFKAJS}"}
