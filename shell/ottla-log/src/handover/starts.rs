@@ -12,6 +12,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{CLEAN_SHUTDOWN, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, dir_name};
+use crate::loss;
 
 /// Copies the log starts of the folders that `from` has lost to those of `roots` that have them now. This must come before
 /// the adoption of either directory.
@@ -25,6 +26,7 @@ pub(crate) fn carry_starts<D: Disk>(
     if from.has(FILE_NAME)? || !from.has(CLEAN_SHUTDOWN)? {
         return Ok(());
     }
+    carry_losses(disk, &from, roots)?;
     let mut lost = Vec::new();
     for start in read(&from, LOG_START_CHECKPOINT)? {
         if !from.has(&folder_of(&start))? {
@@ -48,6 +50,31 @@ pub(crate) fn carry_starts<D: Disk>(
         if starts.len() > count {
             let _lock = lock(disk, root)?;
             to.write(LOG_START_CHECKPOINT, offset_checkpoint::format(&starts).as_bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// Without its gaps, a start would neither report them nor read the transactions of a file that is back.
+fn carry_losses<D: Disk>(
+    disk: &D,
+    from: &DiskFolder<'_, D>,
+    roots: &[&Path],
+) -> Result<(), OpenError> {
+    let losses = loss::read(disk, from.path())?;
+    for root in roots.iter().filter(|_| !losses.is_empty()) {
+        let (to, mut own) = (DiskFolder::new(disk, root), loss::read(disk, root)?);
+        let count = own.len();
+        for loss in &losses {
+            let folder = loss.id.to_string();
+            let is_known = own[..count].iter().any(|one| one.id == loss.id);
+            if !is_known && !from.has(&folder)? && to.has(&folder)? {
+                own.push(loss.clone());
+            }
+        }
+        if own.len() > count && !to.has(FILE_NAME)? {
+            let _lock = lock(disk, root)?;
+            loss::write(disk, root, &own)?;
         }
     }
     Ok(())

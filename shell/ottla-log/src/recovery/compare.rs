@@ -363,7 +363,10 @@ impl<D: Disk> ComparedLog<'_, D> {
             return Ok(false);
         };
         let is_back = |header: &BatchHeader| {
-            gap.contains(&header.base_offset) && header.records_count > 0 && !header.is_control()
+            let overlaps = header.base_offset < gap.end && gap.start <= header.last_offset();
+            // A copy has the markers of a stand-in here, but at the end of the gap.
+            let is_real = !header.is_control() || header.base_offset == gap.start;
+            overlaps && is_real && header.records_count > 0
         };
         Ok(self.find_batch(segment, is_back)?.is_some())
     }

@@ -189,6 +189,42 @@ fn a_file_may_come_back_to_a_folder_that_no_checkpoint_describes() {
 }
 
 #[test]
+fn a_gap_follows_a_folder_that_is_moved_after_an_export() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for gone in &history.bases[1..history.bases.len() - 1] {
+            let node = Node::start(&history.without(&[*gone]));
+            let lost = node.lost();
+            let disk = node.stop(Stop::InOrder);
+            export(&disk);
+            move_by_hand(&disk);
+            let node = adopt(&disk);
+            assert_eq!(node.lost(), lost, "seed {seed}, {gone}");
+            let disk = node.stop(Stop::InOrder);
+            history.put_back(*gone, &disk, "/b");
+            assert_eq!(committed(&Node::start(&disk)), history.committed, "seed {seed}, {gone}");
+        }
+    }
+}
+
+/// The last batch may be a marker, so no record of the file is new.
+#[test]
+fn a_file_that_lacked_only_its_last_batch_may_come_back_after_an_export() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for torn in &history.bases {
+            let disk = history.without(&[]);
+            let bytes = disk.read_file(&segment(*torn), 1 << 20).unwrap();
+            disk.replace_file(&segment(*torn), &bytes[..bytes.len() - 1]).unwrap();
+            let disk = Node::start(&disk).stop(Stop::InOrder);
+            export(&disk);
+            history.put_back(*torn, &disk, "/a");
+            let node = adopt(&disk);
+            let found = (committed(&node), node.lost());
+            assert_eq!(found, (history.committed.clone(), vec![]), "seed {seed}, {torn}");
+        }
+    }
+}
+
+#[test]
 fn a_stand_in_is_not_trusted_in_another_directory_if_its_gap_has_changed() {
     for (seed, history) in histories(Stop::InOrder) {
         for pair in history.bases[..history.bases.len() - 1].windows(2) {
