@@ -53,6 +53,13 @@ def move(sock: socket.socket, topic: str, directory: pathlib.Path) -> None:
     succeeded("AlterReplicaLogDirs", raw.call(sock, 34, 1, body)[-2:])
 
 
+def directories_of(sock: socket.socket, topic: str) -> list[pathlib.Path]:
+    """The directories that have the first partition, or the copy of a move."""
+    answer = raw.call(sock, 35, 2, b"\0\2" + wire.varint(len(topic) + 1) + topic.encode() + b"\2" + bytes(4) + b"\0\0")
+    _, found = wire.decode(["i", ["h", "s", ["s", [*"iqq?"]]]], io.BytesIO(answer[1:]))
+    return [pathlib.Path(path) for _, path, topics in found if any(partitions for _, partitions in topics)]
+
+
 def reassign(sock: socket.socket, topic: str, replicas: list[int]) -> None:
     """Starts to give the first partition these replicas."""
     partition = bytes(4) + wire.varint(len(replicas) + 1) + struct.pack(f">{len(replicas)}i", *replicas) + b"\0"

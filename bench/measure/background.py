@@ -44,7 +44,9 @@ def beside(clients: Clients, cluster: Cluster, busy: Broker, start: Callable[[],
 
 
 def compaction(clients: Clients, cluster: Cluster) -> Figures:
-    topic, node, keys = in_first_directory(cluster, {"retention.ms": "-1"}), cluster.nodes[0], clients.count(1_500_000)
+    # With the default ratio, a cleaner that takes the first segment alone would leave the second.
+    settings = {"retention.ms": "-1", "min.cleanable.dirty.ratio": "0.01"}
+    topic, node, keys = in_first_directory(cluster, settings), cluster.nodes[0], clients.count(1_500_000)
     clients.java(cluster, "keys", topic, 1, keys)
     if cluster.count(topic, 1) != 2 * keys + 1:
         raise RuntimeError("not all keys were written")
@@ -100,7 +102,8 @@ def in_first_directory(cluster: Cluster, settings: dict[str, str] | None = None)
     first = directories(node.folder)[0]
     with node.connect() as sock:
         admin.move(sock, topic, first)
-        wait(lambda: all(folder == first / f"{topic}-0" or folder.name.endswith("-delete") for folder in node.folders(topic)))
+        # An empty partition of Ottla has no folder yet, so only the node knows when the move has ended.
+        wait(lambda: admin.directories_of(sock, topic) == [first])
     return topic
 
 
