@@ -114,7 +114,7 @@ PLOTS = {
         "produce to three replicas": "replicated.cpu_s_per_gb"}),
     "latency": ("p99 of an acknowledgement at 100 records a second, in ms (less is better)", {
         "a quiet node": "quiet.p99_ms", "compaction": "compaction.p99_ms", "cold read": "cold_read.p99_ms", "move": "move.p99_ms",
-        "deletion": "deletion.p99_ms", "three quiet nodes": "quiet_3.p99_ms", "a replica catches up": "catch_up.p99_ms"}),
+        "deletion": "deletion.p99_ms"}),
     "gaps": ("Longest gap between two acknowledgements, in seconds (less is better)", {
         f"{what} leader, {client}": f"{cell}.{client.lower()}_s"
         for what, cell in (("killed", "kill"), ("frozen", "freeze")) for client in ("librdkafka", "Java", "kafkajs")}),
