@@ -5,6 +5,7 @@
 //! wait for. The segments that it reads never change.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::checkpoint::SegmentRecord;
 use crate::cleaner::{
     CleanableRange, CleanedBatch, CleaningRules, KeyMap, SLOT_BYTES, TransactionTrack, groups,
 };
-use crate::error::DiskError;
+use crate::error::{Corruption, DiskError};
 use crate::index::{AbortedTransaction, FileView};
 use crate::open_file::OpenOf;
 use crate::partition::{PartitionLog, Replacement, ReplacementStage, RoundStart};
@@ -111,6 +112,8 @@ pub struct Cleaning<E: Env> {
     groups: VecDeque<Vec<SegmentRecord>>,
     /// The base offset of the segment after the last group.
     groups_end: i64,
+    /// The base offsets of all segments of the round, rising.
+    bases: Vec<i64>,
     reader: Option<SegmentReader<E>>,
     writer: Option<SegmentWriter<E>>,
     totals: CleaningTotals,
@@ -121,6 +124,8 @@ struct SegmentReader<E: Env> {
     record: SegmentRecord,
     file: OpenOf<E>,
     walk: BatchWalk,
+    /// The offsets that the remaining batches may have.
+    offsets: Range<i64>,
 }
 
 /// The segment that replaces a group.
@@ -176,6 +181,7 @@ impl<E: Env> PartitionLog<E> {
             aborted,
             unmapped: segments[after.saturating_sub(1)..].iter().copied().collect(),
             is_mapped: false,
+            bases: segments.iter().map(|one| one.base_offset).collect(),
             segments,
             groups: VecDeque::new(),
             groups_end: 0,
@@ -446,13 +452,25 @@ impl<E: Env> Cleaning<E> {
             if self.reader.is_none() {
                 let Some(record) = next(self) else { return Ok(None) };
                 let file = self.log.open_sealed(record.base_offset)?;
-                self.reader = Some(SegmentReader { record, file, walk: BatchWalk::new(0) });
+                let after = self.bases.partition_point(|base| *base <= record.base_offset);
+                let end = self.bases.get(after).copied().unwrap_or(self.range.end);
+                let (walk, offsets) = (BatchWalk::new(0), record.base_offset..end);
+                self.reader = Some(SegmentReader { record, file, walk, offsets });
             }
             let Some(reader) = &mut self.reader else { continue };
             let source = FileView { file: &**reader.file, size: reader.record.size };
             let next = reader.walk.next_batch(&source);
             match next.map_err(|error| DiskError::at("read", &self.log.folder())(error))? {
-                Ok(Some((_, header, batch))) => return Ok(Some((header, batch))),
+                Ok(Some((position, header, batch))) => {
+                    // No checksum covers the base offset, and a wrong one would make the map name another key's record.
+                    let Range { start, end } = reader.offsets;
+                    if header.base_offset < start || header.last_offset() >= end {
+                        let what = format!("offset {} is out of order", header.base_offset);
+                        return Err(self.damaged(&Corruption::new(position, what)));
+                    }
+                    reader.offsets.start = header.next_offset();
+                    return Ok(Some((header, batch)));
+                }
                 Ok(None) => self.reader = None,
                 Err(damage) => return Err(self.damaged(&damage)),
             }

@@ -217,6 +217,7 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         state.config = config.into();
         state.is_configured = true;
+        self.stop_unwanted_cleaning(&mut state);
         self.note_changed(&state);
     }
 

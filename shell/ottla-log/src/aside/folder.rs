@@ -18,6 +18,7 @@ pub(crate) const TAIL: &str = "ottla.tail";
 const NOTE_BYTES_MAX: u64 = 64 << 20;
 /// A copied segment ends after this many bytes.
 const SEGMENT_BYTES: u64 = 1 << 30;
+const COPY_BYTES: usize = 1 << 20;
 
 /// A new path for a folder of a partition.
 pub(crate) fn unique_path<E: Env>(env: &E, root: &Path, of: (&str, i32), role: DirRole) -> PathBuf {
@@ -208,4 +209,27 @@ impl<'a, D: Disk> AsideWriter<'a, D> {
         let Some((file, ..)) = &self.last else { return Ok(()) };
         file.sync_all().map_err(DiskError::at(SYNC, self.folder))
     }
+}
+
+/// Copies a file and syncs the copy. Returns its size.
+pub(crate) fn copy_file<D: Disk>(disk: &D, from: &Path, to: &Path) -> Result<u64, DiskError> {
+    let copy = || {
+        let from = disk.open(from, &OpenOptions::read_only())?;
+        let to = disk.open(to, &OpenOptions::read_write_create())?;
+        let size = from.len()?;
+        for position in (0..size).step_by(COPY_BYTES) {
+            let mut piece = vec![0; COPY_BYTES.min((size - position) as usize)];
+            from.read_exact_at(&mut piece, position)?;
+            to.write_all_at(&piece, position)?;
+        }
+        to.sync_all().map(|()| size)
+    };
+    copy().map_err(DiskError::at("copy", from))
+}
+
+/// Copies a damaged segment to `folder`, under a name that no reader takes for a segment. Batches behind the damage may be
+/// whole. Returns its size.
+pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Result<u64, DiskError> {
+    let name = log.file_name().unwrap_or_default().to_string_lossy();
+    copy_file(disk, log, &folder.join(format!("{name}.damaged")))
 }

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
+use ottla_protocol::records::crc32c;
+
 use super::{AsideLog, AsideReason};
 use crate::owner::LogIdentity;
 
 /// Name of the file.
 pub(crate) const NOTE: &str = "ottla.aside";
+/// Begins the last line.
+const CRC_KEY: &str = "crc32c=";
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,11 +53,17 @@ impl AsideNote {
                 segments.iter().map(|one| format!("{}:{}:{}", one.base_offset, one.size, one.file));
             let _ = writeln!(text, "unfinished={}", each.collect::<Vec<_>>().join(" "));
         }
-        text
+        let crc = crc32c(text.as_bytes());
+        format!("{text}{CRC_KEY}{crc:08x}\n")
     }
 
-    /// `None` if the text is not a whole note.
+    /// `None` if the text is not a whole note, or was changed. Notes of earlier releases have no checksum.
     pub(crate) fn parse(text: &str, folder: &Path) -> Option<AsideNote> {
+        if let Some((before, crc)) = text.rsplit_once(CRC_KEY)
+            && crc.trim_end() != format!("{:08x}", crc32c(before.as_bytes()))
+        {
+            return None;
+        }
         let values: BTreeMap<&str, &str> =
             text.lines().filter_map(|line| line.split_once('=')).collect();
         let value = |key: &str| values.get(key).copied();

@@ -89,6 +89,7 @@ pub(crate) fn read_folder<D: Disk>(
     let last = root.join(&name).offsets(SegmentFileKind::Log, FileStage::Live)?.pop().unwrap_or(0);
     let offsets = KafkaOffsets {
         recovery_points: BTreeMap::from([(name.clone(), last)]),
+        is_guess: true,
         ..KafkaOffsets::default()
     };
     partition(&root, &name, parsed, &offsets)
@@ -181,7 +182,7 @@ fn partition<D: Disk>(
     let of = |file: &BTreeMap<String, i64>| file.get(name).copied().unwrap_or(0);
     // The files of the directory say nothing about the metadata log.
     let flushed = match is_metadata {
-        true => FlushedPart { indexes: 0, records: last },
+        true => FlushedPart { indexes: 0, records: last, is_guess: false },
         false => offsets.flushed(name),
     };
     let mut log = KafkaLog::read(&folder, &bases, flushed)?;
@@ -255,13 +256,15 @@ pub(super) struct KafkaOffsets {
     high_watermarks: BTreeMap<String, i64>,
     log_starts: BTreeMap<String, i64>,
     pub(super) cleaned: BTreeMap<String, i64>,
+    /// The offsets do not come from Kafka's files.
+    is_guess: bool,
 }
 
 impl KafkaOffsets {
     pub(super) fn flushed(&self, folder: &str) -> FlushedPart {
         let recovery_point = self.recovery_points.get(folder).copied().unwrap_or(0);
         let end = if self.is_clean { i64::MAX } else { recovery_point };
-        FlushedPart { indexes: end, records: end }
+        FlushedPart { indexes: end, records: end, is_guess: self.is_guess }
     }
 
     pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, DiskError> {
@@ -286,6 +289,7 @@ impl KafkaOffsets {
             high_watermarks: read(REPLICATION_OFFSET_CHECKPOINT)?,
             log_starts: read(LOG_START_CHECKPOINT)?,
             cleaned: read(CLEANER_OFFSET_CHECKPOINT)?,
+            is_guess: false,
         })
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::{Disk, File, LockError, Metadata, OpenOptions};
 
+use crate::aside::{copy_file, keep_damaged};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{DiskError, SYNC};
 use crate::fault::OpenError;
@@ -14,7 +15,6 @@ use crate::segment::names::{self, FileStage, SegmentFileKind};
 
 /// Largest file that is read as a whole.
 const FILE_BYTES_MAX: u64 = 1 << 30;
-const COPY_BYTES: usize = 1 << 20;
 
 /// A data directory, or the folder of a partition.
 pub(super) struct DiskFolder<'a, D> {
@@ -156,8 +156,13 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
     }
 
     /// Moves the logs of the segments behind a damaged one into a new `-stray` folder beside this one, durably. The
-    /// folder also gets a copy of the damaged log, under a name that no reader takes for a segment.
-    pub(super) fn set_aside(&self, damaged: i64, bases: &[i64]) -> Result<(), DiskError> {
+    /// folder also gets a copy of the damaged log. Without later logs it is made only if `keeps_last`.
+    pub(super) fn set_aside(
+        &self,
+        damaged: i64,
+        bases: &[i64],
+        keeps_last: bool,
+    ) -> Result<(), DiskError> {
         let own = self.path.file_name().unwrap_or_default().to_string_lossy();
         let (Ok(own), Some(root)) = (dir_name::parse(&own), self.path.parent()) else {
             return Ok(());
@@ -166,43 +171,33 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
         for name in bases.iter().map(|base| names::name(*base, SegmentFileKind::Log)) {
             logs.extend(self.look(&name)?.filter(|log| log.len > 0).map(|log| (name, log)));
         }
-        let Some((_, first)) = logs.first() else { return Ok(()) };
+        let copied = names::name(damaged, SegmentFileKind::Log);
         // The first log moves last, so a repetition finds the same folder.
-        let unique = format!("{:016x}{:016x}", bases[0], first.modified_ms);
+        let (base_offset, first) = match (logs.first(), self.look(&copied)?) {
+            (Some((_, first)), _) => (bases[0], first.modified_ms),
+            (None, Some(own)) if keeps_last => (damaged, own.modified_ms),
+            _ => return Ok(()),
+        };
+        let unique = format!("{base_offset:016x}{first:016x}");
         let stray = dir_name::suffixed(&own.topic, own.partition, &unique, DirRole::Stray);
         let stray = DiskFolder::new(self.disk, root).make(&stray)?;
         if let Some(topic_id) = self.read(PARTITION_METADATA)? {
             stray.write(PARTITION_METADATA, &topic_id)?;
         }
-        let damaged = names::name(damaged, SegmentFileKind::Log);
-        self.copy(&damaged, &stray.path.join(format!("{damaged}.damaged")))?;
+        keep_damaged(self.disk, &self.path.join(copied), &stray.path)?;
         for (name, _) in logs.iter().rev() {
             let to = stray.path.join(name);
             match self.call("rename", name, |path| self.disk.rename(path, &to)) {
                 // This folder is a link to another disk. The caller removes the original.
                 Err(error) if error.source.kind() == io::ErrorKind::CrossesDevices => {
-                    self.copy(name, &to)?;
+                    copy_file(self.disk, &self.path.join(name), &to)?;
                 }
                 renamed => renamed?,
             }
         }
         stray.sync()?;
-        tracing::warn!(path = %stray.path.display(), "set aside the segments behind the damage");
+        tracing::warn!(path = %stray.path.display(), "set aside the damaged segment and those behind it");
         self.sync()
-    }
-
-    fn copy(&self, name: &str, to: &Path) -> Result<(), DiskError> {
-        self.call("copy", name, |path| {
-            let from = self.disk.open(path, &OpenOptions::read_only())?;
-            let to = self.disk.open(to, &OpenOptions::read_write_create())?;
-            let size = from.len()?;
-            for position in (0..size).step_by(COPY_BYTES) {
-                let mut piece = vec![0; COPY_BYTES.min((size - position) as usize)];
-                from.read_exact_at(&mut piece, position)?;
-                to.write_all_at(&piece, position)?;
-            }
-            to.sync_all()
-        })
     }
 
     pub(super) fn remove_folder(&self, name: &str) -> Result<(), DiskError> {

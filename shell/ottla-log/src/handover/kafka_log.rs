@@ -37,6 +37,8 @@ pub(super) struct FlushedPart {
     pub(super) indexes: i64,
     /// The records below this offset. Damage there is not the trace of a crash.
     pub(super) records: i64,
+    /// Nothing says how the node has stopped, so the records behind damage in the last segment may be acknowledged ones.
+    pub(super) is_guess: bool,
 }
 
 impl KafkaLog {
@@ -84,7 +86,7 @@ impl KafkaLog {
                     "cuts off the end of a log that Kafka had not flushed, as Kafka does after a crash"
                 );
                 // Before the cut, which removes the evidence that these files must go.
-                folder.set_aside(base_offset, &bases[index + 1..])?;
+                folder.set_aside(base_offset, &bases[index + 1..], flushed.is_guess)?;
                 folder.remove_where(|file| file.base_offset > base_offset)?;
             }
             scanned.save(folder)?;

@@ -200,7 +200,28 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Copies the batches that can be read to synced segments in `folder`. Returns their size.
+    /// Sets a copy of a segment aside, before a follower cuts off the `offsets` behind its damaged header.
+    pub(super) fn save_damaged(
+        &self,
+        base_offset: i64,
+        offsets: Range<i64>,
+    ) -> Result<(), LogError> {
+        if self.id.topic_id == Uuid::ONE {
+            return Ok(());
+        }
+        let disk = self.volume.env.disk();
+        let saved = self.in_new_folder(|folder| {
+            let bytes = aside::keep_damaged(disk, &self.log_path(base_offset), folder)?;
+            let log = self.aside_log(AsideReason::Truncated, offsets, bytes);
+            let note = AsideNote { log, ended: None, unfinished: None };
+            aside::shelve(disk, folder, &note)?;
+            self.sync_root().map(|()| note.log)
+        });
+        self.volume.shelf.add(saved.map_err(|error| refusal(&error))?, 0, None);
+        Ok(())
+    }
+
+    /// Copies the batches to synced segments in `folder`, and damaged segments as they are. Returns their size.
     fn copy_records(
         self: &Arc<Self>,
         offsets: Range<i64>,
@@ -222,7 +243,10 @@ impl<E: Env> PartitionLog<E> {
                     return Err(DiskError::at("read", &path)(std::io::Error::other(what)));
                 }
                 // Damaged records must not keep a follower from its leader. The later segments may be whole.
-                Err(ReadError::Corrupt { .. } | ReadError::Io { .. }) => {
+                Err(error @ (ReadError::Corrupt { .. } | ReadError::Io { .. })) => {
+                    if let ReadError::Corrupt { path, .. } = error {
+                        writer.bytes += aside::keep_damaged(self.volume.env.disk(), &path, folder)?;
+                    }
                     from = self.view(from).ok().flatten().map_or(offsets.end, |view| view.end);
                     continue;
                 }

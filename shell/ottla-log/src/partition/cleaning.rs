@@ -175,6 +175,14 @@ impl<E: Env> PartitionLog<E> {
         true
     }
 
+    /// Ends the round and drops its results if `compact` has left the policy (KAFKA-12840).
+    pub(super) fn stop_unwanted_cleaning(&self, state: &mut LogState) {
+        if !state.config.cleanup_policy.compact && state.cleaning.is_busy() {
+            state.cancel_cleaning();
+            self.request_checkpoint(state);
+        }
+    }
+
     /// Ends a round, whether it has succeeded or not.
     pub(crate) fn end_round(&self) {
         self.state.lock().cleaning.is_running = false;

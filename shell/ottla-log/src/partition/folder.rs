@@ -149,8 +149,10 @@ impl<E: Env> PartitionLog<E> {
             Some(found @ FolderOwner { log: None, .. }) => {
                 follows_crash && found.admits(self.owner()) && self.size_in_bytes() > 0
             }
-            // The own folder of a log that has lost it comes from the operator.
-            Some(found) => found == self.owner() && !volume.losses.concern(&self.id),
+            // After an orderly stop, or if the log has lost it, its own folder comes from the operator.
+            Some(found) => {
+                follows_crash && found == self.owner() && !volume.losses.concern(&self.id)
+            }
         };
         let is_deleted = volume.was_deleted((&self.id.topic, self.id.partition), found);
         if is_deleted || is_own || self.id.topic_id == Uuid::ONE {
@@ -267,6 +269,10 @@ pub(crate) fn set_unknown_aside<E: Env>(
     let (env, root) = (&volume.env, volume.path());
     let folder = volume.folder(&name.topic, name.partition);
     let mut note = AsideNote::of_folder(env.disk(), &folder, name)?;
+    // The files of a restored folder may have deleted records, and only its note has the log start.
+    if let Some(earlier) = aside::read_note(env.disk(), &folder)?.map(|note| note.log.offsets) {
+        note.log.offsets = earlier.start..earlier.end.max(note.log.offsets.end);
+    }
     note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
     (note.log.reason, note.log.since_ms) = (AsideReason::UnknownFolder, env.wall_ms());
     aside::shelve(env.disk(), &folder, &note)?;

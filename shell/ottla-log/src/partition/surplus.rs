@@ -72,8 +72,8 @@ impl<E: Env> PartitionLog<E> {
             return Ok(());
         }
         let shelved = self.in_new_folder(|folder| {
-            longer.map_or(Ok(()), |last| self.copy_behind(last, folder))?;
-            self.shelve_surplus(folder, &files)
+            let whole = longer.map_or(Ok(None), |last| self.copy_behind(last, folder))?;
+            self.shelve_surplus(folder, &[&files[..], whole.as_slice()].concat())
         })?;
         let Some(note) = shelved else { return Ok(()) };
         // The files move last, because a start removes the folder under its first name.
@@ -92,7 +92,7 @@ impl<E: Env> PartitionLog<E> {
         longer.map_or(Ok(()), |_| self.cut_file(&mut self.files.lock()))
     }
 
-    /// Sets `folder` aside with a note that also covers the `files` to come. Removes it if there are no records.
+    /// Sets `folder` aside with a note that also covers the `files` that are no segments in it. Removes it if there are no records.
     fn shelve_surplus(
         &self,
         folder: &Path,
@@ -113,8 +113,13 @@ impl<E: Env> PartitionLog<E> {
         aside::shelve(disk, folder, &note).map(|()| Some(note))
     }
 
-    /// Copies the whole batches behind a segment's end to `folder`.
-    fn copy_behind(&self, segment: &SegmentRecord, folder: &Path) -> Result<(), DiskError> {
+    /// Copies the batches behind a segment's end to `folder`, and the whole file if no whole batches follow there: it may be a
+    /// compacted one. Returns the base offset and size of that copy.
+    fn copy_behind(
+        &self,
+        segment: &SegmentRecord,
+        folder: &Path,
+    ) -> Result<Option<(i64, u64)>, DiskError> {
         let (disk, path) = (self.volume.env.disk(), self.log_path(segment.base_offset));
         let unread = |error| DiskError::at("read", &path)(error);
         let file = disk.open(&path, &OpenOptions::read_only()).map_err(unread)?;
@@ -131,7 +136,11 @@ impl<E: Env> PartitionLog<E> {
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => {
                     return Err(unread(error));
                 }
-                Ok(None) | Err(_) => return writer.sync(),
+                Ok(None) => return writer.sync().map(|()| None),
+                Err(_) => {
+                    let size = aside::keep_damaged(disk, &path, folder)?;
+                    return writer.sync().map(|()| Some((segment.base_offset, size)));
+                }
             }
         }
     }

@@ -22,7 +22,7 @@ impl<E: Env> PartitionLog<E> {
     /// Adds the batches below `upto` that follow the log's end in its segments. Returns the log end.
     ///
     /// Bytes that were synced are trusted: if some are damaged since, the start goes on, and readers get an error for
-    /// their batch. Without a sync, the log ends at the first damaged batch.
+    /// their batch. Only a damaged marker ends the walk: one bit tells a commit from an abort. Without a sync, the log ends at the first damaged batch.
     pub(crate) fn take_in(&self, upto: i64, is_synced: bool) -> Result<i64, DiskError> {
         let mut written = self.files.lock();
         loop {
@@ -180,7 +180,7 @@ impl<E: Env> PartitionLog<E> {
 }
 
 /// Calls `visit` for each batch from position `from` on, without reading the records of data batches. Ends at the first
-/// position without a whole batch, or if `visit` returns an error.
+/// position without a whole batch, at a marker with a wrong CRC, or if `visit` returns an error.
 pub(super) fn walk(
     source: &impl ReadAt,
     from: u64,
@@ -198,6 +198,9 @@ pub(super) fn walk(
         if header.is_control() {
             batch.resize(header.size_in_bytes(), 0);
             source.read_exact_at(&mut batch, position)?;
+            if header.verify_crc(&batch).is_err() {
+                return Ok(());
+            }
         }
         if visit(position, &header, &batch.into()).is_err() {
             return Ok(());

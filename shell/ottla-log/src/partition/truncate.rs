@@ -71,10 +71,13 @@ impl<E: Env> PartitionLog<E> {
             unreadable(&error)
         })?;
         // A leader sends the records after the damage again. Nobody else may lose them.
-        if let Some(damage) =
-            prefix.damage.as_ref().filter(|_| prefix.offset < offset && epoch.is_none())
+        if let (Some(damage), Some(cut), true) =
+            (&prefix.damage, prefix.cut, prefix.offset < offset)
         {
-            return Err(unreadable(damage));
+            if epoch.is_none() {
+                return Err(unreadable(damage));
+            }
+            self.save_damaged(cut.base_offset, prefix.offset..offset)?;
         }
         let mut state = self.state.lock();
         state.role.source.check_truncation(epoch)?;
@@ -292,8 +295,8 @@ impl<E: Env> PartitionLog<E> {
         if let Some(damage) = prefix.damage {
             tracing::error!(
                 partition = %self.id, damage, log_end = offset,
-                "truncation found damaged records; a follower copies them from the leader again, and retries of later \
-                 batches may not be recognized as duplicates"
+                "truncation found a damaged batch; check the disk. Retries of later batches may not be recognized as \
+                 duplicates"
             );
         }
         let aborted = state.derived.aborted.entries().iter();
@@ -352,7 +355,7 @@ impl<E: Env> PartitionLog<E> {
                 is_whole,
                 is_compacted: state.config.cleanup_policy.compact || state.cleaning.has_cleaned(),
                 before,
-                cuts_segments: state.offsets.flushed_end > offset,
+                flushed_end: state.offsets.flushed_end,
             }
         };
         self.read_segments(question)

@@ -106,6 +106,7 @@ pub(crate) fn apply<E: Env>(
     losses.map_or(Ok(()), |losses| crate::loss::write(disk, root, &losses))?;
     *volume.taken_in.lock() = taken_in;
     volume.is_recovering.store(false, Ordering::Release);
+    remove_later_files(disk, &files, begin.end_lsn)?;
     begin_session(volume, begin)?;
     volume.wal.adopt(files.into_iter().map(|file| file.path).collect())?;
     Ok(recovered)
@@ -304,6 +305,17 @@ impl<E: Env> Replay<'_, E> {
         }
         Ok(())
     }
+}
+
+/// Removes write-ahead files that begin behind the replayed entries. If a backup was unpacked over the directory, they have
+/// groups with the epoch of the new session, so they must not be used again.
+fn remove_later_files<D: Disk>(disk: &D, files: &[WalFile], end_lsn: u64) -> Result<(), DiskError> {
+    let later = &files[files.partition_point(|file| file.start_lsn < end_lsn)..];
+    for WalFile { path, .. } in later {
+        if_there(disk.remove_file(path)).map_err(DiskError::at("remove", path))?;
+    }
+    let Some(folder) = later.first().and_then(|file| file.path.parent()) else { return Ok(()) };
+    disk.sync_dir(folder).map_err(DiskError::at("sync", folder))
 }
 
 /// Begins the new session. From here on, groups of earlier sessions are ignored.

@@ -17,7 +17,7 @@ use crate::aside::NOTE;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
-use crate::index::{AbortedTransaction, FileView};
+use crate::index::FileView;
 use crate::loss::{Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::stands_in;
@@ -384,7 +384,8 @@ impl<D: Disk> ComparedLog<'_, D> {
             .iter()
             .filter(|file| (file.1, file.2) == (SegmentFileKind::Log, FileStage::Live));
         let (mut producers, mut last_read) = (Producers::new(), None);
-        for base_offset in logs.map(|file| file.0).filter(|base| *base < record.log_end) {
+        let log_end = record.log_end;
+        for base_offset in logs.map(|file| file.0).filter(|base| *base < log_end) {
             let at = segments.partition_point(|one| one.base_offset < base_offset);
             let limit = segments.get(at).map_or(record.log_end, |next| next.base_offset);
             let is_wanted =
@@ -403,8 +404,7 @@ impl<D: Disk> ComparedLog<'_, D> {
             if before.map_or(Ok(None), |before| self.find_batch(before, reaches))?.is_some() {
                 continue;
             }
-            let (found, end) =
-                self.read(base_offset..limit, &mut producers, &mut record.aborted)?;
+            let (found, end) = self.read(base_offset..limit, &mut producers, record)?;
             let is_same =
                 |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
             if found.size > 0 {
@@ -421,7 +421,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         &self,
         offsets: Range<i64>,
         producers: &mut Producers,
-        aborted: &mut Vec<AbortedTransaction>,
+        PartitionRecord { aborted, epochs, .. }: &mut PartitionRecord,
     ) -> Result<(SegmentRecord, i64), DiskError> {
         let path = self.folder.join(names::name(offsets.start, SegmentFileKind::Log));
         let (mut next, mut end) = (offsets.start, offsets.start);
@@ -431,6 +431,14 @@ impl<D: Disk> ComparedLog<'_, D> {
             scan(&FileView { file: &file, size: file.len()? }, 0, |position, header, batch| {
                 if header.base_offset < next || header.next_offset() > offsets.end {
                     return Err(Corruption::new(position, "another segment has these offsets"));
+                }
+                let begun = epochs.partition_point(|one| one.start_offset <= header.base_offset);
+                let epoch = epochs[..begun].last().map_or(0, |one| one.epoch);
+                if header.records_count > 0 && (0..epoch).contains(&header.partition_leader_epoch) {
+                    return Err(Corruption::new(
+                        position,
+                        "a later leader has replaced this batch",
+                    ));
                 }
                 let marker = end_marker(header, batch)?;
                 // The log start and the cleaner may have dropped these transactions from the checkpoint.

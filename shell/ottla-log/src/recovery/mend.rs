@@ -75,10 +75,13 @@ impl<E: Env> Mending<'_, E> {
         if has_lost_groups || !unknown.is_empty() || self.losses(known)?.iter().any(matters) {
             loss::confess(disk, root)?;
         }
-        for (name, log) in unknown {
-            if !self.take_in(&name, log.as_ref())? {
-                set_unknown_aside(self.volume, &name)?;
+        for (name, log) in &unknown {
+            if !self.take_in(name, log.as_ref())? {
+                set_unknown_aside(self.volume, name)?;
             }
+        }
+        if !unknown.is_empty() {
+            self.shelve_damaged()?;
         }
         let losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
@@ -216,6 +219,16 @@ impl<E: Env> Mending<'_, E> {
         self.registry.insert(log);
         self.taken_in.push(number);
         Ok(true)
+    }
+
+    /// Reports the copy that reading a damaged folder has set aside.
+    fn shelve_damaged(&self) -> Result<(), DiskError> {
+        let (disk, root, shelf) = (self.volume.env.disk(), self.volume.path(), &self.volume.shelf);
+        let mut entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
+        let known: BTreeSet<_> = shelf.logs().into_iter().map(|log| log.path).collect();
+        entries.retain(|entry| !known.contains(&root.join(&entry.name)));
+        shelf.fill(crate::aside::list(disk, root, &entries)?.into_iter().map(|note| note.log));
+        Ok(())
     }
 
     /// Gives a folder's record the bounds of the empty log that it replaces. False if that log has deleted its records.

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use ottla_env::{Disk, Entry};
 use ottla_protocol::Uuid;
 
-use crate::aside::{self, AsideNote};
+use crate::aside::{self, AsideLog, AsideNote};
 use crate::checkpoint::{Checkpoint, decode_name};
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::options::TopicIdPartition;
+use crate::owner::{FolderOwner, LogIdentity};
 use crate::wal::{
     EntryKind, EpochFile, FoundGroup, OPEN_END, WalEntry, WalFile, WalSession, entries, groups,
     read, scan_files,
@@ -82,12 +83,18 @@ pub(crate) fn survey<D: Disk>(
     let epoch = EpochFile::read(disk, &wal.join("epoch"))?;
     let files = scan_files(disk, &wal)?;
     let mut survey = Survey { checkpoint, epoch, files, ..Survey::default() };
+    read_groups(disk, &mut survey, directory)?;
     survey.find_aside(disk, folder, directory)?;
+    Ok(survey)
+}
+
+/// Reads the write-ahead log, unless the last session has stopped in order.
+fn read_groups<D: Disk>(disk: &D, survey: &mut Survey, directory: Uuid) -> Result<(), OpenError> {
     let (Some(checkpoint), Some(epoch)) = (&survey.checkpoint, survey.epoch) else {
-        return Ok(survey);
+        return Ok(());
     };
     if checkpoint.header.clean && epoch.epoch <= checkpoint.header.epoch {
-        return Ok(survey);
+        return Ok(());
     }
     let session = WalSession { directory, epoch: epoch.epoch };
     let from_lsn = checkpoint.header.wal_start_lsn.max(epoch.start_lsn);
@@ -116,7 +123,7 @@ pub(crate) fn survey<D: Disk>(
     let stored = changes.iter().filter_map(|(number, change)| Some((*number, change.stored()?)));
     survey.stored = stored.collect();
     survey.changes = changes;
-    Ok(survey)
+    Ok(())
 }
 
 impl Survey {
@@ -143,18 +150,45 @@ impl Survey {
     ) -> Result<(), DiskError> {
         self.entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
         self.aside = aside::list(disk, root, &self.entries)?;
-        let ended = self.aside.iter().filter_map(|note| note.ended);
-        self.ended = ended.filter(|log| log.directory == directory).map(|log| log.number).collect();
+        let own = self.aside.iter().filter_map(|note| Some((note, note.ended?)));
+        let own: Vec<_> = own.filter(|(_, log)| log.directory == directory).collect();
+        let used = own.iter().map(|(_, log)| log.number).max();
+        let listed = self.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+        let created = self.changes.iter().filter_map(|(n, one)| Some((*n, one.created.as_ref()?)));
+        let known = listed.map(|record| (record.number, &record.id)).chain(created);
+        let known: BTreeMap<_, _> = known.filter(|_| used.is_some()).collect();
+        for (note, log) in own {
+            if !is_in_use(disk, root, (&note.log, log), known.get(&log.number).copied())? {
+                self.ended.insert(log.number);
+            }
+        }
         if let Some(Checkpoint { header, partitions }) = &mut self.checkpoint {
             let count = partitions.len();
             partitions.retain(|record| !self.ended.contains(&record.number));
             self.lists_ended = partitions.len() < count;
             // A crash may have undone the creation of such a log. No other log may get its number.
             header.next_number =
-                header.next_number.max(self.ended.last().map_or(0, |last| last.saturating_add(1)));
+                header.next_number.max(used.map_or(0, |last| last.saturating_add(1)));
         }
         Ok(())
     }
+}
+
+/// Whether the number in a note belongs to a live log, `known`. A directory from a backup is older than the note, and gives
+/// its numbers again.
+fn is_in_use<D: Disk>(
+    disk: &D,
+    root: &Path,
+    (aside, log): (&AsideLog, LogIdentity),
+    known: Option<&TopicIdPartition>,
+) -> Result<bool, DiskError> {
+    let Some(id) = known else { return Ok(false) };
+    if (id.topic_id, id.partition) != (aside.topic_id, aside.partition) {
+        return Ok(true);
+    }
+    let folder = root.join(id.to_string());
+    let is_named = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.log == Some(log));
+    Ok(is_named && !aside::log_files(disk, &folder)?.is_empty())
 }
 
 impl SegmentChanges {

@@ -16,6 +16,8 @@ use ottla_log::{
 };
 use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions, batches, control, records};
 
+mod stops;
+
 use crate::world::{id, small};
 
 pub(crate) type Log = Arc<PartitionLog<SimEnv>>;

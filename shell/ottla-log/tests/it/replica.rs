@@ -306,13 +306,15 @@ fn a_log_may_become_replicated_and_back() {
     });
 }
 
-/// Goal: a truncation never leaves a gap or removed records, although a file has a flipped bit. What follows the damage
-/// in the segment that is cut is copied from the leader again.
+/// Goal: a truncation never leaves a gap or removed records, although a file has a flipped bit. Batches behind a damaged
+/// record stay. Those behind a damaged header are set aside, and copied from the leader again.
 #[test]
 fn a_truncation_bears_damage() {
     scenario("damaged", async |env, path| {
-        for (damaged, wanted) in [("first", 37), ("last", 37)] {
-            let path = path.join(damaged);
+        // Byte 100 of a batch is in its record, 6 and 7 in its base offset, and 11 in its length.
+        for (damaged, at) in [("first", 100), ("last", 100), ("last", 6), ("last", 7), ("last", 11)]
+        {
+            let (path, wanted) = (path.join(format!("{damaged}-{at}")), 39);
             let dir = open(&env, &path);
             let log = partition(&dir);
             log.lead(1).unwrap();
@@ -335,15 +337,16 @@ fn a_truncation_bears_damage() {
             let batch = sequenced(0, 1).len();
             let first: i64 = file.file_stem().unwrap().to_str().unwrap().parse().unwrap();
             // The second batch of the segment.
-            bytes[batch + 100] ^= 1;
-            let log_end = if damaged == "first" { wanted } else { first + 1 };
+            bytes[batch + at] ^= 1;
+            let log_end = if at == 100 { wanted } else { first + 1 };
             std::fs::write(file, bytes).unwrap();
 
             let dir = open(&env, &path);
             let log = partition(&dir);
             log.follow(2);
             log.truncate_following(2, wanted).unwrap();
-            assert_eq!(log.offsets().log_end, log_end);
+            assert_eq!(log.offsets().log_end, log_end, "{damaged}, byte {at}");
+            assert_eq!(dir.aside().iter().any(|log| log.offsets == (log_end..wanted)), at != 100);
             for sequence in i32::try_from(log_end).unwrap()..45 {
                 let mut bytes = sequenced(sequence, 2).to_vec();
                 ottla_protocol::records::set_base_offset(&mut bytes, sequence.into());
@@ -354,7 +357,7 @@ fn a_truncation_bears_damage() {
             let dir = open(&env, &path);
             let log = partition(&dir);
             let options = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 45 };
-            for offset in 30..45 {
+            for offset in (30..45).filter(|offset| at != 100 || *offset != first + 1) {
                 let read = log.read_blocking(offset, &options).unwrap().into_bytes();
                 let header = ottla_protocol::records::BatchHeader::parse(&read).unwrap();
                 let epoch = if offset < log_end { 1 } else { 2 };

@@ -305,3 +305,32 @@ fn a_replay_appends_to_no_segment_before_a_gap() {
     history.put_back(last, &disk, "/a");
     assert_eq!(committed(&Node::start(&disk)), [history.committed, vec![33]].concat());
 }
+
+/// A start reads the outcome from the segment, and one bit tells a commit from an abort.
+#[test]
+fn a_damaged_marker_that_only_a_segment_has_refuses_the_start() {
+    let node = Node::filled();
+    let options = BatchOptions { producer_id: 1, producer_epoch: 0, ..BatchOptions::default() };
+    let data = BatchOptions { transactional: true, base_sequence: 0, ..options };
+    let marker = control::end_transaction(options, 5, false, 0).unwrap();
+    let marker_bytes = marker.len();
+    let batches = [
+        (keyed(data, &[(0, Some(&[0; 1000]))]), BatchOrigin::Client),
+        (marker, BatchOrigin::Coordinator),
+    ];
+    for (records, origin) in batches {
+        let options = AppendOptions { origin, ..AppendOptions::client(0, 1) };
+        let appended = node.log().append(records, &options).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    }
+    node.write(14..15);
+    let disk = node.stop(Stop::Killed);
+    let mut bytes = disk.read_file(&segment(12), 1 << 20).unwrap();
+    let at = bytes.len() - batch(&[&[14; 1000]], 1000).len() - marker_bytes;
+    // The last byte of the record's key is the kind of marker.
+    bytes[at + 61 + 8] ^= 1;
+    disk.replace_file(&segment(12), &bytes).unwrap();
+    let opened = DataDirs::open(&Sim::new(1).node_on("n", disk), super::options(), false);
+    let error = opened.map(drop).unwrap_err().to_string();
+    assert!(error.contains("end at offset 13, but records up to 15"), "{error}");
+}

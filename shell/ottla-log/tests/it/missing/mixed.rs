@@ -1,0 +1,144 @@
+//! Goal: a start destroys no record of a folder that is damaged, or of another age than its directory.
+
+use super::*;
+
+/// Flips a bit in the first record of a segment. Returns the damaged bytes.
+fn damage(disk: &SimDisk, path: &Path) -> Vec<u8> {
+    let mut bytes = disk.read_file(path, 1 << 20).unwrap();
+    bytes[500] ^= 1;
+    disk.replace_file(path, &bytes).unwrap();
+    bytes
+}
+
+fn damaged_copy(node: &Node, base_offset: i64) -> Vec<u8> {
+    let [aside] = &node.dirs.aside()[..] else { panic!("{:?}", node.dirs.aside()) };
+    node.disk
+        .read_file(&aside.path.join(format!("{base_offset:020}.log.damaged")), 1 << 20)
+        .unwrap()
+}
+
+#[test]
+fn a_damaged_last_segment_of_a_moved_folder_is_kept() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let bytes = damage(&disk, &segment(9));
+    disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), damaged_copy(&node, 9)), (all_but(9, &[]), bytes));
+}
+
+#[test]
+fn a_follower_keeps_a_damaged_segment_that_it_cuts_off() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let bytes = damage(&disk, &segment(6));
+    let node = Node::start(&disk);
+    let log = node.log();
+    log.set_replicated(true).unwrap();
+    log.follow(1);
+    log.truncate_following(1, 3).unwrap();
+    assert_eq!(damaged_copy(&node, 6), bytes);
+    assert_eq!(numbers_aside(&disk, &node.dirs.aside()[0]), [3, 4, 5, 9, 10, 11]);
+}
+
+#[test]
+fn a_newer_folder_of_a_log_that_was_empty_is_taken_in() {
+    let node = Node::start(&SimDisk::new(1));
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    let backup = node.stop(Stop::InOrder);
+    let newer = Node::start(&backup.after(&LossPlan::kill()));
+    newer.write(0..5);
+    copy_folder((&newer.stop(Stop::InOrder), "/a/t-0"), (&backup, "/a/t-0"));
+    assert_eq!(numbers(&Node::start(&backup).log()), all_but(5, &[]));
+}
+
+/// The restored directory gives the number of the set-aside log again, to the same topic or to another one.
+#[test]
+fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
+    for (stop, incarnation) in [(Stop::InOrder, 1), (Stop::InOrder, 2), (Stop::Killed, 2)] {
+        let backup = Node::start(&SimDisk::new(1)).stop(Stop::InOrder);
+        let later = Node::start(&backup.after(&LossPlan::kill()));
+        later.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        later.write(0..2);
+        later.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotInMetadata).unwrap();
+        let stray = later.dirs.aside().remove(0).path;
+        let (later, stray) = (later.stop(Stop::InOrder), stray.to_str().unwrap());
+
+        let (node, new) = (Node::start(&backup), id("t", incarnation, 0));
+        let log = node.dirs.main().create_partition(&new, config()).unwrap();
+        node.sim.block_on(write(node.dirs.main(), &log, 100..105));
+        let disk = node.stop(stop);
+        copy_folder((&later, stray), (&disk, stray));
+        let node = Node::start(&disk);
+        let live = numbers(&node.dirs.partition(new.topic_id, 0).unwrap());
+        let aside: Vec<_> = node.dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
+        assert_eq!((live, aside), ((100..105).collect(), vec![vec![0, 1]]), "{stop:?}");
+    }
+}
+
+#[test]
+fn a_restored_folder_that_the_start_rejects_keeps_its_log_start() {
+    let node = Node::filled();
+    node.log().delete_records_before(1).unwrap();
+    node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap().restart_at(50).unwrap();
+    let aside = node.dirs.aside().remove(0);
+    let disk = node.stop(Stop::InOrder);
+    inspect::restore_aside(&disk, &aside).unwrap();
+    let again = Node::start(&disk).dirs.aside().remove(0);
+    assert_eq!((again.reason, again.offsets), (AsideReason::UnknownFolder, 1..12));
+}
+
+#[test]
+fn a_longer_file_with_other_batches_is_kept_whole() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let mut bytes = batch(&[&[1; 2000], &[2; 2000]], 1).to_vec();
+    ottla_protocol::records::set_base_offset(&mut bytes, 9);
+    disk.replace_file(&segment(9), &bytes).unwrap();
+    assert_eq!(damaged_copy(&Node::start(&disk), 9), bytes);
+}
+
+#[test]
+fn an_older_folder_brings_no_truncated_records_back() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let backup = disk.after(&LossPlan::kill());
+    let node = Node::start(&disk);
+    node.log().truncate_to(10).unwrap();
+    for number in 20..24 {
+        let log = node.log();
+        let appended = log.append(batch(&[&[number; 1100]], 1), &AppendOptions::client(1, 1)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    }
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(10, &[]), vec![(10, 14)]));
+}
+
+#[test]
+fn a_set_aside_log_with_a_changed_note_never_expires() {
+    let node = Node::filled();
+    node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+    let note = node.dirs.aside()[0].path.join("ottla.aside");
+    let disk = node.stop(Stop::InOrder);
+    let text = String::from_utf8(disk.read_file(&note, 1 << 20).unwrap()).unwrap();
+    disk.replace_file(&note, text.replace("since.ms=", "since.ms=-").as_bytes()).unwrap();
+    assert_eq!(Node::start(&disk).dirs.aside()[0].reason, AsideReason::Unexplained);
+}
+
+/// The session after the restore has the epoch of the abandoned one.
+#[test]
+fn a_backup_may_be_unpacked_over_its_directory() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let backup = disk.after(&LossPlan::kill());
+    let only_wal = |options| DataDirOptions { stored_bytes_min: Some(usize::MAX), ..options };
+    let abandoned = Node::start_with(&disk, only_wal);
+    abandoned.write(100..200);
+    let disk = abandoned.stop(Stop::InOrder);
+    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
+    copy_folder((&backup, "/a/wal"), (&disk, "/a/wal"));
+    let checkpoint = Path::new("/a/ottla.checkpoint");
+    disk.replace_file(checkpoint, &backup.read_file(checkpoint, 1 << 20).unwrap()).unwrap();
+    let node = Node::start(&disk);
+    node.write(12..14);
+    assert_eq!(numbers(&Node::start(&node.stop(Stop::Killed)).log()), all_but(14, &[]));
+}
