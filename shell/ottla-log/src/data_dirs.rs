@@ -128,7 +128,11 @@ impl<E: Env> DataDirs<E> {
         }
         // A file that cannot be read is reported when its directory is opened.
         let losses = roots.iter().flat_map(|root| crate::loss::read(env.disk(), root));
-        let node_losses: Arc<[_]> = losses.flatten().map(|loss| (loss.id, loss.offsets)).collect();
+        let node_losses: Arc<[_]> = losses
+            .flatten()
+            .filter(|loss| loss.stage != crate::loss::LossStage::Unshared)
+            .map(|loss| (loss.id, loss.offsets))
+            .collect();
         for mut options in options {
             options.node_losses = node_losses.clone();
             let dir_index = DirIndex::new(dirs.len());

@@ -52,7 +52,7 @@ pub struct Inventory {
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let mut inventory = take_stock(disk, root)?;
-    inventory.losses.retain(|loss| loss.stage != LossStage::Accepted);
+    inventory.losses.retain(Loss::is_awaited);
     Ok(inventory)
 }
 
@@ -81,6 +81,9 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         inventory.unknown.extend(unknown_segments(disk, root, record, gaps, inventory.is_clean)?);
     }
     inventory.losses = findings.fetching;
+    inventory
+        .losses
+        .extend(recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned());
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
         let folder = root.join(log.id.to_string());
@@ -198,7 +201,7 @@ fn offsets_in_files<D: Disk>(
     Ok(merged(present))
 }
 
-/// Accepts the losses that [`check`] finds, of one topic or of all. Returns them.
+/// Accepts the losses that [`check`] finds, of one topic or of all, and forgets that records are unshared. Returns both.
 ///
 /// # Errors
 /// If the node runs, and those of the disk.
@@ -210,7 +213,7 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
         if is_meant(&loss) && loss.stage != LossStage::Accepted {
             accepted.push(loss.clone());
             // That log has no gap.
-            if loss.stage == LossStage::Fetching {
+            if !loss.is_gap() {
                 continue;
             }
             loss.stage = LossStage::Accepted;
@@ -305,7 +308,7 @@ fn is_outrun<D: Disk>(
     let losses = loss::read(disk, root)?;
     let is_own =
         |loss: &&Loss| (loss.id.topic_id, loss.id.partition) == (log.topic_id, log.partition);
-    let gaps = losses.iter().filter(is_own).filter(|loss| loss.stage != LossStage::Fetching);
+    let gaps = losses.iter().filter(is_own).filter(|loss| loss.is_gap());
     let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
     let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
     Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start >= log.offsets.end.max(1))

@@ -56,7 +56,7 @@ pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError};
 pub use headway::Headway;
 pub use ledger::RemovalReason;
-pub use loss::{Loss, LossStage};
+pub use loss::{LogGap, Loss, LossStage};
 pub use open_file::FileRange;
 pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,

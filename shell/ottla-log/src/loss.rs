@@ -1,5 +1,5 @@
-//! Records that a directory should have and lacks. The file `ottla.losses` keeps them over restarts, until the records
-//! are back or the log start passes them.
+//! Records that a directory should have and lacks, and those that it has while other replicas lack them. The file
+//! `ottla.losses` keeps them over restarts, until the records are back or the log start passes them.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -30,7 +30,8 @@ pub struct Loss {
 pub enum LossStage {
     /// The log has a gap there, and serves its other records.
     Gap,
-    /// The log has led with this gap since the start, so it does not fetch it anew.
+    /// The log has led with this gap, or its leader has it too. The replica may be in sync, so it does not fetch the gap
+    /// anew before the next start.
     Served,
     /// The operator has accepted the gap. It is neither reported nor fetched anew, but files that come back fill it.
     Accepted,
@@ -38,9 +39,38 @@ pub enum LossStage {
     Fetching,
     /// A file vanished while the node ran. Reads fail until the next start makes a gap of it.
     Vanished,
+    /// This log has the records, and other replicas may lack them. It sets them aside before it removes them.
+    Unshared,
+}
+
+/// A gap of a leader's log, as its followers learn it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogGap {
+    pub offsets: Range<i64>,
+    pub is_accepted: bool,
+}
+
+impl LogGap {
+    /// The offset below which the records of a log were deleted. Missing files may have raised its `log_start` further.
+    pub fn deleted_to(gaps: &[LogGap], log_start: i64) -> i64 {
+        gaps.iter().rev().fold(log_start, |start, gap| match gap.offsets.end >= start {
+            true => start.min(gap.offsets.start),
+            false => start,
+        })
+    }
 }
 
 impl Loss {
+    /// Whether the log goes on behind these offsets without their records.
+    pub(crate) fn is_gap(&self) -> bool {
+        matches!(self.stage, LossStage::Gap | LossStage::Served | LossStage::Accepted)
+    }
+
+    /// Whether the log lacks these records, and they may still come back.
+    pub(crate) fn is_awaited(&self) -> bool {
+        !matches!(self.stage, LossStage::Accepted | LossStage::Unshared)
+    }
+
     /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
     pub(crate) fn keep_from(&mut self, start: i64) -> bool {
         // The first offset of a vanished segment names its file.
@@ -55,19 +85,26 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, path, from, last) =
             (&self.id, self.path.display(), self.offsets.start, self.offsets.end - 1);
-        write!(f, "{id} lacks the offsets {from} to {last}: their files are missing in {path}; ")?;
+        match self.stage {
+            LossStage::Unshared => write!(f, "{id} has the offsets {from} to {last} in {path}; "),
+            _ => write!(
+                f,
+                "{id} lacks the offsets {from} to {last}: their files are missing in {path}; "
+            ),
+        }?;
         f.write_str(match self.stage {
             LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla storage accept`",
             LossStage::Accepted => "their loss is accepted",
             LossStage::Fetching => "the replica is fetching them anew",
             LossStage::Vanished => "put the files back, or restart the node to serve the other records",
+            LossStage::Unshared => "other replicas may lack them: make this one the leader, restart the others, and run `ottla storage accept`",
         })
     }
 }
 
 const FILE_NAME: &str = "ottla.losses";
 const HEAD: &str =
-    "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion 1\n";
+    "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion ";
 const BYTES_MAX: u64 = 1 << 30;
 /// Has the node's last run. Without it, the node registers as after an unclean stop.
 pub(crate) const RUN_FILE: &str = "ottla.run";
@@ -81,7 +118,7 @@ pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
     for loss in losses.iter_mut().filter(|loss| loss.stage == LossStage::Gap) {
         let covers =
             |range: &Range<i64>| range.start <= loss.offsets.start && loss.offsets.end <= range.end;
-        if accepted.get(&loss.id).is_some_and(|ranges| ranges.iter().any(covers)) {
+        if accepted.get(&loss.id).is_some_and(|ranges| merged(ranges.clone()).iter().any(covers)) {
             loss.stage = LossStage::Accepted;
         }
     }
@@ -95,6 +132,7 @@ pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenErro
     let text = String::from_utf8_lossy(&bytes);
     let losses = text
         .strip_prefix(HEAD)
+        .and_then(|rest| rest.strip_prefix("1\n").or(rest.strip_prefix("2\n")))
         .and_then(|rest| rest.lines().map(|line| parse(line, root)).collect());
     let what =
         "this list of missing records is damaged; remove the file to accept their loss".to_owned();
@@ -113,6 +151,7 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
         stage: match stage {
             "fetching" => LossStage::Fetching,
             "accepted" => LossStage::Accepted,
+            "unshared" => LossStage::Unshared,
             _ => LossStage::Gap,
         },
     })
@@ -120,13 +159,14 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
 
 /// Replaces the losses of a directory durably.
 pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), DiskError> {
-    let (path, mut text) = (root.join(FILE_NAME), HEAD.to_owned());
+    let (path, mut text) = (root.join(FILE_NAME), String::new());
     for Loss { id, offsets, stage, .. } in
         losses.iter().filter(|loss| loss.stage != LossStage::Vanished)
     {
         let stage = match stage {
             LossStage::Fetching => "fetching",
             LossStage::Accepted => "accepted",
+            LossStage::Unshared => "unshared",
             _ => "gap",
         };
         // Writing to a string cannot fail.
@@ -136,9 +176,12 @@ pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(
             id.topic, id.partition, id.topic_id, offsets.start, offsets.end
         );
     }
-    if text == HEAD {
+    if text.is_empty() {
         return remove(disk, root, FILE_NAME);
     }
+    // A reader of version 1 would take unshared records for a gap.
+    let version = if losses.iter().any(|loss| loss.stage == LossStage::Unshared) { 2 } else { 1 };
+    let text = format!("{HEAD}{version}\n{text}");
     disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
 }
 
@@ -188,6 +231,9 @@ impl Losses {
 
     /// The losses of a log.
     pub(crate) fn of(&self, id: &TopicIdPartition) -> Vec<Loss> {
+        if !self.is_used.load(Ordering::Acquire) {
+            return Vec::new();
+        }
         self.inner.lock().by_log.get(&(id.topic_id, id.partition)).cloned().unwrap_or_default()
     }
 
@@ -229,8 +275,8 @@ impl Losses {
         is_new
     }
 
-    /// Adds an accepted loss in place of the gaps within it, because of the entry at `lsn`.
-    pub(crate) fn add_accepted(&self, loss: Loss, lsn: u64) {
+    /// Adds a loss in place of those within it, because of the entry at `lsn`.
+    pub(crate) fn put(&self, loss: Loss, lsn: u64) {
         let mut inner = self.inner.lock();
         let own = inner.by_log.entry((loss.id.topic_id, loss.id.partition)).or_default();
         own.retain(|one| {
@@ -289,6 +335,11 @@ impl LossList {
         self.due_lsn = self.due_lsn.max(Some(lsn));
         self.changes += 1;
     }
+}
+
+/// The offsets of the `losses` for which `is_wanted` returns true, as sorted ranges that do not touch.
+pub(crate) fn offsets_where(losses: &[Loss], is_wanted: impl Fn(&Loss) -> bool) -> Vec<Range<i64>> {
+    merged(losses.iter().filter(|loss| is_wanted(loss)).map(|loss| loss.offsets.clone()).collect())
 }
 
 /// The same offsets as sorted ranges that do not touch.

@@ -13,6 +13,7 @@ mod flush;
 mod folder;
 mod gaps;
 mod hold;
+mod leaders_gaps;
 mod lookup;
 mod moving;
 mod remove;

@@ -19,7 +19,7 @@ pub(crate) fn review_losses<E: Env>(volume: &Volume<E>, registry: &LogRegistry<E
             LossStage::Vanished => {
                 disk.try_exists(&log.log_path(loss.offsets.start)).unwrap_or(false)
             }
-            LossStage::Gap | LossStage::Served | LossStage::Accepted => false,
+            LossStage::Gap | LossStage::Served | LossStage::Accepted | LossStage::Unshared => false,
         };
         if is_back {
             volume.losses.update(&loss.id, 0, |other| *other != loss);
@@ -27,9 +27,7 @@ pub(crate) fn review_losses<E: Env>(volume: &Volume<E>, registry: &LogRegistry<E
             tracing::info!(partition = %loss.id, from, to, "the missing records are back");
         }
     }
-    if let Err(error) = volume.losses.save(disk, volume.path(), volume.wal.stable()) {
-        tracing::debug!(%error, "cannot write the list of losses; the flusher retries it");
-    }
+    volume.save_losses();
 }
 
 /// Forgets a set-aside log that the operator has dropped. Each call looks at one folder.

@@ -121,6 +121,13 @@ impl<E: Env> Volume<E> {
         &self.options.path
     }
 
+    /// Writes the file of losses if it is out of date. The flusher repeats this about once a second.
+    pub(crate) fn save_losses(&self) {
+        if let Err(error) = self.losses.save(self.env.disk(), self.path(), self.wal.stable()) {
+            tracing::debug!(%error, "cannot write the list of losses; the flusher retries it");
+        }
+    }
+
     pub(crate) fn is_recovering(&self) -> bool {
         self.is_recovering.load(Ordering::Acquire)
     }

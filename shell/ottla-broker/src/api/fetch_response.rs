@@ -9,7 +9,8 @@ use smallvec::SmallVec;
 use super::answer::{Envelope, PartedAnswer, ResponsePart};
 use super::context::RequestContext;
 use super::nodes::NodeAddress;
-use crate::log::FileRange;
+use crate::log::{FileRange, LogGap};
+use crate::partition::gap_field;
 use crate::partition::session::InterestKey;
 
 /// Records of one partition, as slices of memory.
@@ -45,6 +46,8 @@ pub(crate) struct FetchedPartition<F> {
     pub(crate) diverging: Option<DivergingEpoch>,
     /// The leader, if this node does not lead the partition (KIP-951).
     pub(crate) current_leader: Option<CurrentLeader>,
+    /// The gaps of the log, for a follower.
+    pub(crate) gaps: Vec<LogGap>,
     /// The replica from which the consumer shall read (KIP-392), or -1 for this one.
     pub(crate) preferred_replica: i32,
     /// Producer id and first offset of each aborted transaction in the records. `None` for `read_uncommitted`
@@ -95,6 +98,7 @@ impl<F: File> FetchedPartition<F> {
             log_start_offset: UNKNOWN,
             diverging: None,
             current_leader: None,
+            gaps: Vec::new(),
             preferred_replica: THIS_REPLICA,
             aborted: None,
             records: FetchedBytes::Memory(Chunks::new()),
@@ -199,7 +203,8 @@ impl<F: File> FetchResponseWriter<F> {
         }
         if flexible {
             let (diverging, leader) = (fetched.diverging, fetched.current_leader);
-            e.put_unsigned_varint(u32::from(diverging.is_some()) + u32::from(leader.is_some()));
+            let tags = [diverging.is_some(), leader.is_some(), !fetched.gaps.is_empty()];
+            e.put_unsigned_varint(tags.into_iter().map(u32::from).sum());
             if let Some(diverging) = diverging {
                 let mut tag = e.begin_tag();
                 tag.put_i32(diverging.epoch);
@@ -213,6 +218,9 @@ impl<F: File> FetchResponseWriter<F> {
                 tag.put_i32(leader.epoch);
                 no_tags(&mut tag, true);
                 e.end_tag(1, tag);
+            }
+            if !fetched.gaps.is_empty() {
+                gap_field::write(e, &fetched.gaps);
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
 
-use crate::log::AsideReason;
+use crate::log::{AsideReason, Loss};
 use crate::node::Node;
 
 /// Limit for the findings of one kind in an answer.
@@ -21,12 +21,16 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",
         &mut absent.map(|(partition, directory)| format!("{partition} (in {directory})")),
     );
-    let losses = node.data_dirs.losses().into_iter();
+    let place = |loss: Loss| {
+        format!("{} (offsets {} to {})", loss.id, loss.offsets.start, loss.offsets.end - 1)
+    };
     add(
         "replicas lack records whose files are gone: see `ottla storage check`",
-        &mut losses.map(|loss| {
-            format!("{} (offsets {} to {})", loss.id, loss.offsets.start, loss.offsets.end - 1)
-        }),
+        &mut node.data_dirs.losses().into_iter().map(place),
+    );
+    add(
+        "replicas have records that others may lack: let them lead, restart the others, and run `ottla storage accept`",
+        &mut node.data_dirs.unshared().into_iter().map(place),
     );
     // Such a folder was no log of this node, or has been a stray of Kafka's all along.
     let aside = node.data_dirs.aside().into_iter();

@@ -12,7 +12,7 @@ use ottla_replica::{FetchPoint, Follower, LogBounds};
 
 use super::hosted::HostedPartition;
 use super::replica::ReplicaRole;
-use crate::log::{AppendError, AppendOptions, BatchOrigin, LogError, TransactionRule};
+use crate::log::{AppendError, AppendOptions, BatchOrigin, LogError, LogGap, TransactionRule};
 
 /// Pause before the next look at a log that is not durable to its end.
 const DURABLE_PAUSE_MS: i64 = 5;
@@ -71,12 +71,13 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Applies the response to a fetch from `point`. After [`AppendError::Busy`] nothing has changed: retry when the
-    /// log has room.
+    /// Applies the response to a fetch from `point`. The log must have noted the leader's `gaps`. After
+    /// [`AppendError::Busy`] nothing has changed: retry when the log has room.
     pub(crate) fn take_in(
         &self,
         point: FetchPoint,
         found: &PartitionFetchResponse,
+        gaps: &[LogGap],
         now_ms: i64,
     ) -> Result<AppliedFetch, AppendError> {
         let mut role = self.replica.role.lock();
@@ -86,7 +87,7 @@ impl<E: Env> HostedPartition<E> {
         let before = follower.clone();
         let mut actions = Vec::new();
         let bounds = self.bounds();
-        let answer = self.answer(found, &bounds);
+        let answer = self.answer(found, gaps, &bounds);
         follower.handle(now_ms, &bounds, FollowerEvent::Answered { point, answer }, &mut actions);
         let mut taken = AppliedFetch::default();
         for action in actions {
@@ -101,6 +102,14 @@ impl<E: Env> HostedPartition<E> {
                     );
                 }
                 return Err(error);
+            }
+        }
+        if let LeaderResponse::Records { log_start, .. } = answer {
+            // Missing files are no reason to delete records.
+            let deleted_to = LogGap::deleted_to(gaps, log_start);
+            self.log.forget_deleted(deleted_to.min(bounds.log_start));
+            if let Some(Cut::LogStart(_)) = taken.cut {
+                taken.cut = (deleted_to > bounds.log_start).then_some(Cut::LogStart(deleted_to));
             }
         }
         if matches!(answer, LeaderResponse::Outdated { .. }) && taken.cut.is_some() {
@@ -148,7 +157,7 @@ impl<E: Env> HostedPartition<E> {
                     tracing::warn!(
                         %partition, high_watermark, epoch,
                         "this replica sets its committed records from offset {to} on aside: the new \
-                         leader was elected uncleanly and does not have them"
+                         leader was elected uncleanly and does not have them, or one of the two logs has a gap"
                     );
                 } else {
                     // These records were never committed. Producers with `acks=all` send them again.
@@ -168,7 +177,7 @@ impl<E: Env> HostedPartition<E> {
             }
             Cut::LogStart(offset) => {
                 let offset = offset.min(self.log.offsets().high_watermark);
-                self.log.delete_records_before(offset).map(|deleted| deleted.lsn)
+                self.log.delete_following(offset).map(|deleted| deleted.lsn)
             }
         }
     }
@@ -191,7 +200,21 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    fn answer(&self, found: &PartitionFetchResponse, own: &LogBounds) -> LeaderResponse {
+    fn answer(
+        &self,
+        found: &PartitionFetchResponse,
+        gaps: &[LogGap],
+        own: &LogBounds,
+    ) -> LeaderResponse {
+        if let PartitionFetchResponse::Records { log_start, .. } = found
+            && let Some(end_offset) = self.log.rewind_for(gaps)
+        {
+            let gap = EpochEnd { epoch: 0, end_offset };
+            return match own.log_start < end_offset {
+                true => LeaderResponse::Diverging { leaders: gap, own: gap },
+                false => LeaderResponse::Overlapping { log_start: *log_start },
+            };
+        }
         match found {
             // The leader has the offset at which the log's first gap begins, so the log is cut back to it.
             PartitionFetchResponse::Records { .. } if self.log.missing().is_some() => {

@@ -11,6 +11,8 @@ mod replica;
 
 pub(crate) mod hosted;
 
+pub(crate) mod gap_field;
+
 pub(crate) mod follow;
 
 mod moving;

@@ -1,6 +1,7 @@
 //! Replicas whose files an operator has removed.
 
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ottla_env::Disk;
@@ -14,19 +15,75 @@ const RECORDS: i64 = 4;
 async fn filled(sim: &Sim) -> Cluster<'_> {
     let cluster = Cluster::start(sim).await;
     cluster.create_topic(3, &[("segment.bytes", "1048576")]).await;
-    for offset in 0..RECORDS {
+    produce(&cluster, 0..RECORDS).await;
+    cluster
+}
+
+/// No records yet, on the nodes at `places`. A replica with a gap may lead.
+async fn placed<'a>(sim: &'a Sim, places: &[usize]) -> Cluster<'a> {
+    let cluster = Cluster::start(sim).await;
+    let settings = [("segment.bytes", "1048576"), ("unclean.leader.election.enable", "true")];
+    cluster.create_topic(3, &settings).await;
+    cluster.reassign(places).await;
+    cluster
+}
+
+async fn produce(cluster: &Cluster<'_>, offsets: Range<i64>) {
+    for offset in offsets {
         cluster.produce(&offset.to_string().repeat(600_000)).await;
     }
-    cluster
+}
+
+async fn stop(cluster: &mut Cluster<'_>, at: usize) {
+    cluster.set_aside(at).shutdown().await;
+    cluster.cut_power(at);
+}
+
+fn segment(base_offset: i64) -> PathBuf {
+    format!("/data/t-0/{base_offset:020}.log").into()
+}
+
+/// The offsets of the records that a node serves, once it has committed the last one.
+async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
+    let deadline = sim.now() + Duration::from_secs(60);
+    while cluster.fetch(at, RECORDS).await.high_watermark < RECORDS {
+        assert!(sim.now() < deadline, "the records are not committed");
+        sim.sleep(Duration::from_millis(200)).await;
+    }
+    let mut offsets = Vec::new();
+    for offset in 0..RECORDS {
+        let found = values(cluster.fetch(at, offset).await.records.unwrap_or_default());
+        let is_there = found.first().is_some_and(|value| value[..1] == offset.to_string());
+        offsets.extend(is_there.then_some(offset));
+    }
+    offsets
+}
+
+/// The ranges and stages in a node's file of losses.
+fn on_record(sim: &Sim, at: usize) -> Vec<String> {
+    let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.losses"), 1 << 20);
+    let text = String::from_utf8(bytes.unwrap().unwrap_or_default().to_vec()).unwrap();
+    text.lines().skip(2).map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
+}
+
+/// Waits until a node has set a log aside. Returns its offsets.
+async fn until_aside(sim: &Sim, at: usize) -> Range<i64> {
+    let deadline = sim.now() + Duration::from_secs(60);
+    loop {
+        let logs = ottla_log::inspect::aside_logs(&sim.disk(&name(at)), Path::new("/data"));
+        if let Some(log) = logs.unwrap().pop() {
+            return log.offsets;
+        }
+        assert!(sim.now() < deadline, "nothing is set aside");
+        sim.sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Stops a node in order, removes segments, and starts it.
 async fn remove(sim: &Sim, cluster: &mut Cluster<'_>, at: usize, base_offsets: &[i64]) {
-    cluster.set_aside(at).shutdown().await;
-    cluster.cut_power(at);
+    stop(cluster, at).await;
     for base_offset in base_offsets {
-        let path = format!("/data/t-0/{base_offset:020}.log");
-        sim.disk(&name(at)).remove_file(Path::new(&path)).unwrap();
+        sim.disk(&name(at)).remove_file(&segment(*base_offset)).unwrap();
     }
     cluster.restart(at).await;
 }
@@ -58,6 +115,97 @@ fn a_follower_fetches_missing_segments_anew() {
                 let first = found.first().map(|value| value[..1].to_owned());
                 assert_eq!(first, Some(offset.to_string()), "without {removed:?}");
             }
+        });
+    }
+}
+
+/// Goal: a follower whose log ends in its leader's gap gets the leader's log, and its own records are set aside.
+#[test]
+fn a_follower_does_not_go_on_from_within_a_gap() {
+    let cases: [(&[i64], &[i64], Range<i64>); 3] =
+        [(&[1, 2], &[0, 3], 1..2), (&[0, 1, 2], &[3], 0..2), (&[1, 3], &[0, 2], 1..2)];
+    for (removed, left, aside) in cases {
+        let sim = Sim::new(42);
+        sim.block_on(async {
+            let mut cluster = placed(&sim, &[0, 1]).await;
+            produce(&cluster, 0..2).await;
+            stop(&mut cluster, 1).await;
+            produce(&cluster, 2..RECORDS).await;
+            remove(&sim, &mut cluster, 0, removed).await;
+            cluster.partition(|now| now.leader_id == 1).await;
+            cluster.restart(1).await;
+            cluster.partition(|now| now.isr_nodes.len() == 2).await;
+            assert_eq!(served(&sim, &cluster, 1).await, left, "without {removed:?}");
+            assert_eq!(on_record(&sim, 1), on_record(&sim, 0), "without {removed:?}");
+            assert_eq!(until_aside(&sim, 1).await, aside, "without {removed:?}");
+        });
+    }
+}
+
+/// Goal: a whole follower keeps the records that its leader lacks, and no reassignment deletes them.
+#[test]
+fn a_follower_keeps_the_records_in_a_gap_of_its_leader() {
+    for removed in [0, 1, 3] {
+        let sim = Sim::new(43);
+        sim.block_on(async {
+            let mut cluster = placed(&sim, &[0, 1]).await;
+            produce(&cluster, 0..RECORDS).await;
+            stop(&mut cluster, 1).await;
+            remove(&sim, &mut cluster, 0, &[removed]).await;
+            cluster.partition(|now| now.leader_id == 1).await;
+            cluster.restart(1).await;
+            cluster.partition(|now| now.isr_nodes.len() == 2).await;
+            cluster.produce("later").await;
+            assert_eq!(served(&sim, &cluster, 1).await, [0, 1, 2, 3], "without {removed}");
+            assert_eq!(on_record(&sim, 1), [format!("{removed} {} unshared", removed + 1)]);
+            cluster.reassign(&[0]).await;
+            assert_eq!(until_aside(&sim, 1).await, 0..RECORDS + 1, "without {removed}");
+        });
+    }
+}
+
+/// Goal: a gap stays known through copies of copies, also if the power fails before a checkpoint.
+#[test]
+fn a_copied_gap_is_passed_on() {
+    let sim = Sim::new(44);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0]).await;
+        produce(&cluster, 0..RECORDS).await;
+        remove(&sim, &mut cluster, 0, &[1]).await;
+        cluster.reassign(&[1]).await;
+        cluster.cut_power(1);
+        cluster.restart(1).await;
+        cluster.reassign(&[2]).await;
+        assert_eq!(on_record(&sim, 2), ["1 2 gap"]);
+    });
+}
+
+/// Goal: files that are back after their gap was copied reach the follower, or outlive the removal of their replica.
+#[test]
+fn files_that_are_back_reach_the_follower_or_are_set_aside() {
+    for (removed, is_shared) in [(0, true), (1, true), (3, true), (0, false), (1, false)] {
+        let sim = Sim::new(45);
+        sim.block_on(async {
+            let mut cluster = placed(&sim, &[0]).await;
+            produce(&cluster, 0..RECORDS).await;
+            stop(&mut cluster, 0).await;
+            let bytes = sim.disk(&name(0)).read_file(&segment(removed), 1 << 20).unwrap();
+            sim.disk(&name(0)).remove_file(&segment(removed)).unwrap();
+            cluster.restart(0).await;
+            cluster.reassign(&[0, 1]).await;
+            stop(&mut cluster, 0).await;
+            sim.disk(&name(0)).replace_file(&segment(removed), &bytes).unwrap();
+            cluster.restart(0).await;
+            cluster.partition(|now| now.isr_nodes.len() == 2).await;
+            assert_eq!(on_record(&sim, 0), [format!("{removed} {} unshared", removed + 1)]);
+            if is_shared {
+                stop(&mut cluster, 1).await;
+                cluster.partition(|now| now.leader_id == 1).await;
+                cluster.restart(1).await;
+            }
+            cluster.reassign(&[1]).await;
+            assert_eq!(served(&sim, &cluster, 1).await.contains(&removed), is_shared, "{removed}");
+            assert_eq!(until_aside(&sim, 0).await, 0..RECORDS, "without {removed}");
         });
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_protocol::Uuid;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::DataDir;
 use crate::aside::{AsideLog, AsideReason};
@@ -62,7 +62,26 @@ impl<E: Env> DataDir<E> {
 
     /// The records whose files are missing. Reads no file.
     pub fn losses(&self) -> Vec<Loss> {
-        self.inner.volume.losses.matching(|loss| loss.stage != LossStage::Accepted)
+        self.inner.volume.losses.matching(Loss::is_awaited)
+    }
+
+    /// The records that other replicas may lack. Reads no file.
+    pub fn unshared(&self) -> Vec<Loss> {
+        self.inner.volume.losses.matching(|loss| loss.stage == LossStage::Unshared)
+    }
+
+    /// Makes all entries and losses survive a power cut. Blocks, so only for a start.
+    pub(crate) fn make_stable(&self) -> Result<(), LogError> {
+        let volume = &self.inner.volume;
+        let end = volume.wal.next_lsn();
+        volume.wal.write_staged()?;
+        let save = |()| volume.losses.save(volume.env.disk(), volume.path(), volume.wal.stable());
+        let message = match volume.wal.sync().and_then(save) {
+            Ok(()) if volume.wal.stable() >= end => return Ok(()),
+            Ok(()) => "the write-ahead log cannot be written".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message })
     }
 
     /// The logs that this start has made from folders that the checkpoint did not know.

@@ -36,4 +36,9 @@ impl<E: Env> DataDirs<E> {
     pub fn losses(&self) -> Vec<Loss> {
         self.iter().flat_map(DataDir::losses).collect()
     }
+
+    /// The records that other replicas may lack. Reads no file.
+    pub fn unshared(&self) -> Vec<Loss> {
+        self.iter().flat_map(DataDir::unshared).collect()
+    }
 }

@@ -54,18 +54,22 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                             .filter(|gap| gap.start > has.log_start),
                     );
                     to.note_gaps(id, merged(gaps));
-                    new.inherit_accepted(earlier, 0);
-                    if has.log_end >= had.log_end {
-                        from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
-                            .map(drop)
-                    } else {
-                        // The copies of its records are not durable yet.
-                        from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
-                    }
+                    earlier.extend(from.unshared().into_iter().filter(|loss| loss.id == *id));
+                    new.inherit_losses(earlier, 0);
+                    // The old log is the only other place that has the log start and the losses.
+                    to.make_stable().and_then(|()| {
+                        if has.log_end >= had.log_end {
+                            from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
+                                .map(drop)
+                        } else {
+                            from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
+                        }
+                    })
                 }
                 // The replica has begun empty in another directory than the one that has its records.
                 None if had.log_end == 0 && !old.has_losses() => {
                     delete_before(&new, old.replayed_start()).and_then(|()| {
+                        to.make_stable()?;
                         from.delete_partition(id.topic_id, id.partition, RemovalReason::Empty)
                             .map(drop)
                     })

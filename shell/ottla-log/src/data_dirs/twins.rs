@@ -38,8 +38,12 @@ pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) 
             let id = copy.id();
             let why = match logs_of(dirs, id).next() {
                 None if !has_offline_dirs => AsideReason::UnknownFolder,
-                // The move ends, because the new replica would have a gap that nobody knows of.
-                Some((_, original)) if original.awaits_records() || copy.has_losses() => {
+                // The move ends, because the copy may be from before a gap came or went.
+                Some((home, original))
+                    if original.awaits_records()
+                        || copy.has_losses()
+                        || !home.earlier_gaps(id).is_empty() =>
+                {
                     AsideReason::Duplicate
                 }
                 _ => continue,

@@ -146,31 +146,46 @@ impl<E: Env> PartitionLog<E> {
         self.volume.env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
     }
 
-    /// Saves the records from `offset` on if some are committed, before a follower in `epoch` cuts them off. It holds
-    /// no lock, because the copy may take long.
+    /// Saves the records from `offset` on if some are committed or unshared, before a follower in `epoch` cuts them off.
     ///
     /// # Errors
-    /// If the log's role has changed, or the disk fails. On a full disk the truncation goes on without a copy.
+    /// If the log's role has changed, and those of [`PartitionLog::save`].
     pub(super) fn save_committed(
         self: &Arc<Self>,
         epoch: i32,
         offset: i64,
     ) -> Result<(), LogError> {
-        let (offsets, last_epoch) = {
+        let unshared_end = self.unshared().last().map_or(0, |last| last.end);
+        let offsets = {
             let state = self.state.lock();
             state.role.source.check_truncation(Some(epoch))?;
             let committed = state.offsets.high_watermark.max(state.role.presumed_commit);
-            let offsets = offset.max(state.offsets.log_start)..committed;
+            let offsets = offset.max(state.offsets.log_start)..committed.max(unshared_end);
             // The original of a copy saves its own records.
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());
             }
             // A follower learns late of the high watermark, so the records above it may have been acknowledged too.
-            let offsets = offsets.start..state.offsets.log_end;
-            let last_epoch = state.derived.epochs.epoch_for_offset(offsets.end - 1);
-            (offsets, last_epoch.unwrap_or(-1))
+            offsets.start..state.offsets.log_end
         };
-        if self.volume.shelf.has_tail((self.id.topic_id, self.id.partition), &offsets, last_epoch) {
+        self.save(offsets)
+    }
+
+    /// Sets a copy of these records aside. It holds no lock, because the copy may take long.
+    ///
+    /// # Errors
+    /// If the disk fails. A full disk is an error only for unshared records.
+    pub(super) fn save(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
+        let last_epoch = self.state.lock().derived.epochs.epoch_for_offset(offsets.end - 1);
+        let last_epoch = last_epoch.unwrap_or(-1);
+        let is_unshared = self.unshared().iter().any(|own| own.end > offsets.start);
+        if offsets.is_empty()
+            || self.volume.shelf.has_tail(
+                (self.id.topic_id, self.id.partition),
+                &offsets,
+                last_epoch,
+            )
+        {
             return Ok(());
         }
         let disk = self.volume.env.disk();
@@ -191,7 +206,7 @@ impl<E: Env> PartitionLog<E> {
             Ok(log) => {
                 log.into_iter().for_each(|log| self.volume.shelf.add(log, 0, Some(last_epoch)))
             }
-            Err(error) if error.wants_room() => tracing::error!(
+            Err(error) if error.wants_room() && !is_unshared => tracing::error!(
                 partition = %self.id, from = offsets.start, to = offsets.end,
                 "the disk has no room to set committed records aside; the replica cuts them off without a copy"
             ),

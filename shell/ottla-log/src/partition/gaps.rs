@@ -11,20 +11,22 @@ use super::{FlushError, PartitionLog};
 use crate::aside::log_files;
 use crate::error::DiskError;
 use crate::index::FileView;
-use crate::loss::{Loss, LossStage};
+use crate::loss::{Loss, LossStage, offsets_where};
 use crate::segment::HeaderWalk;
 use crate::tail::BatchLocation;
 
 impl<E: Env> PartitionLog<E> {
     /// From the first to the last offset that a follower must fetch anew. `None` for a log without gaps, and once the log
-    /// has led with them: its followers have the same gaps then.
+    /// has led with them or has found them in its leader.
     pub fn missing(&self) -> Option<Range<i64>> {
         self.volume.losses.gaps(self.id.topic_id, self.id.partition)
     }
 
     /// The first offset of each gap that missing files have left, accepted ones too, in ascending order.
     pub fn gap_starts(&self) -> Vec<i64> {
-        let is_gap = |loss: &Loss| loss.id == self.id && loss.stage != LossStage::Vanished;
+        let is_gap = |loss: &Loss| {
+            loss.id == self.id && (loss.is_gap() || loss.stage == LossStage::Fetching)
+        };
         let gaps = self.volume.losses.matching(is_gap);
         let mut starts: Vec<i64> = gaps.iter().map(|gap| gap.offsets.start).collect();
         starts.sort_unstable();
@@ -43,7 +45,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
     pub(crate) fn awaits_records(&self) -> bool {
-        self.volume.losses.of(&self.id).iter().any(|loss| loss.stage != LossStage::Accepted)
+        self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
     }
 
     /// Whether the log has any loss, also an accepted one.
@@ -51,23 +53,33 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.concern(&self.id)
     }
 
-    /// Keeps the accepted gaps among the `losses` that the replica had in another directory. It is here since `lsn`.
-    pub(crate) fn inherit_accepted(&self, losses: Vec<Loss>, lsn: u64) {
-        for loss in losses.into_iter().filter(|loss| loss.stage == LossStage::Accepted) {
-            self.volume
-                .losses
-                .add_accepted(Loss { path: self.volume.path().to_path_buf(), ..loss }, lsn);
+    /// Keeps the lasting ones among the `losses` that the replica had in another directory. It is here since `lsn`.
+    pub(crate) fn inherit_losses(&self, losses: Vec<Loss>, lsn: u64) {
+        for loss in losses {
+            if matches!(loss.stage, LossStage::Served | LossStage::Accepted | LossStage::Unshared) {
+                self.volume.losses.put(self.loss(loss.offsets, loss.stage), lsn);
+            }
         }
     }
 
     /// The log leads, so its gaps are those of the partition. Offsets that it has not fetched anew get other records.
+    /// Without other replicas, none lacks a record of this log.
     pub(super) fn serve_gaps(&self) {
+        let is_replicated = self.is_replicated();
         self.volume.losses.update(&self.id, 0, |loss| {
             if loss.stage == LossStage::Gap {
                 loss.stage = LossStage::Served;
             }
             loss.stage != LossStage::Fetching
+                && (is_replicated || loss.stage != LossStage::Unshared)
         });
+    }
+
+    /// The offset at which to cut the log instead of `offset`. A part of a gap would lack the markers of its stand-in.
+    pub(super) fn outside_gaps(&self, offset: i64) -> i64 {
+        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
+        let within = gaps.iter().find(|gap| gap.contains(&offset));
+        within.map_or(offset, |gap| gap.start.max(self.offsets().log_start).min(offset))
     }
 
     /// Reports it if the file for `offset` has vanished.
@@ -173,7 +185,7 @@ impl<E: Env> PartitionLog<E> {
             (state.segments.list.last().copied(), state.offsets)
         };
         let from = offsets.flushed_end;
-        let ends_here = |loss: &Loss| loss.offsets.end == from && loss.stage != LossStage::Fetching;
+        let ends_here = |loss: &Loss| loss.offsets.end == from && loss.is_gap();
         if from < offsets.log_end
             && last.is_some_and(|last| last.base_offset < from)
             && self.volume.losses.of(&self.id).iter().any(ends_here)

@@ -35,10 +35,13 @@ impl<E: Env> CleaningHold<E> {
         !self.log.state.lock().cleaning.is_busy()
     }
 
-    /// Whether the cleaner may have changed the log before this hold. Earlier reads must then be dropped.
+    /// Whether the cleaner or a restart may have changed the log before this hold. Earlier reads must then be dropped.
     pub fn may_follow_cleaning(&self) -> bool {
         let state = self.log.state.lock();
-        state.cleaning.has_cleaned() || state.config.cleanup_policy.compact || !state.is_configured
+        self.restarts > 0
+            || state.cleaning.has_cleaned()
+            || state.config.cleanup_policy.compact
+            || !state.is_configured
     }
 }
 

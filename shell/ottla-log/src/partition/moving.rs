@@ -80,7 +80,7 @@ impl<E: Env> PartitionLog<E> {
         };
         state.role.copying = copying;
         take_producers(&mut state, log_end, producers);
-        self.inherit_accepted(original.volume.losses.of(&self.id), lsn);
+        self.inherit_losses(original.volume.losses.of(&self.id), lsn);
         // The cleaner leaves copies alone.
         self.note_changed(&state);
         Ok(lsn)

@@ -15,16 +15,16 @@ use super::{FlushError, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::AbortedTransaction;
-use crate::loss::{Loss, LossStage, merged, without};
+use crate::loss::{Loss, offsets_where, without};
 use crate::producers::{EndMarker, Producers};
 
 impl<E: Env> PartitionLog<E> {
     /// Writes the stand-ins of all gaps anew. The log's state has never seen the batches in the `unseen` gaps. Reads all
     /// headers, unless only the oldest segments are gone.
     pub(crate) fn settle_outcomes(&self, unseen: &[Range<i64>]) -> Result<(), FlushError> {
-        let gaps = offsets_of(self.volume.losses.of(&self.id).iter());
+        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
         let earlier = self.volume.earlier_gaps.lock();
-        let returned = without(&offsets_of(earlier.iter().filter(|one| one.id == self.id)), &gaps);
+        let returned = without(&offsets_where(&earlier, |one| one.id == self.id), &gaps);
         drop(earlier);
         let log_start = self.offsets().log_start;
         let is_plain = returned.is_empty() && gaps.iter().all(|gap| gap.end <= log_start);
@@ -44,8 +44,12 @@ impl<E: Env> PartitionLog<E> {
         // Readers report the damage.
         let Some(found) = self.find_holes(&segments, &gaps, &known)? else { return Ok(()) };
         let (has_transactions, mut list) = (found.has_transactions, segments);
-        for GapPart { before, offsets, endings, is_crossed } in found.end() {
-            if is_crossed || old.iter().any(|base_offset| offsets.contains(base_offset)) {
+        for GapPart { before, offsets, endings, unmarked, is_crossed } in found.end() {
+            self.report_unknown(&offsets, &unmarked);
+            if is_crossed
+                || self.has_new_epoch(&offsets)
+                || old.iter().any(|base_offset| offsets.contains(base_offset))
+            {
                 list.push(self.write_stand_in(&before, &offsets, endings)?);
             }
         }
@@ -58,6 +62,13 @@ impl<E: Env> PartitionLog<E> {
             state.segments.list = list.into();
         }
         if gaps.is_empty() { self.flush(None).map(drop) } else { self.close_gaps() }
+    }
+
+    /// Whether a leader epoch begins in a gap. A copy learns that only from a batch there, and would take the records of a
+    /// deposed leader at these offsets for its own.
+    fn has_new_epoch(&self, gap: &Range<i64>) -> bool {
+        let state = self.state.lock();
+        state.derived.epochs.entries().iter().any(|entry| gap.contains(&entry.start_offset))
     }
 
     /// The segments that are no stand-ins, and the base offsets of the others. The last segment takes appends, so it stays.
@@ -142,12 +153,6 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
-/// The offsets of those losses that are gaps in the log.
-fn offsets_of<'a>(losses: impl Iterator<Item = &'a Loss>) -> Vec<Range<i64>> {
-    let gaps = losses.filter(|loss| loss.stage != LossStage::Fetching);
-    merged(gaps.map(|loss| loss.offsets.clone()).collect())
-}
-
 /// The transactions as the checkpoint and the replay have them.
 struct KnownOutcomes<'a> {
     aborted: Vec<AbortedTransaction>,
@@ -188,6 +193,8 @@ struct GapPart {
     before: SegmentRecord,
     offsets: Range<i64>,
     endings: Vec<LostMarker>,
+    /// These need no marker, because their producer's next one has the same outcome.
+    unmarked: Vec<LostMarker>,
     /// A transaction is open where the hole begins.
     is_crossed: bool,
 }
@@ -210,9 +217,10 @@ impl HoleSearch {
         self.has_transactions |= header.is_transactional();
         if let Some(marker) = marker {
             self.open.remove(&id);
-            let differs = |one: &LostMarker| (one.outcome == Outcome::Committed) != marker.commit;
-            let ending = self.waiting.remove(&id).filter(differs);
-            self.add(ending);
+            if let Some((ending, hole)) = self.waiting.remove(&id).zip(self.holes.last_mut()) {
+                let differs = (ending.outcome == Outcome::Committed) != marker.commit;
+                if differs { &mut hole.endings } else { &mut hole.unmarked }.push(ending);
+            }
         } else if header.is_transactional() && !header.is_control() {
             self.open.entry(id).or_insert((header.base_offset, 0)).1 = header.producer_epoch;
         }
@@ -236,7 +244,8 @@ impl HoleSearch {
             self.waiting.extend(outcome.map(|outcome| (producer_id, ending(outcome))));
             outcome.is_none()
         });
-        self.holes.push(GapPart { before: *before, offsets, endings: Vec::new(), is_crossed });
+        let (endings, unmarked) = (Vec::new(), Vec::new());
+        self.holes.push(GapPart { before: *before, offsets, endings, unmarked, is_crossed });
     }
 
     fn add(&mut self, endings: impl IntoIterator<Item = LostMarker>) {

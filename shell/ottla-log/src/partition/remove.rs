@@ -42,10 +42,20 @@ impl<E: Env> PartitionLog<E> {
         if !removed.is_empty() {
             self.note_removed(removed, why);
         }
+        if kind == EntryKind::Truncate && self.has_losses() {
+            // The same offsets and epochs may come back with other batches, which a copy would not notice.
+            state.cleaning.restarts += 1;
+        }
         self.volume.losses.update(&self.id, lsn, |loss| {
+            let is_unshared = loss.stage == LossStage::Unshared;
             match part {
                 // The records would be gone by now in any case.
                 RemovedPart::Below(offset) => return loss.keep_from(offset),
+                RemovedPart::From(offset) if is_unshared => {
+                    loss.offsets.end = loss.offsets.end.min(offset);
+                    return !loss.offsets.is_empty();
+                }
+                RemovedPart::All(_) if is_unshared => return false,
                 RemovedPart::From(offset) if offset > loss.offsets.start => {}
                 RemovedPart::From(_) | RemovedPart::All(_) => loss.stage = LossStage::Fetching,
             }

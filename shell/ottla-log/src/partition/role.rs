@@ -13,6 +13,7 @@ use super::{LogState, MovedOffset, PartitionLog};
 use crate::checkpoint::CopyState;
 use crate::epochs::EpochEntry;
 use crate::fault::LogError;
+use crate::loss::LossStage;
 use crate::validate::BatchOrigin;
 use crate::wal::EntryKind;
 
@@ -26,6 +27,8 @@ pub(crate) struct LogRole {
     /// A log that has begun with records and without a high watermark, like a folder that was put back, cannot tell which
     /// are committed. Those below this offset may be.
     pub(crate) presumed_commit: i64,
+    /// The log end of a follower that has copied only a part of its leader's gap.
+    pub(crate) end_within_gap: Option<i64>,
     pub(crate) copying: CopyState,
 }
 
@@ -49,6 +52,7 @@ impl Default for LogRole {
             replicated: false,
             noted_commit: 0,
             presumed_commit: 0,
+            end_within_gap: None,
             copying: CopyState::default(),
         }
     }
@@ -69,7 +73,17 @@ impl<E: Env> PartitionLog<E> {
 
     /// Makes this node a follower in `epoch`: the log accepts only records of that epoch's leader.
     pub fn follow(&self, epoch: i32) {
-        self.state.lock().role.source = AppendSource::Following(epoch);
+        let mut state = self.state.lock();
+        state.role.source = AppendSource::Following(epoch);
+        // The new leader may not have the rest of the stand-in. The replica is not in sync, so it may be cut back.
+        if state.role.end_within_gap.take() == Some(state.offsets.log_end) {
+            self.volume.losses.update(&self.id, 0, |loss| {
+                if loss.stage == LossStage::Served {
+                    loss.stage = LossStage::Gap;
+                }
+                true
+            });
+        }
     }
 
     /// Counts all present records as committed when a follower cuts them off, so that they are set aside. The high

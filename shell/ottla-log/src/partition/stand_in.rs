@@ -48,19 +48,12 @@ impl<E: Env> PartitionLog<E> {
         mut endings: Vec<LostMarker>,
         timestamp: i64,
     ) -> Vec<u8> {
+        self.report_unknown(gap, &endings);
         endings.sort_by_key(|ending| ending.outcome);
         endings.truncate(usize::try_from(gap.end - gap.start).unwrap_or(0));
         let mut markers = Vec::new();
         for (base_offset, ending) in (gap.end - endings.len() as i64..).zip(endings) {
-            let LostMarker { producer_id, producer_epoch, first_offset, outcome } = ending;
-            if outcome == Outcome::Unknown {
-                tracing::error!(
-                    partition = %self.id, producer_id, first_offset,
-                    "the outcome of a transaction is lost with the offsets {} to {}, so it counts as aborted; put the \
-                     files back, or read its records with read_uncommitted",
-                    gap.start, gap.end - 1
-                );
-            }
+            let LostMarker { producer_id, producer_epoch, outcome, .. } = ending;
             let epoch = self.state.lock().derived.epochs.epoch_for_offset(base_offset);
             let options = BatchOptions {
                 base_offset,
@@ -74,6 +67,18 @@ impl<E: Env> PartitionLog<E> {
             markers.extend_from_slice(&marker.expect("a marker has only fixed fields"));
         }
         markers
+    }
+
+    /// Logs the `endings` whose outcome is lost with `gap`.
+    pub(super) fn report_unknown(&self, gap: &Range<i64>, endings: &[LostMarker]) {
+        for ending in endings.iter().filter(|ending| ending.outcome == Outcome::Unknown) {
+            tracing::error!(
+                partition = %self.id, producer_id = ending.producer_id, first_offset = ending.first_offset,
+                "the outcome of a transaction is lost with the offsets {} to {}, so it counts as aborted; put the \
+                 files back, or read its records with read_uncommitted",
+                gap.start, gap.end - 1
+            );
+        }
     }
 
     /// Writes the stand-in of a gap behind the segment `before`. Without endings it has an empty batch, which tells a start

@@ -44,6 +44,7 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// Those of [`PartitionLog::truncate_to`].
     pub fn truncate_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
+        let offset = self.outside_gaps(offset);
         self.save_committed(epoch, offset)?;
         self.truncate_in(Some(epoch), offset)
     }
@@ -113,8 +114,9 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// Those of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
-        // The leader has deleted the records below `offset`.
-        self.save_committed(epoch, offset)?;
+        // The leader has deleted the records below `offset`, unless it never had them.
+        let from = self.unshared().first().map_or(offset, |first| first.start.min(offset));
+        self.save_committed(epoch, from)?;
         self.restart_in(Some(epoch), offset)
     }
 
@@ -167,6 +169,17 @@ impl<E: Env> PartitionLog<E> {
             self.volume.losses.update(&self.id, 0, |loss| loss.keep_from(offset));
         }
         self.advance_log_start(&mut state, offset, why)
+    }
+
+    /// Moves the log start of a follower to `offset`, where its leader's log starts. Unshared records are set aside first.
+    ///
+    /// # Errors
+    /// Those of [`PartitionLog::delete_records_before`].
+    pub fn delete_following(self: &Arc<Self>, offset: i64) -> Result<DeletedRecords, LogError> {
+        for unshared in self.unshared() {
+            self.save(unshared.start..unshared.end.min(offset))?;
+        }
+        self.delete_records_before(offset)
     }
 
     /// Prepares an empty log for a batch that begins before its log start. DeleteRecords can leave a leader's log start

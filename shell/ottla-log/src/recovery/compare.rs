@@ -58,7 +58,9 @@ pub(crate) fn compare<D: Disk>(
 ) -> Result<Findings, OpenError> {
     let mut findings = Findings::default();
     let mut by_id: BTreeMap<_, Vec<&Loss>> = BTreeMap::new();
-    known.iter().for_each(|loss| by_id.entry(&loss.id).or_default().push(loss));
+    for loss in known.iter().filter(|loss| loss.stage != LossStage::Unshared) {
+        by_id.entry(&loss.id).or_default().push(loss);
+    }
     let unchanged = SegmentChanges::default();
     for record in survey.checkpoint.iter_mut().flat_map(|found| &mut found.partitions) {
         let changes = survey.changes.get(&record.number);

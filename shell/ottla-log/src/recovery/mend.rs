@@ -1,7 +1,7 @@
 //! Acts on the differences between the checkpoint and the files, once the replay has succeeded: makes the node say that it
 //! has lost records, takes unknown folders in or sets them aside, and writes the list of losses.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -59,6 +59,7 @@ impl<E: Env> Mending<'_, E> {
     ) -> Result<Option<Vec<Loss>>, OpenError> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let unknown = self.unknown_folders(entries)?;
+        self.keep_copied_gaps(known);
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -80,9 +81,10 @@ impl<E: Env> Mending<'_, E> {
                 set_unknown_aside(self.volume, &name)?;
             }
         }
-        let losses = self.losses(known)?;
+        let mut losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();
+        losses.extend(self.unshared(known));
         let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
         let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
         if recorded != known {
@@ -124,6 +126,49 @@ impl<E: Env> Mending<'_, E> {
         }
         loss::mark_accepted(&mut losses, known);
         Ok(losses)
+    }
+
+    /// The comparison drops a known gap if the log was made or cut behind the checkpoint. A follower may have copied the gap
+    /// after that.
+    fn keep_copied_gaps(&mut self, known: &[Loss]) {
+        let Findings { gaps, fetching, earlier, .. } = &mut self.findings;
+        for loss in known.iter().filter(|loss| loss.is_gap()) {
+            let Some(log) = self.registry.by_id(loss.id.topic_id, loss.id.partition) else {
+                continue;
+            };
+            let is_kept =
+                |other: &Loss| other.id == loss.id && other.offsets.end == loss.offsets.end;
+            let (offsets, gap) = (log.offsets(), &loss.offsets);
+            if !earlier.iter().any(is_kept)
+                && (offsets.log_start + 1..=offsets.log_end).contains(&gap.end)
+                && log.has_records_in(gap).is_ok_and(|has_records| !has_records)
+            {
+                fetching.retain(|other| !is_kept(other));
+                gaps.entry(log.number())
+                    .or_default()
+                    .push(gap.start.max(offsets.log_start)..gap.end);
+            }
+        }
+    }
+
+    /// The records that other replicas may lack: the known ones, and those whose files are back.
+    fn unshared(&self, known: &[Loss]) -> Vec<Loss> {
+        let known = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
+        let mut by_log: BTreeMap<u64, (Log<E>, Vec<Range<i64>>)> = BTreeMap::new();
+        for loss in known.chain(&self.findings.earlier) {
+            let log = self.registry.by_id(loss.id.topic_id, loss.id.partition);
+            let Some(log) = log.filter(|log| log.is_replicated()) else { continue };
+            let (own, Range { start, end }) = (log.offsets(), loss.offsets.clone());
+            let (_, ranges) = by_log.entry(log.number()).or_insert((log, Vec::new()));
+            ranges.push(start.max(own.log_start)..end.min(own.log_end));
+        }
+        let mut unshared = Vec::new();
+        for (number, (log, ranges)) in by_log {
+            let gaps = merged(self.findings.gaps.get(&number).cloned().unwrap_or_default());
+            let present = without(&merged(ranges), &gaps).into_iter();
+            unshared.extend(present.map(|offsets| log.loss(offsets, LossStage::Unshared)));
+        }
+        unshared
     }
 
     /// Folders with records that no log of the directory accounts for, each with the log that has its name.

@@ -14,6 +14,7 @@ use ottla_log::{
 };
 use ottla_protocol::records::BatchOptions;
 
+mod followers;
 mod put_back;
 mod transactions;
 
@@ -273,6 +274,9 @@ fn a_folder_may_move_to_another_directory() {
         let disk = node.stop(stop);
         disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
         let node = Node::start(&disk);
+        // The old directory may make the end of its log durable at any time from here on.
+        let new = node.dirs.iter().nth(1).unwrap();
+        assert_eq!(new.stable(), new.staged(), "{stop:?}");
         node.write(15..16);
         let node = Node::start(&node.stop(Stop::InOrder));
         assert_eq!((numbers(&node.log()), node.lost()), ((1..16).collect(), vec![]), "{stop:?}");

@@ -78,6 +78,7 @@ prop_compose! {
             log_start_offset: offsets.2,
             diverging: diverging.map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
             current_leader: leader.map(|(id, epoch)| CurrentLeader { id, epoch }),
+            gaps: Vec::new(),
             preferred_replica,
             aborted,
             bytes,

@@ -12,8 +12,9 @@ use ottla_replica::follower::EpochEnd;
 use super::Fetchers;
 use super::line::LeaderConnection;
 use super::members::{DueFetch, FetchSchedule};
-use crate::log::{AppendError, LogError, Mark};
+use crate::log::{AppendError, LogError, LogGap, Mark};
 use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse, found_error};
+use crate::partition::gap_field;
 use crate::partition::registry::HostedPartition;
 use crate::partition::replica_context::PartitionKey;
 
@@ -40,7 +41,7 @@ pub(super) async fn absorb<E: Env>(
     }
     let mut lag = 0;
     let mut mark = Mark::default();
-    let (mut appended, mut cut_back) = (Vec::new(), Vec::new());
+    let (mut appended, mut cut_back, mut with_gaps) = (Vec::new(), Vec::new(), Vec::new());
     for topic in response.responses {
         for answer in topic.partitions {
             let index = answer.partition_index;
@@ -52,13 +53,14 @@ pub(super) async fn absorb<E: Env>(
                 .meters
                 .replicated_in
                 .add(answer.records.as_ref().map_or(0, |records| records.len()));
-            let found = found(answer);
+            let (gaps, found) = (gap_field::read(&answer.unknown_tagged_fields), found(answer));
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
             {
                 fetchers.node_wide.fetches(records.len());
             }
-            let Some(taken) = take_in(fetchers, line, due, &found).await else { continue };
+            let Some(taken) = take_in(fetchers, line, due, &found, &gaps).await else { continue };
+            with_gaps.extend((!gaps.is_empty()).then_some((due, gaps)));
             let place = due.partition.log.dir_index();
             if let Some(position) = taken.lsn {
                 mark.raise(place, position);
@@ -78,6 +80,10 @@ pub(super) async fn absorb<E: Env>(
     fetchers.data_dirs.commit().await;
     // If a log has failed, its records are not durable, and nothing more is fetched for it.
     let is_durable = fetchers.data_dirs.wait_durable(&mark).await.is_ok();
+    // The next fetch may bring the replica into the ISR, so it must know the gaps that it has just copied.
+    for (due, gaps) in with_gaps {
+        note_gaps(fetchers, line, due, &gaps).await;
+    }
     let now_ms = fetchers.node_wide.now_ms();
     for due in appended {
         if is_durable || !due.partition.log.is_offline() {
@@ -119,15 +125,44 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
     }
 }
 
+/// Lets the log compare itself with its leader's gaps. Returns whether it has done so.
+async fn note_gaps<E: Env>(
+    fetchers: &Fetchers<E>,
+    line: &mut LeaderConnection<E>,
+    due: &DueFetch<E>,
+    gaps: &[LogGap],
+) -> bool {
+    if due.partition.log.knows_leaders_gaps(gaps) {
+        return true;
+    }
+    let (log, epoch, gaps) =
+        (Arc::clone(&due.partition.log), due.point.leader_epoch, gaps.to_vec());
+    match fetchers.env.run_blocking(move || log.note_leaders_gaps(epoch, &gaps)).await {
+        Ok(Ok(())) => true,
+        Ok(Err(error)) => {
+            let problem = "cannot compare this replica with the gaps of its leader";
+            let now_ms = fetchers.node_wide.now_ms();
+            line.trouble.partition_failed(due.partition.log.id(), problem, &error, now_ms);
+            due.partition.unreachable(epoch, now_ms);
+            false
+        }
+        Err(_stopped) => false,
+    }
+}
+
 /// Appends the records of one partition. Waits while the log has no room.
 async fn take_in<E: Env>(
     fetchers: &Fetchers<E>,
     line: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
     found: &PartitionFetchResponse,
+    gaps: &[LogGap],
 ) -> Option<AppliedFetch> {
+    if !note_gaps(fetchers, line, due, gaps).await {
+        return None;
+    }
     loop {
-        match due.partition.take_in(due.point, found, fetchers.node_wide.now_ms()) {
+        match due.partition.take_in(due.point, found, gaps, fetchers.node_wide.now_ms()) {
             Ok(taken) => return Some(taken),
             Err(AppendError::Busy) => {
                 fetchers.data_dirs.commit().await;

@@ -80,7 +80,7 @@ impl<E: Env> MoveDriver<E> {
         found: &PartitionFetchResponse,
     ) -> Option<AppliedFetch> {
         loop {
-            match copy.take_in(point, found, self.registry.node_wide().now_ms()) {
+            match copy.take_in(point, found, &[], self.registry.node_wide().now_ms()) {
                 Ok(taken) => return Some(taken),
                 Err(AppendError::Busy) => {
                     self.data_dirs.commit().await;

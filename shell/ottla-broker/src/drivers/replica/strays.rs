@@ -7,7 +7,7 @@ use ottla_protocol::Uuid;
 
 use super::ReplicaDriver;
 use super::proofs::StrayFate;
-use crate::log::{LogError, PartitionLog};
+use crate::log::{AsideReason, LogError, PartitionLog, RemovalReason};
 use crate::partition::registry::Assigned;
 
 impl<E: Env> ReplicaDriver<E> {
@@ -56,6 +56,9 @@ impl<E: Env> ReplicaDriver<E> {
             return Ok(());
         };
         let clear = || match fate {
+            StrayFate::Delete(RemovalReason::ReplicaRemoved) if !log.unshared().is_empty() => {
+                dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)
+            }
             StrayFate::Delete(why) => dirs.delete_partition(id.topic_id, id.partition, why),
             StrayFate::SetAside(why) => dirs.set_aside(id.topic_id, id.partition, why),
         };

@@ -60,7 +60,7 @@ pub(crate) struct CleaningState {
     pub(crate) free_after: u64,
     /// Number of copies that need the log as it is; see `CleaningHold`.
     pub(crate) holds: u32,
-    /// Number of restarts of the log. A copy from before one may lack tombstones.
+    /// Number of restarts of the log, and of truncations at a gap. A copy from before one may lack tombstones or markers.
     pub(crate) restarts: u64,
     /// The offset at which finished rounds began.
     pub(crate) headway: Headway<i64>,

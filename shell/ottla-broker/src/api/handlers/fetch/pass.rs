@@ -13,7 +13,9 @@ use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
-use crate::log::{ColdRead, FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices, WorkPiece};
+use crate::log::{
+    ColdRead, FileRun, LogGap, Offsets, ReadOptions, ReadView, Sendable, Slices, WorkPiece,
+};
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
@@ -153,6 +155,8 @@ fn is_news<F>(fetched: &FetchedPartition<F>, interest: &Interest) -> bool {
         || fetched.diverging.is_some()
         || fetched.preferred_replica >= 0
         || sent_offsets(fetched) != interest.sent
+        // A deletion within a gap moves no offset of this log, but a follower may have kept those records.
+        || (0..LogGap::deleted_to(&fetched.gaps, fetched.log_start_offset)).contains(&interest.log_start_offset)
 }
 
 /// Reads from the disk. A consumer with a backlog gives way to appends. A follower does not, because acknowledgements may
@@ -212,8 +216,11 @@ async fn read_one<E: Env>(
             fetched
         }
         Err(error) => {
-            let mut fetched =
-                FetchedPartition { error: Some(error), ..FetchedPartition::empty(key) };
+            let mut fetched = FetchedPartition {
+                error: Some(error),
+                gaps: fetched.gaps,
+                ..FetchedPartition::empty(key)
+            };
             if reader.wants_leaders {
                 fetched.current_leader = leaders::leader_of(node, key, error);
             }
@@ -289,6 +296,7 @@ fn look<E: Env>(
             if state_of(node, id, broker_epoch) == FollowerState::Restarted {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
+            fetched.gaps = partition.log.gaps();
         }
         FetchingClient::Consumer { may_read_followers: true, .. } => partition.check_replica()?,
         FetchingClient::Consumer { may_read_followers: false, .. } => partition.check_leader()?,

@@ -1,0 +1,110 @@
+//! Goal: a follower knows how it differs from its leader, and removes no record that the leader may lack.
+
+use ottla_log::LogGap;
+
+use super::*;
+
+fn gap(offsets: Range<i64>, is_accepted: bool) -> Vec<LogGap> {
+    vec![LogGap { offsets, is_accepted }]
+}
+
+/// A follower with the records 0 to 11, except those of the segments `removed`.
+fn follower(removed: &[i64]) -> Node {
+    let node = Node::filled();
+    node.log().set_replicated(true).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    removed.iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
+    let node = Node::start(&disk);
+    node.log().follow(0);
+    node
+}
+
+fn aside(node: &Node) -> Vec<(i64, i64)> {
+    node.dirs.aside().iter().map(|log| (log.offsets.start, log.offsets.end)).collect()
+}
+
+#[test]
+fn a_follower_is_cut_back_only_if_its_leader_has_more() {
+    for (leaders, missing, gaps) in [
+        (gap(3..6, false), None, gap(3..6, false)),
+        (gap(3..9, true), None, gap(3..6, true)),
+        (gap(4..6, false), Some(3..6), gap(3..6, false)),
+        (gap(3..20, false), Some(3..6), gap(3..6, false)),
+    ] {
+        let node = follower(&[3]);
+        node.log().note_leaders_gaps(0, &leaders).unwrap();
+        assert!(node.log().knows_leaders_gaps(&leaders), "{leaders:?}");
+        assert_eq!((node.log().missing(), node.log().gaps()), (missing, gaps), "{leaders:?}");
+    }
+}
+
+#[test]
+fn a_truncation_leaves_no_part_of_a_gap() {
+    let node = follower(&[3]);
+    node.log().note_leaders_gaps(0, &gap(3..6, false)).unwrap();
+    node.log().truncate_following(0, 5).unwrap();
+    assert_eq!(node.log().offsets().log_end, 3);
+}
+
+#[test]
+fn a_part_of_a_gap_is_fetched_anew_from_the_next_leader() {
+    let (node, leaders) = (follower(&[]), gap(12..20, true));
+    let part = BatchOptions { base_offset: 18, leader_epoch: 0, ..BatchOptions::default() };
+    let part = ottla_protocol::records::BatchBuilder::new(part).build();
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    node.log().append(part, &copy).unwrap();
+    node.log().note_leaders_gaps(0, &leaders).unwrap();
+    assert_eq!((node.log().rewind_for(&leaders), node.log().missing()), (None, None));
+    node.log().follow(1);
+    assert_eq!(node.log().missing(), Some(12..19));
+}
+
+#[test]
+fn unshared_records_outlast_a_crash_and_are_set_aside_before_any_removal() {
+    type Removal = fn(&Log) -> bool;
+    let cases: [(Removal, (i64, i64)); 3] = [
+        (|log| log.truncate_following(0, 4).is_ok(), (4, 12)),
+        (|log| log.restart_following(0, 20).is_ok(), (3, 12)),
+        (|log| log.delete_following(9).is_ok(), (3, 6)),
+    ];
+    for (remove, expected) in cases {
+        let node = follower(&[]);
+        node.log().note_leaders_gaps(0, &gap(3..6, true)).unwrap();
+        let node = Node::start(&node.stop(Stop::Killed));
+        node.log().follow(0);
+        assert!(remove(&node.log()));
+        assert_eq!(aside(&node), [expected]);
+    }
+}
+
+#[test]
+fn files_that_are_back_are_unshared_until_the_operator_confirms() {
+    let bytes = follower(&[]).disk.read_file(&segment(3), 1 << 20).unwrap();
+    let disk = follower(&[3]).stop(Stop::InOrder);
+    disk.replace_file(&segment(3), &bytes).unwrap();
+    let disk = Node::start(&disk).stop(Stop::Killed);
+    let node = Node::start(&disk);
+    assert_eq!((node.log().unshared().pop(), node.lost()), (Some(3..6), vec![]));
+    let disk = node.stop(Stop::InOrder);
+    inspect::accept(&disk, Path::new("/a"), None).unwrap();
+    assert_eq!(Node::start(&disk).dirs.unshared(), []);
+}
+
+/// Without a batch of the new epoch in the gap, a copy would take a deposed leader's records there for its own.
+#[test]
+fn a_leader_epoch_that_begins_in_a_gap_has_a_batch_there() {
+    let node = Node::filled();
+    node.log().truncate_to(4).unwrap();
+    for _ in 4..12 {
+        let record = keyed(BatchOptions::default(), &[(0, Some(&[0; 1000]))]);
+        let lsn = node.log().append(record, &AppendOptions::client(1, 0)).unwrap().lsn;
+        node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    }
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&disk);
+    let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
+    let first = node.log().read_blocking(3, &read).unwrap().into_bytes();
+    let first = ottla_protocol::records::BatchHeader::parse(&first).unwrap();
+    assert_eq!((first.base_offset + 1, first.partition_leader_epoch), (node.lost()[0].1, 1));
+}
