@@ -80,10 +80,8 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         let gaps = findings.gaps.get(&record.number).map_or(&[][..], Vec::as_slice);
         inventory.unknown.extend(unknown_segments(disk, root, record, gaps, inventory.is_clean)?);
     }
-    inventory.losses = findings.fetching;
-    inventory
-        .losses
-        .extend(recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned());
+    let unshared = recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned();
+    inventory.losses = findings.fetching.into_iter().chain(unshared).collect();
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
         let folder = root.join(log.id.to_string());

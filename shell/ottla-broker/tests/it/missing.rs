@@ -62,7 +62,7 @@ async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
 /// The ranges and stages in a node's file of losses.
 fn on_record(sim: &Sim, at: usize) -> Vec<String> {
     let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.losses"), 1 << 20);
-    let text = String::from_utf8(bytes.unwrap().unwrap_or_default().to_vec()).unwrap();
+    let text = String::from_utf8(bytes.unwrap().unwrap_or_default()).unwrap();
     text.lines().skip(2).map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
 }
 

@@ -338,10 +338,7 @@ fn look<E: Env>(
         }
     }
     let upper = reader.visible_end(&offsets);
-    if interest.fetch_offset >= upper {
-        return Ok(None);
-    }
-    Ok(Some(Visible { partition, view, upper }))
+    Ok((interest.fetch_offset < upper).then_some(Visible { partition, view, upper }))
 }
 
 /// The error for an offset outside this log. A consumer without a rack and an epoch takes this node for the leader, and
