@@ -100,8 +100,9 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Applies the control record that ends a producer's transaction.
     fn end_transaction(&mut self, producer_id: i64, commit: bool);
 
-    /// During a load: records are missing at this place of the log, so they may have replaced any state so far.
-    fn skip_missing(&mut self);
+    /// During a load: records are missing at this place of the log, so they may have replaced any state so far. The
+    /// operator has accepted that, and the log has the markers of the transactions that ended there.
+    fn skip_missing(&mut self) {}
 
     /// Begins to work after the log has been applied.
     fn begin(&self, soft: &mut Self::Soft, now: Now) -> DecisionOf<Self>;

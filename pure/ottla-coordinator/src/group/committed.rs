@@ -105,11 +105,6 @@ impl ShardOffsets {
         self.pending.values()
     }
 
-    /// The producers whose open transactions have offsets.
-    pub(crate) fn open_producers(&self) -> Vec<i64> {
-        self.pending.keys().copied().collect()
-    }
-
     /// Offsets of `group` in open transactions.
     pub fn pending_of_group(&self, group: &str) -> impl Iterator<Item = &TopicOffsets> {
         let producers = self.open_transactions.get(group).into_iter().flatten();

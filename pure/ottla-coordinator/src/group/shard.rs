@@ -387,14 +387,6 @@ impl CoordinatorMachine for GroupShard {
         self.replay_end_transaction(producer_id, commit);
     }
 
-    /// Drops the offsets of open transactions. If their marker is missing, consumers would wait for it for ever, and the
-    /// producer's next commit would count for them even after an abort.
-    fn skip_missing(&mut self) {
-        for producer_id in self.hard.offsets().open_producers() {
-            self.replay_end_transaction(producer_id, false);
-        }
-    }
-
     fn begin(&self, soft: &mut GroupSoftState, now: Now) -> GroupDecision {
         self.start(soft, now)
     }

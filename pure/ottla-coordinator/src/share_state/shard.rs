@@ -190,9 +190,6 @@ impl CoordinatorMachine for ShareStateShard {
 
     fn end_transaction(&mut self, _producer_id: i64, _commit: bool) {}
 
-    /// An older state only causes records to be delivered again.
-    fn skip_missing(&mut self) {}
-
     fn begin(&self, timers: &mut ShareStateTimers, now: Now) -> DecisionOf<Self> {
         *timers = ShareStateTimers {
             snapshots_at_ms: after(now, self.settings.cold_snapshot_interval_ms),

@@ -376,6 +376,17 @@ async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
         file.set_len(length).unwrap();
     }
 
+    // The files may still come back, so the coordinators decide nothing.
+    let node = place.start(&settings).await;
+    let describe = DescribeTransactionsRequest {
+        transactional_ids: vec![Str::from(ID)],
+        ..Default::default()
+    };
+    let answer = node.connect().await.call(0, &describe).await;
+    assert_eq!(answer.transaction_states[0].error_code, ErrorCode::CoordinatorNotAvailable.code());
+    node.broker.shutdown().await;
+    assert_eq!(ottla_log::inspect::accept(place.env.disk(), &place.folder, None).unwrap().len(), 2);
+
     let node = place.start(&settings).await;
     assert_eq!(committed_offset(&node).await, Some(1));
     let mut writer = Writer::begin(&node, OLDER).await;

@@ -44,7 +44,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
-    pub(crate) fn awaits_records(&self) -> bool {
+    pub fn awaits_records(&self) -> bool {
         self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
     }
 

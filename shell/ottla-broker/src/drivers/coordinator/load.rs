@@ -1,5 +1,5 @@
 //! Loads a shard from its partition's log. Reads every record; one that cannot be read is an error. The machine learns
-//! where missing files have left gaps.
+//! where missing files have left accepted gaps.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -41,6 +41,8 @@ pub(super) enum LoadError {
         offset: i64,
         log_end: i64,
     },
+    /// Files are missing, and may come back. Decisions without their records would outlast the gap.
+    Gap,
     /// This node stops.
     Stopped,
 }
@@ -61,6 +63,9 @@ impl fmt::Display for LoadError {
                     "there is no record at offset {offset}, although the log ends at {log_end}"
                 )
             }
+            LoadError::Gap => f.write_str(
+                "files of its log are missing: stop the node, then put them back or run `ottla storage accept`",
+            ),
             LoadError::Stopped => f.write_str("this node stops"),
         }
     }
@@ -79,6 +84,9 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
 ) -> Result<Arc<LiveShard<E, M>>, LoadError> {
     let mut machine = M::create(settings);
     let log = &led.partition.log;
+    if log.awaits_records() {
+        return Err(LoadError::Gap);
+    }
     let mut offsets = log.offsets();
     if planted(Plant::LoadedToHighWatermark) {
         offsets.log_end = offsets.high_watermark.max(offsets.log_start);

@@ -104,7 +104,8 @@ fn an_older_folder_brings_no_truncated_records_back() {
     node.log().truncate_to(10).unwrap();
     for number in 20..24 {
         let log = node.log();
-        let appended = log.append(batch(&[&[number; 1100]], 1), &AppendOptions::client(1, 1)).unwrap();
+        let appended =
+            log.append(batch(&[&[number; 1100]], 1), &AppendOptions::client(1, 1)).unwrap();
         node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
     }
     let disk = node.stop(Stop::InOrder);
