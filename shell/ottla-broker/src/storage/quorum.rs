@@ -6,7 +6,7 @@ use std::path::Path;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_log::data_dir::read_identity;
-use ottla_raft::OffsetAndEpoch;
+use ottla_raft::{NodeId, OffsetAndEpoch};
 
 use crate::broker::open_stopped;
 use crate::drivers::raft::first_snapshot;
@@ -58,7 +58,11 @@ pub async fn recover_quorum<E: Env>(
         true => Some(first_snapshot::standalone(env, config, main.directory_id()).await),
         false => None,
     };
-    let installed = saved.install(env, main.path(), voters.as_ref());
+    let listed: Vec<NodeId> = match is_listed {
+        true => config.quorum.voters.iter().map(|voter| NodeId(voter.id)).collect(),
+        false => vec![NodeId(config.node_id)],
+    };
+    let installed = saved.install(env, main.path(), voters.as_ref(), &listed);
     data_dirs.close().await;
     installed
 }

@@ -196,6 +196,28 @@ fn an_existing_cluster_keeps_its_number_of_nodes() {
     assert!(ended.err.contains("already holds a cluster of 1 nodes"), "{ended:?}");
 }
 
+/// Goal: a node of a larger cluster does not elect itself if it is started without its settings, also if its
+/// `quorum-state` names no other node. A broker with only bootstrap servers leaves such a file.
+#[test]
+fn a_node_that_lists_no_voter_does_not_start_alone() {
+    let folder = Folder::new();
+    assert_eq!(Cluster::start(&folder, &["--nodes", "3", "--port", "0"]).stop(), Some(0));
+    let refused = |data: &str, id: &str| {
+        let words = ["server", "--listen", "127.0.0.1:0", "--data", data, "--set", id];
+        let ended = finish(ottla(&folder).args(words));
+        assert!(ended.code == Some(1) && ended.err.contains("other controllers"), "{ended:?}");
+    };
+    let state = r#"{"leaderId":-1,"leaderEpoch":90,"currentVoters":[],"data_version":0}"#;
+    let path = folder.file("c/node-1/__cluster_metadata-0/quorum-state", state);
+    refused("c/node-1", "node.id=1");
+    std::fs::remove_file(path).unwrap();
+    refused("c/node-1", "node.id=1");
+    for step in ["save-metadata", "recover-quorum"] {
+        crate::storage::storage(&folder, &format!("{step} saved -c c/node-2.properties"), 0);
+    }
+    refused("c/node-2", "node.id=2");
+}
+
 /// Goal: the next command finishes the moves of an interrupted one, and removes its limit. Method: SIGINT during a copy
 /// that would take hours.
 #[test]

@@ -135,10 +135,11 @@ pub(super) async fn open<E: Env>(
         None if is_empty => first_election(&env, data_dir.path(), &folder)?,
         None => ElectionState::default(),
     };
-    let mut sets = Vec::new();
-    sets.extend(snapshot::voters(&env, &folder, snapshots.last().copied())?);
-    sets.extend(voters_in(&env, &log, sets.last().map_or(i64::MIN, |(offset, _)| *offset)).await?);
-    let had_peers = file.as_ref().is_some_and(|text| quorum_state::names_other_voter(text, me.id));
+    let first = snapshot::voters(&env, &folder, snapshots.last().copied())?;
+    let LoggedVoters { sets, elected_by } = voters_in(&env, &log, first).await?;
+    let has_records = log_view.end > 0;
+    let had_peers =
+        quorum_state::had_other_voter(file.as_deref(), elected_by.as_deref(), has_records, me.id);
     // The file keeps its list until the next election, also if the log has the voters by now.
     if had_peers && sets.is_empty() && (is_alone || !config.has_peers()) {
         refuse_lone_start(&data_dir, config).map_err(RaftStartError::Disk)?;
@@ -180,8 +181,8 @@ fn refuse_lone_start<E: Env>(
          controller.quorum.voters as Kafka had it"
     } else if config.quorum.voters.is_empty() {
         "it belongs to a cluster with other controllers, but the configuration names none; set \
-         controller.quorum.voters as before. If they are gone for good, use `ottla storage save-metadata` and \
-         `ottla storage recover-quorum`"
+         controller.quorum.voters as before, or a broker's controller.quorum.bootstrap.servers. If the others are gone \
+         for good, use `ottla storage save-metadata` and `ottla storage recover-quorum`"
     } else {
         return Ok(());
     };
@@ -298,14 +299,23 @@ pub(super) fn file_error(path: &Path, error: &io::Error) -> RaftStartError {
     RaftStartError::Disk(DiskError::at("use", path)(copy).into())
 }
 
-/// Reads the sets of voters from the log, each with the offset of its record. Skips records up to offset `after`.
+/// The voters that the latest snapshot and the log name.
+struct LoggedVoters {
+    /// Each set with the offset of its record. Empty with `kraft.version` 0.
+    sets: Vec<(i64, VoterSet)>,
+    /// The voters of the last election, if the log still has it.
+    elected_by: Option<Vec<NodeId>>,
+}
+
+/// Reads the voters from the log. `first` is the set in the latest snapshot.
 async fn voters_in<E: Env>(
     env: &E,
     log: &MetadataLog<E>,
-    after: i64,
-) -> Result<Vec<(i64, VoterSet)>, RaftStartError> {
+    first: Option<(i64, VoterSet)>,
+) -> Result<LoggedVoters, RaftStartError> {
     let offsets = log.partition.offsets();
-    let mut found = Vec::new();
+    let after = first.as_ref().map_or(i64::MIN, |(offset, _)| *offset);
+    let (mut sets, mut elected_by) = (Vec::from_iter(first), None);
     let mut from = offsets.log_start;
     while from < offsets.log_end {
         let read = log.read(env, from, READ_BYTES, offsets.log_end).await;
@@ -315,7 +325,8 @@ async fn voters_in<E: Env>(
             let damaged = |error| RaftStartError::Batch { offset: before, error };
             let (header, batch) = batch.map_err(damaged)?;
             let set = voters::of_batch(&header, &batch).map_err(damaged)?;
-            found.extend(set.filter(|(offset, _)| *offset > after));
+            sets.extend(set.filter(|(offset, _)| *offset > after));
+            elected_by = voters::of_election(&header, &batch).map_err(damaged)?.or(elected_by);
             from = header.next_offset();
         }
         if from <= before {
@@ -323,7 +334,7 @@ async fn voters_in<E: Env>(
             return Err(RaftStartError::Batch { offset: from, error });
         }
     }
-    Ok(found)
+    Ok(LoggedVoters { sets, elected_by })
 }
 
 fn settings(config: &BrokerConfig) -> QuorumSettings {

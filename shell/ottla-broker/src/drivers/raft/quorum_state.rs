@@ -83,17 +83,38 @@ pub(super) fn names_voter(text: &[u8], id: NodeId) -> bool {
     any_voter(text, |voter| voter == i64::from(id.0))
 }
 
-/// Whether the file names a voter besides `id`. A node that has only bootstrap servers knows none but the leader.
-pub(super) fn names_other_voter(text: &[u8], id: NodeId) -> bool {
+/// Whether the quorum had a voter besides `id`, by the file and by the voters of the log's last election. A node that
+/// has only bootstrap servers lists no voter, and may know no leader.
+pub(super) fn had_other_voter(
+    file: Option<&[u8]>,
+    elected_by: Option<&[NodeId]>,
+    has_records: bool,
+    id: NodeId,
+) -> bool {
+    let text = file.unwrap_or_default();
     let leader = parse(text).ok().and_then(|state| state.leader);
-    leader.is_some_and(|leader| leader != id) || any_voter(text, |voter| voter != i64::from(id.0))
+    if leader.is_some_and(|leader| leader != id)
+        || any_voter(text, |voter| voter != i64::from(id.0))
+    {
+        return true;
+    }
+    match elected_by {
+        _ if names_voter(text, id) => false,
+        Some(voters) => voters.iter().any(|voter| *voter != id),
+        // A snapshot has replaced the election. A node that was alone lists itself.
+        None => has_records && listed(text).is_some(),
+    }
 }
 
 fn any_voter(text: &[u8], fits: impl Fn(i64) -> bool) -> bool {
-    let value: Value = serde_json::from_slice(text).unwrap_or_default();
-    let voters = value.get("currentVoters").and_then(Value::as_array);
-    let is_named = |voter: &Value| voter.get("voterId").and_then(Value::as_i64).is_some_and(&fits);
-    voters.is_some_and(|voters| voters.iter().any(is_named))
+    listed(text).is_some_and(|voters| voters.into_iter().any(fits))
+}
+
+/// `None` in version 1.
+fn listed(text: &[u8]) -> Option<Vec<i64>> {
+    let value: Value = serde_json::from_slice(text).ok()?;
+    let voters = value.get("currentVoters")?.as_array()?;
+    Some(voters.iter().filter_map(|voter| voter.get("voterId")?.as_i64()).collect())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use ottla_metadata::controller::{Controller, EPOCHS_SKIPPED};
 use ottla_metadata::image::{NO_LEADER, RECOVERED};
 use ottla_protocol::messages::ProducerIdsRecord;
 use ottla_protocol::records::{batches, records};
-use ottla_raft::{ElectionState, OffsetAndEpoch, VoterSet};
+use ottla_raft::{ElectionState, NodeId, OffsetAndEpoch, VoterSet};
 
 use super::metadata_log::{BATCH_BYTES_MAX, MetadataLog};
 use super::{quorum_state, snapshot};
@@ -114,12 +114,13 @@ impl SavedMetadata {
     }
 
     /// Writes the base of the new quorum into the data directory of a stopped controller. Returns its end. The same
-    /// copy gives the same base on every voter. `voters` is `None` if the configuration names them.
+    /// copy gives the same base on every voter. `voters` is `None` if the configuration names them, as `listed`.
     pub(crate) fn install<E: Env>(
         &self,
         env: &E,
         root: &Path,
         voters: Option<&VoterSet>,
+        listed: &[NodeId],
     ) -> Result<OffsetAndEpoch, String> {
         let offset = self.end.offset.checked_add(OFFSETS_SKIPPED);
         let raised = offset.zip(self.end.epoch.checked_add(QUORUM_EPOCHS_SKIPPED));
@@ -138,7 +139,9 @@ impl SavedMetadata {
                 root.display()
             ));
         }
-        let election = quorum_state::format(&ElectionState { epoch, ..Default::default() }, None);
+        // The list keeps a voter that is started without its settings from electing itself.
+        let listed = voters.is_none().then_some(listed);
+        let election = quorum_state::format(&ElectionState { epoch, ..Default::default() }, listed);
         disk.replace_file(&folder.join(quorum_state::FILE), election.as_bytes()).map_err(failed)?;
         // Last, so that an interrupted run can be repeated. The next start restarts the log at the snapshot.
         snapshot::write_at(env, &folder, at, voters, &self.raised()).map_err(failed)?;

@@ -69,6 +69,23 @@ pub(super) fn of_batch(
     Ok(found)
 }
 
+/// The leader and the voters of the election that a batch of the log announces. Most batches announce none.
+pub(super) fn of_election(
+    header: &BatchHeader,
+    batch: &Bytes,
+) -> Result<Option<Vec<NodeId>>, BatchError> {
+    if !header.is_control() {
+        return Ok(None);
+    }
+    for record in records(header, batch, BATCH_BYTES_MAX)? {
+        if let ControlRecord::LeaderChange(change) = ControlRecord::parse(&record?)? {
+            let voters = change.voters.iter().map(|voter| voter.voter_id);
+            return Ok(Some(voters.chain([change.leader_id]).map(NodeId).collect()));
+        }
+    }
+    Ok(None)
+}
+
 pub(super) fn of_record(record: &VotersRecord) -> VoterSet {
     VoterSet::new(record.voters.iter().map(|voter| {
         let endpoints = voter.endpoints.iter().map(|endpoint| {

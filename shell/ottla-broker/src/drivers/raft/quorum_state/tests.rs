@@ -42,3 +42,26 @@ fn invalid_files_are_rejected() {
         assert!(parse(text.as_bytes()).is_err(), "{text}");
     }
 }
+
+#[test]
+fn only_a_node_that_was_alone_has_no_other_voter() {
+    let (me, both) = ([NodeId(1)], [NodeId(1), NodeId(2)]);
+    let file = |voters: Option<&[NodeId]>| Some(format(&ElectionState::default(), voters));
+    let (me, both) = (Some(&me[..]), Some(&both[..]));
+    for (text, elected_by, has_records, expected, why) in [
+        (None, None, false, false, "a new node"),
+        (None, None, true, false, "a rebuilt node, or one of an early release"),
+        (None, both, true, true, "the file was removed"),
+        (file(me), None, true, false, "a single node"),
+        (file(me), both, true, false, "the operator has given the others up"),
+        (file(both), me, true, true, "one of two voters"),
+        (file(Some(&[])), both, true, true, "a broker with bootstrap servers"),
+        (file(Some(&[])), None, true, true, "the same after a snapshot"),
+        (file(Some(&[])), None, false, false, "it has never reached a controller"),
+        (file(Some(&[])), me, true, false, "a single node that once had wrong settings"),
+        (file(None), None, true, false, "an earlier release has recovered it"),
+    ] {
+        let text = text.as_deref().map(str::as_bytes);
+        assert_eq!(had_other_voter(text, elected_by, has_records, NodeId(1)), expected, "{why}");
+    }
+}
