@@ -52,7 +52,9 @@ impl<E: Env> RaftDriver<E> {
         };
         let reply = self.with_records(reply).await;
         let mut response = self.fetch_response(reply, version);
-        let history = self.history_answer(&request.unknown_tagged_fields, at).await;
+        let Ok(history) = self.history_answer(&request.unknown_tagged_fields, at).await else {
+            return refusal(ErrorCode::KafkaStorageError);
+        };
         response.unknown_tagged_fields.extend(history);
         response
     }

@@ -12,6 +12,7 @@ use ottla_protocol::records::batches;
 use ottla_raft::OffsetAndEpoch;
 
 use super::RaftDriver;
+use crate::log::ReadError;
 
 /// Empty in a request. An active leader answers with a [`BatchPrint`], or with no bytes if it has none to offer.
 const TAG: u32 = 10_003;
@@ -20,6 +21,10 @@ const TAG: u32 = 10_003;
 const BEHIND_MAX: Duration = Duration::from_secs(30);
 /// A longer pause between two answers starts that time anew: the leader's process may have been stopped.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The disk has failed a read. This proves nothing, so the step that needs the comparison is repeated.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct UnreadHistory;
 
 /// The results of the checks, by the address of the controller.
 #[derive(Debug, Default)]
@@ -95,19 +100,17 @@ impl<E: Env> RaftDriver<E> {
         &self,
         asked: &[RawTaggedField],
         at: OffsetAndEpoch,
-    ) -> Option<RawTaggedField> {
+    ) -> Result<Option<RawTaggedField>, UnreadHistory> {
         let view = self.view.borrow().clone();
         if !view.is_me || !asked.iter().any(|field| field.tag == TAG) {
-            return None;
+            return Ok(None);
         }
-        let print = match self.print_below(at.offset).await {
+        let print = match self.print_below(at.offset).await? {
             Some(print) if print.epoch == at.epoch => Some(print),
-            _ => self.print_below(at.offset.min(view.high_watermark)).await,
+            _ => self.print_below(at.offset.min(view.high_watermark)).await?,
         };
-        Some(RawTaggedField {
-            tag: TAG,
-            data: print.map(BatchPrint::encode).unwrap_or_default().into(),
-        })
+        let data = print.map(BatchPrint::encode).unwrap_or_default().into();
+        Ok(Some(RawTaggedField { tag: TAG, data }))
     }
 
     /// Judges the answer of the leader of `epoch` to a fetch from `at`. If it has another history, this ends the
@@ -118,8 +121,8 @@ impl<E: Env> RaftDriver<E> {
         at: OffsetAndEpoch,
         epoch: i32,
         answered: &[RawTaggedField],
-    ) {
-        let Some(field) = answered.iter().find(|field| field.tag == TAG) else { return };
+    ) -> Result<(), UnreadHistory> {
+        let Some(field) = answered.iter().find(|field| field.tag == TAG) else { return Ok(()) };
         if epoch < at.epoch {
             let behind = self.links.history.lock().note_behind(address, self.env.now());
             let fetch_timeout_ms = self.core.lock().raft.settings().fetch_timeout_ms;
@@ -128,13 +131,16 @@ impl<E: Env> RaftDriver<E> {
                     "it leads epoch {epoch}, and this node has records of epoch {}",
                     at.epoch
                 );
-                return self.refuse_history(address, &proof);
+                self.refuse_history(address, &proof);
+                return Ok(());
             }
         }
-        let Some(theirs) = BatchPrint::decode(&field.data) else { return };
+        let Some(theirs) = BatchPrint::decode(&field.data) else { return Ok(()) };
         // Before the read: a record that is committed later may replace the one that was read.
         let committed = self.view.borrow().high_watermark.max(self.log.committed);
-        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await else { return };
+        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await? else {
+            return Ok(());
+        };
         // The batch at which the fetch began may be uncommitted. A later leader may have replaced it here before this
         // answer arrived.
         let is_committed_there = (theirs.offset, theirs.epoch) != (at.offset - 1, at.epoch);
@@ -148,6 +154,7 @@ impl<E: Env> RaftDriver<E> {
         } else if own == theirs && own.offset + 1 == at.offset {
             self.links.history.lock().agreed.insert(address.to_owned());
         }
+        Ok(())
     }
 
     pub(super) fn refuse_history(&self, address: &str, proof: &str) {
@@ -164,21 +171,30 @@ impl<E: Env> RaftDriver<E> {
     }
 
     /// The batch with the last record below `end`. `None` if the log does not have it.
-    pub(super) async fn print_below(&self, end: i64) -> Option<BatchPrint> {
-        let (offset, offsets) = (end.checked_sub(1)?, self.log.partition.offsets());
+    pub(super) async fn print_below(&self, end: i64) -> Result<Option<BatchPrint>, UnreadHistory> {
+        let (offset, offsets) = (end.saturating_sub(1), self.log.partition.offsets());
         if !(offsets.log_start..offsets.log_end).contains(&offset) {
-            return None;
+            return Ok(None);
         }
-        let read = self.log.read(&self.env, offset, 1, i64::MAX).await.ok()?;
-        let (header, _) = batches(&read).next()?.ok()?;
+        let read = match self.log.read(&self.env, offset, 1, i64::MAX).await {
+            Ok(read) => read,
+            Err(error @ ReadError::Io { .. }) => {
+                if self.read_warning.is_over(&self.env) {
+                    tracing::warn!(%error, "cannot read the metadata log to compare it with another node's; retrying");
+                }
+                return Err(UnreadHistory);
+            }
+            Err(_) => return Ok(None),
+        };
+        let Some(Ok((header, _))) = batches(&read).next() else { return Ok(None) };
         let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
-        (header.base_offset..header.next_offset()).contains(&offset).then_some(print)
+        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(print))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_env::sim::Sim;
+    use ottla_env::sim::{DiskFault, Errno, Sim};
     use ottla_protocol::messages::NoOpRecord;
 
     use super::super::tests::quorum_of_one;
@@ -197,7 +213,7 @@ mod tests {
             let theirs = BatchPrint { offset, epoch: their_epoch, crc: 0 };
             let answered = [RawTaggedField { tag: TAG, data: theirs.encode().into() }];
             let at = OffsetAndEpoch::new(offset + 1, fetched_epoch);
-            raft.check_history("n2:9093", at, their_epoch, &answered).await;
+            raft.check_history("n2:9093", at, their_epoch, &answered).await.unwrap();
             raft.core.lock().is_over
         })
     }
@@ -211,6 +227,23 @@ mod tests {
     fn another_committed_record_ends_the_node() {
         assert!(ends(1, 1), "the same epoch with other content");
         assert!(ends(1, 2), "another epoch");
+    }
+
+    #[test]
+    fn a_failed_read_is_no_agreement() {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async { quorum_of_one(&env).await.data_dir.close().await });
+        sim.kill("n1");
+        let env = sim.restart("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let data = BatchPrint { offset: 0, epoch: 1, crc: 0 }.encode().into();
+            let (fields, at) = ([RawTaggedField { tag: TAG, data }], OffsetAndEpoch::new(1, 1));
+            sim.disk("n1").plan(DiskFault::new(Errno::InputOutput).at(".log").times(u64::MAX));
+            assert_eq!(raft.check_history("n2:9093", at, 1, &fields).await, Err(UnreadHistory));
+            assert_eq!(raft.history_answer(&fields, at).await, Err(UnreadHistory));
+        });
     }
 
     #[test]

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_protocol::RawTaggedField;
 use ottla_protocol::records::control::ControlRecord;
 use ottla_protocol::records::{batches, records, verify_crc};
+use ottla_protocol::{ErrorCode, RawTaggedField};
 use ottla_raft::OffsetAndEpoch;
 
 use super::RaftDriver;
-use super::history::BatchPrint;
+use super::history::{BatchPrint, UnreadHistory};
 use super::metadata_log::BATCH_BYTES_MAX;
 
 /// A tagged field of SnapshotHeaderRecord that Kafka ignores.
@@ -57,23 +57,28 @@ fn lacks(theirs: &[BatchPrint], own: BatchPrint, committed: i64) -> bool {
 }
 
 impl<E: Env> RaftDriver<E> {
-    /// The lineage of the committed records below `end`. `None` if a read fails.
-    pub(super) async fn lineage_below(&self, end: i64) -> Option<Lineage> {
+    /// The lineage of the committed records below `end`. `None` if a part of it is gone or damaged.
+    pub(super) async fn lineage_below(&self, end: i64) -> Result<Option<Lineage>, UnreadHistory> {
         let log = self.core.lock().raft.log().clone();
-        let mut lineage = match log.latest_snapshot {
-            Some(at) => of_head(&self.read_snapshot(at, 0, HEAD_BYTES).await.ok()?.1)?,
-            None => Lineage::new(),
+        let earlier = match log.latest_snapshot {
+            Some(at) => match self.read_snapshot(at, 0, HEAD_BYTES).await {
+                Ok((_, head)) => of_head(&head),
+                Err(ErrorCode::KafkaStorageError) => return Err(UnreadHistory),
+                Err(_) => None,
+            },
+            None => Some(Lineage::new()),
         };
+        let Some(mut lineage) = earlier else { return Ok(None) };
         let known = log.latest_snapshot.map_or(0, |at| at.epoch);
         for (epoch, start) in log.epochs {
             if epoch > known && start < end {
                 // A log from Kafka may name an epoch that has no record.
-                let first = self.print_below(start + 1).await?;
+                let Some(first) = self.print_below(start + 1).await? else { return Ok(None) };
                 lineage.extend((first.epoch == epoch).then_some(first));
             }
         }
         lineage.drain(..lineage.len().saturating_sub(EPOCHS_MAX));
-        Some(lineage)
+        Ok(Some(lineage))
     }
 
     /// Whether the leader's snapshot may replace this node's log. If it has another history, this ends the driver.
@@ -82,7 +87,7 @@ impl<E: Env> RaftDriver<E> {
             return true;
         }
         let committed = self.core.lock().raft.ever_committed();
-        let Some(own) = self.lineage_below(committed).await else {
+        let Ok(Some(own)) = self.lineage_below(committed).await else {
             if self.read_warning.is_over(&self.env) {
                 tracing::warn!(
                     "cannot read this node's metadata to compare it with the leader's snapshot, which is fetched \
@@ -106,7 +111,7 @@ impl<E: Env> RaftDriver<E> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_env::sim::Sim;
+    use ottla_env::sim::{DiskFault, Errno, Sim};
     use ottla_protocol::messages::NoOpRecord;
 
     use super::super::tests::quorum_of_one;
@@ -134,7 +139,7 @@ mod tests {
         }
     }
 
-    /// Goal: the lineage outlives restarts, and the records from which it was read.
+    /// Goal: the lineage outlives restarts, a failed read, and the records from which it was read.
     #[test]
     fn each_snapshot_hands_the_lineage_to_the_next() {
         let sim = Sim::new(1);
@@ -143,15 +148,23 @@ mod tests {
             sim.block_on(async {
                 let raft = quorum_of_one(&env).await;
                 let _tasks = raft.start();
-                expected.extend(raft.print_below(raft.next_offset()).await);
-                for _ in 0..2 {
+                expected.extend(raft.print_below(raft.next_offset()).await.unwrap());
+                for round in 0..3 {
                     let record = [NoOpRecord::default().into()];
                     let last = raft.append(epoch, raft.next_offset(), &record, 20).await.unwrap();
                     raft.committed(epoch, last).await.unwrap();
+                    if round == 1 {
+                        sim.disk("n1").plan(
+                            DiskFault::new(Errno::InputOutput).at(&format!("{epoch}.checkpoint")),
+                        );
+                    }
                     raft.take_snapshot(OffsetAndEpoch::new(last + 1, epoch), Vec::new()).await;
                 }
                 assert!(raft.log().offsets().log_start > expected.last().unwrap().offset);
-                assert_eq!(raft.lineage_below(raft.next_offset()).await, Some(expected.clone()));
+                assert_eq!(
+                    raft.lineage_below(raft.next_offset()).await,
+                    Ok(Some(expected.clone()))
+                );
             });
             sim.kill("n1");
             env = sim.restart("n1");

@@ -212,8 +212,10 @@ impl<E: Env> PeerExchange<'_, E> {
         let mut response = self.connection.call(&request, NO_EXTRA_TIME).await?;
         let tagged = std::mem::take(&mut response.unknown_tagged_fields);
         let response = self.fetched(response);
-        if let Some(answer) = response.answer() {
-            self.driver.check_history(address, fetch.at, answer.epoch, &tagged).await;
+        if let Some(answer) = response.answer()
+            && self.driver.check_history(address, fetch.at, answer.epoch, &tagged).await.is_err()
+        {
+            return Ok(QuorumResponse::Failed);
         }
         Ok(response)
     }

@@ -32,8 +32,13 @@ impl<E: Env> RaftDriver<E> {
             }
             core.raft.voters_at(at.offset).cloned()
         };
+        let Ok(lineage) = self.lineage_below(at.offset).await else {
+            return tracing::warn!(
+                "cannot read the history of the metadata for a snapshot; the metadata log grows until one succeeds"
+            );
+        };
         // Without it the snapshot is still correct, but a node that fetches it cannot check it.
-        let lineage = self.lineage_below(at.offset).await.unwrap_or_default();
+        let lineage = lineage.unwrap_or_default();
         let folder = self.folder.clone();
         let now_ms = self.env.wall_ms();
         let write = move |disk: &E::Disk, part: &Path| -> std::io::Result<()> {
