@@ -49,6 +49,13 @@ impl RemovalProofs {
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
+                // The controller replaces a whole partition if a log shows that the metadata has gone back in time.
+                MetadataRecord::Partition(record) if record.leader_epoch > 0 => {
+                    let key = (record.topic_id, record.partition_id);
+                    if has_log(key) {
+                        self.note_snapshot(image, key);
+                    }
+                }
                 MetadataRecord::PartitionChange(record) => {
                     let key = (record.topic_id, record.partition_id);
                     let Some(now) = image.topics.partition(key.0, key.1) else { continue };

@@ -17,6 +17,8 @@ enum Step {
     Unclean(i32),
     /// An unclean election while the partition has not recovered from the one before.
     UncleanAgain(i32),
+    /// The log of this broker is later than the metadata, so it becomes the only replica in sync.
+    Later(i32),
     Rejoins,
     Removed,
     TopicDeleted,
@@ -36,6 +38,12 @@ impl Step {
                 (change.leader, change.isr) = (leader, Some(vec![leader]));
                 change.leader_recovery_state = RECOVERING;
             }
+            Step::Later(id) => {
+                let (isr, leader_epoch) = (vec![id], 1010);
+                return Some(
+                    PartitionRecord { isr, leader: -1, leader_epoch, ..first_state() }.into(),
+                );
+            }
             Step::Rejoins => {
                 (change.isr, change.leader_recovery_state) = (Some(vec![1, 2]), RECOVERED);
             }
@@ -52,9 +60,8 @@ impl Step {
     }
 }
 
-fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
-    let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
-    let partition = PartitionRecord {
+fn first_state() -> PartitionRecord {
+    PartitionRecord {
         topic_id: ID,
         partition_id: 0,
         replicas: vec![1, 2, 3],
@@ -62,8 +69,12 @@ fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
         leader: 2,
         leader_epoch: 5,
         ..Default::default()
-    };
-    let mut machine = Controller::from_snapshot(&[topic.into(), partition.into()], 9).unwrap();
+    }
+}
+
+fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
+    let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
+    let mut machine = Controller::from_snapshot(&[topic.into(), first_state().into()], 9).unwrap();
     let mut proofs = RemovalProofs::new(2);
     for step in history {
         if let Some(record) = step.record() {
@@ -79,8 +90,8 @@ fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
 
 #[test]
 fn a_log_is_deleted_only_on_proof() {
-    use Step::{Clean, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
-    let rows: [(&[Step], i32, Option<StrayFate>); 17] = [
+    use Step::{Clean, Later, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
+    let rows: [(&[Step], i32, Option<StrayFate>); 19] = [
         (&[], 5, None),
         (&[Unclean(1)], 5, None),
         (&[Removed], 5, DELETED),
@@ -94,6 +105,8 @@ fn a_log_is_deleted_only_on_proof() {
         (&[Snapshot, Clean(1), Removed], 4, DELETED),
         (&[Unclean(1), Snapshot, Removed], 5, KEPT),
         (&[Clean(1), Snapshot, Rejoins, Removed], 5, DELETED),
+        (&[Later(1), Clean(1), Removed], 12, KEPT),
+        (&[Later(2), Clean(1), Removed], 12, DELETED),
         (&[Removed, Snapshot], 5, KEPT),
         (&[Removed, Snapshot, Removed], 5, KEPT),
         (&[Unclean(1), TopicDeleted], 5, Some(StrayFate::Delete(RemovalReason::TopicDeleted))),
