@@ -190,12 +190,23 @@ fn offsets_in_files<D: Disk>(
             disk.open(&path, &OpenOptions::read_only()).map_err(DiskError::at("open", &path))?;
         let source = FileView { file: &file, size };
         let (mut walk, mut end) = (HeaderWalk::new(&source, 0), base_offset);
-        while let Ok(Some((_, header))) = walk.next_batch() {
-            end = header.next_offset();
+        loop {
+            match walk.next_batch() {
+                Ok(Some((_, header))) => end = header.next_offset(),
+                Err(error) if !is_damage(&error) => {
+                    return Err(DiskError::at("read", &path)(error));
+                }
+                Ok(None) | Err(_) => break,
+            }
         }
         present.push(base_offset..end);
     }
     Ok(merged(present))
+}
+
+/// Whether a read has found invalid bytes. The next read would find them too.
+fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
 /// Accepts the losses that [`check`] finds, of one topic or of all. Returns them.
@@ -322,8 +333,7 @@ pub fn read_aside<D: Disk>(
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
     let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
-    // Damage ends both passes at the same batch, and the second one reports it.
-    let _damage = each_batch(disk, &log.path, |header, batch| {
+    let first_pass = each_batch(disk, &log.path, |header, batch| {
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());
         committed.extend(
             ended
@@ -332,6 +342,10 @@ pub fn read_aside<D: Disk>(
         );
         true
     });
+    // Damage ends both passes at the same batch, and the second one reports it.
+    if first_pass.as_ref().is_err_and(|error| !is_damage(&error.source)) {
+        return first_pass;
+    }
     each_batch(disk, &log.path, |header, batch| {
         let next = committed.range((header.producer_id, header.base_offset, 0)..).next();
         let has_committed = next.is_some_and(|(id, _, first)| {

@@ -1,7 +1,7 @@
 //! Goal: whichever segments are missing, no aborted record counts as committed, and no committed one is hidden while its
 //! outcome is known. This also holds in every copy of the log.
 
-use ottla_env::sim::Random;
+use ottla_env::sim::{DiskFault, Errno, Random};
 use ottla_protocol::records::control;
 
 use super::put_back::{adopt, export, move_by_copy, move_by_hand};
@@ -95,6 +95,27 @@ fn committed(node: &Node) -> Vec<i64> {
 
 fn histories(stop: Stop) -> impl Iterator<Item = (u64, History)> {
     (0..3).map(move |seed| (seed, History::new(seed, stop)))
+}
+
+#[test]
+fn a_failed_call_hides_no_committed_record_of_a_set_aside_log() {
+    let history = History::new(0, Stop::InOrder);
+    let node = Node::start(&history.disk);
+    node.dirs.main().set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+    let aside = node.dirs.aside().remove(0);
+    let disk = node.stop(Stop::InOrder);
+    for call in 0.. {
+        let (disk, mut seen) = (disk.after(&LossPlan::kill()), Vec::new());
+        disk.plan(DiskFault::new(Errno::InputOutput).after(call));
+        let read = inspect::read_aside(&disk, &aside, |header, _| {
+            seen.push(header.base_offset);
+            true
+        });
+        assert!(read.is_err() || seen == history.committed, "call {call}");
+        if disk.struck_calls() == 0 {
+            break;
+        }
+    }
 }
 
 #[test]
