@@ -9,6 +9,7 @@ use ottla_config::{BrokerConfig, VoterAddress};
 use ottla_env::os::OsEnv;
 use ottla_env::{Disk, Env};
 use ottla_log::data_dir::{random_id, read_identity, write_identity};
+use ottla_log::kafka_dir::ROSTER;
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
 use ottla_protocol::Uuid;
 use ottla_tools::output;
@@ -65,6 +66,8 @@ pub(super) async fn run(env: &OsEnv, flags: &FormatFlags) -> Result<(), String> 
     if empty.is_empty() {
         output::print("All of the log directories are already formatted.\n");
     }
+    let rejoins = has_lost_metadata(env, &config, &empty)?;
+    let voters = if rejoins { FirstVoters::Elsewhere } else { voters };
     for path in empty {
         let has_metadata = path == Path::new(&config.data_dir);
         let own_id = own_directory(&voters, config.node_id).filter(|_| has_metadata);
@@ -80,7 +83,7 @@ pub(super) async fn run(env: &OsEnv, flags: &FormatFlags) -> Result<(), String> 
         ));
         let failed = |error| format!("cannot write to {name}: {error}");
         env.disk().create_dir_all(path).map_err(failed)?;
-        if has_metadata && config.is_controller() {
+        if has_metadata && config.is_controller() && !rejoins {
             write_first_snapshot(env, &config, &voters, &records).await.map_err(failed)?;
         }
         let identity = MetaProperties {
@@ -91,6 +94,28 @@ pub(super) async fn run(env: &OsEnv, flags: &FormatFlags) -> Result<(), String> 
         write_identity(env, path, &identity).map_err(|error| error.to_string())?;
     }
     Ok(())
+}
+
+/// Whether one of several controllers has run, and its metadata directory is empty. Start scripts format at each start.
+/// The node has forgotten votes and records, so it must not pass for a new voter, or found a second quorum.
+fn has_lost_metadata(env: &OsEnv, config: &BrokerConfig, empty: &[&Path]) -> Result<bool, String> {
+    if !config.is_controller()
+        || !config.has_peers()
+        || !empty.contains(&Path::new(&config.data_dir))
+    {
+        return Ok(false);
+    }
+    for path in super::directories(config) {
+        let (roster, name) = (path.join(ROSTER), path.display());
+        if env.disk().try_exists(&roster).map_err(|error| format!("cannot read {name}: {error}"))? {
+            output::complain(&format!(
+                "This node has run, as {name} shows. Its metadata directory gets no first voters and no first \
+                 records: the node copies them from the other controllers."
+            ));
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The cluster's id and the directories to format. An id on the disk wins, because start scripts often make a new one
