@@ -366,6 +366,18 @@ impl<E: Env> DataDir<E> {
         }
     }
 
+    /// Makes all staged entries survive a power cut. Blocks.
+    ///
+    /// # Errors
+    /// If the directory is offline, or a write must be retried.
+    pub(crate) fn write_now(&self) -> Result<(), LogError> {
+        let (wal, lsn) = (&self.inner.volume.wal, self.staged());
+        wal.write_staged().map_err(LogError::Failed)?;
+        let is_stable = wal.sync().is_ok() && wal.stable() >= lsn;
+        wal.check().map_err(LogError::Failed)?;
+        if is_stable { Ok(()) } else { Err(LogError::Busy) }
+    }
+
     /// All entries below this position survive a power cut, in `flush=none` too.
     pub fn stable(&self) -> u64 {
         self.inner.volume.wal.stable()

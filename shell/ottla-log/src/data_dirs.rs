@@ -18,6 +18,7 @@ use crate::fault::{Failed, LogError, OpenError};
 use crate::ledger::RemovalReason;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
+use crate::{handover, loss};
 
 mod aside;
 mod by_hand;
@@ -104,6 +105,9 @@ impl<E: Env> DataDirs<E> {
         let mut call = call_roll(env.disk(), &mut options)?;
         options.first_mut().map_or(Ok(()), |first| call.settle_owner(first))?;
         let has_offline_dirs = !call.unreadable.is_empty();
+        let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
+        let awaited = options.first().and_then(|first| call.awaited(first));
+        follow_folders(env.disk(), &roots, awaited).map_err(|error| error.advised(env.disk()))?;
         let mut dirs = DataDirs::open_each(env, options, is_first_apart, has_offline_dirs)?;
         dirs.note_members(&call);
         call.read_runs_again(env.disk());
@@ -119,16 +123,14 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<DataDirs<E>, OpenError> {
         let count = options.len().max(1);
         let mut dirs: Vec<DataDir<E>> = Vec::with_capacity(count);
-        let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
-        for from in roots.iter().filter(|_| count > 1) {
-            // A directory that fails is reported when it is opened.
-            if let Err(error) = crate::handover::carry_starts(env.disk(), from, &roots) {
-                tracing::warn!(%error, "cannot look for folders that were moved by hand");
-            }
+        let mut losses = Vec::new();
+        for one in &options {
+            losses.extend(
+                loss::read(env.disk(), &one.path).map_err(|error| error.advised(env.disk()))?,
+            );
         }
-        // A file that cannot be read is reported when its directory is opened.
-        let losses = roots.iter().flat_map(|root| crate::loss::read(env.disk(), root));
-        let node_losses: Arc<[_]> = losses.flatten().map(|loss| (loss.id, loss.offsets)).collect();
+        let node_losses: Arc<[_]> =
+            losses.into_iter().map(|loss| (loss.id, loss.offsets)).collect();
         for mut options in options {
             options.node_losses = node_losses.clone();
             let dir_index = DirIndex::new(dirs.len());
@@ -145,7 +147,7 @@ impl<E: Env> DataDirs<E> {
                 Err(error) => return Err(error),
             }
         }
-        by_hand::settle_hand_moves(&dirs);
+        by_hand::settle_hand_moves(&dirs)?;
         finish_moves(&dirs, has_offline_dirs);
         settle_duplicates(&dirs)?;
         Ok(DataDirs {
@@ -440,14 +442,19 @@ impl<E: Env> DataDirs<E> {
 /// # Errors
 /// The reason for which a start would refuse them.
 pub fn check_roll<D: Disk>(disk: &D, mut options: Vec<DataDirOptions>) -> Result<(), OpenError> {
-    call_roll(disk, &mut options).map(drop)
+    let call = call_roll(disk, &mut options)?;
+    let roots: Vec<&Path> = options.iter().map(|one| one.path.as_path()).collect();
+    handover::refuse_strangers(disk, &roots, options.first().and_then(|first| call.awaited(first)))
 }
 
 /// Looks at all directories and judges them. Takes those that cannot be read out of `options`.
 fn call_roll<D: Disk>(disk: &D, options: &mut Vec<DataDirOptions>) -> Result<RollCall, OpenError> {
     let (mut found, mut unreadable) = (Vec::new(), Vec::new());
     for one in std::mem::take(options) {
-        match FoundDir::look(disk, &one.path).map_err(|error| error.advised(disk)) {
+        let dir = FoundDir::look(disk, &one.path);
+        // A lasting error in these files must cost only this directory, not each start.
+        let dir = dir.and_then(|dir| handover::probe(disk, &one.path).map(|()| dir));
+        match dir.map_err(|error| error.advised(disk)) {
             Ok(dir) => {
                 found.push(dir);
                 options.push(one);
@@ -462,6 +469,17 @@ fn call_roll<D: Disk>(disk: &D, options: &mut Vec<DataDirOptions>) -> Result<Rol
     let call = RollCall::new(found, unreadable);
     options.first().map_or(Ok(()), |first| call.judge(first))?;
     Ok(call)
+}
+
+/// Gives each folder that was moved between exported directories its log start, before any directory is adopted.
+fn follow_folders<D: Disk>(
+    disk: &D,
+    roots: &[&Path],
+    offline: Option<&Path>,
+) -> Result<(), OpenError> {
+    handover::refuse_strangers(disk, roots, offline)?;
+    let mut origins = roots.iter().filter(|_| roots.len() > 1);
+    origins.try_for_each(|from| handover::carry_starts(disk, from, roots))
 }
 
 fn report_offline(path: &Path, error: &OpenError) {

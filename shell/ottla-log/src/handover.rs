@@ -29,8 +29,10 @@ mod export;
 mod folder;
 mod kafka_log;
 mod leftovers;
+mod missing;
 mod segments;
 mod starts;
+mod strangers;
 mod zookeeper;
 
 pub(crate) use adopt::{adopt, read_folder};
@@ -38,6 +40,7 @@ pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
 pub(crate) use starts::carry_starts;
+pub(crate) use strangers::refuse_strangers;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
@@ -74,6 +77,17 @@ pub(crate) fn is_on_trial<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskEr
 /// Whether the directory has a checkpoint.
 pub(crate) fn is_ottlas<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
     DiskFolder::new(disk, root).has(FILE_NAME)
+}
+
+/// Reads the files that a start needs from a directory before it opens any other one.
+pub(crate) fn probe<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
+    let folder = DiskFolder::new(disk, root);
+    if folder.has("")? && !folder.has(FILE_NAME)? {
+        folder.names()?;
+        folder.read(RECOVERY_POINT_CHECKPOINT)?;
+        starts::read(&folder, LOG_START_CHECKPOINT)?;
+    }
+    crate::loss::read(disk, root).map(drop)
 }
 
 /// Writes the indexes of a sealed segment anew, unless it is damaged.

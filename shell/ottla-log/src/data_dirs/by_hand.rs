@@ -9,10 +9,10 @@ use ottla_env::Env;
 
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
-use crate::fault::LogError;
+use crate::fault::{LogError, OpenError};
 use crate::ledger::RemovalReason;
 use crate::loss::{LossStage, merged, without};
-use crate::options::{AppendOptions, ReadOptions};
+use crate::options::{AppendOptions, ReadOptions, TopicIdPartition};
 use crate::partition::{LostMarker, Outcome, PartitionLog};
 use crate::producers::ProducerState;
 use crate::validate::BatchOrigin;
@@ -21,7 +21,10 @@ use crate::validate::BatchOrigin;
 const COPY_BYTES: usize = 256 << 10;
 
 /// Leaves one log of each partition that a directory has taken in. A folder that only repeats a whole log is set aside.
-pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
+///
+/// # Errors
+/// If a disk fails. The node must not start then: the moved log may have records that were deleted.
+pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
     for to in dirs.iter().filter(|_| dirs.len() > 1) {
         let taken_in: BTreeSet<u64> = to.taken_in().iter().map(|log| log.number()).collect();
         for new in to.partitions() {
@@ -55,27 +58,38 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) {
                     );
                     to.note_gaps(id, merged(gaps));
                     new.inherit_accepted(earlier, 0);
-                    if has.log_end >= had.log_end {
-                        from.delete_partition(id.topic_id, id.partition, RemovalReason::Moved)
-                            .map(drop)
-                    } else {
-                        // The copies of its records are not durable yet.
-                        from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate)
-                    }
+                    let had_all = has.log_end >= had.log_end;
+                    end_old(from, to, id, had_all.then_some(RemovalReason::Moved))
                 }
                 // The replica has begun empty in another directory than the one that has its records.
                 None if had.log_end == 0 && !old.has_losses() => {
-                    delete_before(&new, old.replayed_start()).and_then(|()| {
-                        from.delete_partition(id.topic_id, id.partition, RemovalReason::Empty)
-                            .map(drop)
-                    })
+                    delete_before(&new, old.replayed_start())
+                        .and_then(|()| end_old(from, to, id, Some(RemovalReason::Empty)))
                 }
                 None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
             };
-            if let Err(error) = outcome {
-                tracing::warn!(partition = %id, %error, "cannot finish the move of a folder");
-            }
+            outcome.map_err(|error| OpenError::Foreign {
+                path: new.folder(),
+                what: format!(
+                    "cannot finish the move of this folder: {error}. The next start retries it"
+                ),
+            })?;
         }
+    }
+    Ok(())
+}
+
+/// Deletes the old log, or sets it aside if there is no reason. Only that log knows the log start until `to` has stored it.
+fn end_old<E: Env>(
+    from: &DataDir<E>,
+    to: &DataDir<E>,
+    id: &TopicIdPartition,
+    why: Option<RemovalReason>,
+) -> Result<(), LogError> {
+    to.write_now()?;
+    match why {
+        Some(why) => from.delete_partition(id.topic_id, id.partition, why).map(drop),
+        None => from.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
     }
 }
 

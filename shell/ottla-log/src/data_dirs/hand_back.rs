@@ -1,11 +1,11 @@
 //! Exports all directories of a node for Apache Kafka.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla_env::Env;
 
 use super::twins::{finish_moves, forget};
-use super::{DataDirs, call_roll};
+use super::{DataDirs, call_roll, follow_folders};
 use crate::fault::OpenError;
 use crate::handover;
 use crate::ledger::RemovalReason;
@@ -30,6 +30,10 @@ impl<E: Env> DataDirs<E> {
             let what = "it is Ottla's, but the node's first directory is not. Start Ottla with all directories, stop \
                         it, and export again";
             return Err(OpenError::Foreign { path: other.path.clone(), what: what.to_owned() });
+        }
+        if !own.is_empty() {
+            let all: Vec<&Path> = roots.iter().map(PathBuf::as_path).collect();
+            follow_folders(env.disk(), &all, None)?;
         }
         let dirs = DataDirs::open_each(env, own, false, false)?;
         dirs.end_moves();

@@ -85,7 +85,8 @@ impl<E: Env> DataDirs<E> {
         };
         roster.generation += u64::from(before != Some(&roster));
         // The new roster hides the loss, and this start may end before the controller has heard of it.
-        if call.missed().any(|member| !roster.has(member.id))
+        let is_emptied = |id| self.iter().any(|dir| dir.directory_id() == id);
+        if call.missed().any(|member| !roster.has(member.id) || is_emptied(member.id))
             && let Err(error) =
                 self.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))
         {

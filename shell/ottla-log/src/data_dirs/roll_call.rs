@@ -8,7 +8,7 @@
 //! | a directory is absent or empty, and had no log at the last stop, or only a broker's copy of the metadata | goes on |
 //! | a directory without the metadata log is absent or empty, and the node is no broker | goes on |
 //! | a directory is absent or empty, and `ottla.log.dirs.lost` names it | goes on |
-//! | any other directory is absent or empty | refuses |
+//! | any other directory is absent or empty, even if it has kept its `meta.properties` | refuses |
 //! | `metadata.log.dir` is not the directory with the metadata log | refuses |
 //! | a directory twice, or with another `meta.properties` than it had | refuses |
 
@@ -25,7 +25,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
-use crate::kafka_dir::{META_PROPERTIES, ROSTER};
+use crate::kafka_dir::{META_PROPERTIES, RECOVERY_POINT_CHECKPOINT, ROSTER};
 use crate::options::DataDirOptions;
 
 /// Every node has this file once it has taken part in a quorum, also with Apache Kafka.
@@ -51,6 +51,8 @@ pub(super) struct FoundDir {
     pub(super) has_quorum_state: bool,
     /// Apache Kafka has used the directory last.
     pub(super) has_kafka_run: bool,
+    /// It has no file in which Ottla or Kafka keeps the state of logs.
+    pub(super) is_emptied: bool,
 }
 
 impl FoundDir {
@@ -60,6 +62,7 @@ impl FoundDir {
             disk.try_exists(&path).map_err(DiskError::at("look at", &path))
         };
         let identity = read_identity(disk, path)?;
+        let (has_checkpoint, has_quorum_state) = (has(checkpoint::FILE_NAME)?, has(QUORUM_STATE)?);
         Ok(FoundDir {
             path: path.to_path_buf(),
             has_kafka_run: handover::has_kafka_run(disk, path)?,
@@ -67,8 +70,12 @@ impl FoundDir {
             run: if identity.is_some() { LastRun::read(disk, path)? } else { None },
             id: identity.as_ref().and_then(|identity| identity.directory_id),
             identity,
-            has_checkpoint: has(checkpoint::FILE_NAME)?,
-            has_quorum_state: has(QUORUM_STATE)?,
+            has_checkpoint,
+            has_quorum_state,
+            is_emptied: !(has_checkpoint
+                || has_quorum_state
+                || has("wal")?
+                || has(RECOVERY_POINT_CHECKPOINT)?),
         })
     }
 }
@@ -99,7 +106,7 @@ impl RollCall {
     /// The directories that the node had, and that it lacks now.
     pub(super) fn missing(&self) -> impl Iterator<Item = &RosterEntry> {
         let members = self.roster().into_iter().flat_map(|roster| &roster.members);
-        members.filter(|member| self.position(member.id).is_none())
+        members.filter(|member| self.position(member.id).is_none_or(|at| self.found[at].is_emptied))
     }
 
     /// The missing directories that may have records.
@@ -107,6 +114,15 @@ impl RollCall {
         let runs = || self.found.iter().filter_map(|dir| dir.run.as_ref());
         let last = runs().max_by_key(|run| run.broker_epoch);
         self.missing().filter(move |member| last.is_none_or(|run| !run.empty.contains(&member.id)))
+    }
+
+    /// A directory that cannot be read, unless the operator has given it up.
+    pub(super) fn awaited(&self, options: &DataDirOptions) -> Option<&Path> {
+        let is_given_up = match self.roster() {
+            Some(_) => self.missed().all(|member| options.is_lost(member.id)),
+            None => options.lost_directories.iter().any(|lost| lost == "*"),
+        };
+        self.unreadable.first().map(PathBuf::as_path).filter(|_| !is_given_up)
     }
 
     /// A recovery that finds a loss removes the note of the last run.
@@ -221,7 +237,9 @@ impl RollCall {
     fn lacks(&self, member: &RosterEntry, has_metadata: bool) -> OpenError {
         let id = member.id;
         let (found, cure) = match self.found.iter().any(|dir| dir.path == member.path) {
-            true => ("is empty or is another one", "Mount its disk"),
+            true => {
+                ("is empty, has lost its ottla.checkpoint, or is another one", "Mount its disk")
+            }
             false if self.unreadable.contains(&member.path) => {
                 ("cannot be read", "Repair its disk")
             }

@@ -213,6 +213,34 @@ fn a_lost_directory_is_not_forgotten_before_a_registration() {
     });
 }
 
+/// Goal: a directory that was emptied is missed, also if the operator has kept its identity.
+#[test]
+fn an_emptied_directory_is_missed() {
+    for kept in [&["meta.properties"][..], &["meta.properties", "ottla.node", "ottla.run"]] {
+        let sim = Sim::new(10);
+        let env = sim.node("n");
+        sim.block_on(async {
+            let dirs = open(&env, &["/a", "/b"], false);
+            assert_eq!([create(&dirs, 0), create(&dirs, 1)], [0, 1]);
+            dirs.note_run(5, RunStage::Running);
+            dirs.close().await;
+            env.disk().rename(Path::new("/b"), Path::new("/old")).unwrap();
+            env.disk().create_dir_all(Path::new("/b")).unwrap();
+            for file in kept {
+                let bytes = env.disk().read_file(&Path::new("/old").join(file), 1000).unwrap();
+                env.disk().replace_file(&Path::new("/b").join(file), &bytes).unwrap();
+            }
+            assert!(refusal(&env, &["/a", "/b"]).contains("Mount its disk"));
+            let lost = DataDirOptions { lost_directories: vec!["*".into()], ..options("/a") };
+            for first in [lost, options("/a")] {
+                let dirs = DataDirs::open(&env, vec![first, options("/b")], false).unwrap();
+                assert_eq!(dirs.intact_run(), None, "{kept:?}");
+                dirs.close().await;
+            }
+        });
+    }
+}
+
 /// Goal: a node that is only a controller needs none of `log.dirs`, which is often on a disk that vanishes.
 #[test]
 fn a_controller_misses_only_its_metadata() {

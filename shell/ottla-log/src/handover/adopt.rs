@@ -1,13 +1,16 @@
 //! Makes a checkpoint from the files of Apache Kafka. Until it is written, Kafka's start would make the same changes.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_env::{Disk, FileKind};
 use ottla_protocol::{Str, Uuid};
 
 use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
-use super::{ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, refusal};
+use super::{
+    ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, missing, refusal, starts,
+};
 use crate::aside;
 use crate::checkpoint::{Builder, CheckpointHeader, CopyState, FILE_NAME, PartitionRecord};
 use crate::config::LogConfig;
@@ -16,8 +19,7 @@ use crate::fault::OpenError;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::kafka_dir::{
     CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LOG_START_CHECKPOINT, PARTITION_METADATA,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, offset_checkpoint,
-    partition_metadata,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, partition_metadata,
 };
 use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::recovery::keep_start;
@@ -49,16 +51,23 @@ pub(crate) fn adopt<D: Disk>(
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used =
         ended.filter(|log| log.directory == directory).map(|log| log.number).max().unwrap_or(0);
+    let mut found = BTreeMap::new();
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
         } else if let Some(mut record) = partition(&root, name, &parsed, &offsets)? {
+            found.insert(name, record.log_start..record.log_end);
             keep_start(disk, root.join(name).path(), &mut record)?;
             disown(&root.join(name), record.id.topic_id)?;
             logs += 1;
             builder.push(&PartitionRecord { number: used + logs, ..record });
         }
     }
+    if is_first {
+        let log_end = found.get(METADATA_FOLDER).map(|offsets| offsets.end);
+        missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
+    }
+    missing::confess_shorter_logs(disk, &root, &offsets, &found)?;
     root.mark(UNDER_WAY)?;
     if is_first && logs > 0 {
         root.mark(ADOPTED)?;
@@ -250,7 +259,7 @@ fn metadata_start<D: Disk>(
 /// Kafka's offsets of all partitions, by the name of the folder.
 #[derive(Default)]
 pub(super) struct KafkaOffsets {
-    is_clean: bool,
+    pub(super) is_clean: bool,
     recovery_points: BTreeMap<String, i64>,
     high_watermarks: BTreeMap<String, i64>,
     log_starts: BTreeMap<String, i64>,
@@ -264,21 +273,16 @@ impl KafkaOffsets {
         FlushedPart { indexes: end, records: end }
     }
 
-    pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, DiskError> {
-        let read = |name: &str| -> Result<BTreeMap<String, i64>, DiskError> {
-            let text = root.text(name)?;
-            let offsets = offset_checkpoint::parse(&text).unwrap_or_else(|error| {
-                // Kafka creates these files empty.
-                if !text.is_empty() {
-                    let path = root.path().join(name);
-                    tracing::warn!(path = %path.display(), %error, "ignores a damaged file: its offsets count as 0");
-                }
-                Vec::new()
-            });
-            Ok(offsets
-                .iter()
-                .map(|one| (dir_name::current(&one.topic, one.partition), one.offset))
-                .collect())
+    /// The offsets of each log with records at the last stop. Empty unless that stop was in order.
+    pub(super) fn bounds(&self) -> impl Iterator<Item = (&str, Range<i64>)> {
+        let ends = self.recovery_points.iter().filter(|_| self.is_clean);
+        ends.map(|(name, end)| (&**name, self.log_starts.get(name).copied().unwrap_or(0)..*end))
+    }
+
+    pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, OpenError> {
+        let read = |name: &str| -> Result<BTreeMap<String, i64>, OpenError> {
+            let offsets = starts::read(root, name)?;
+            Ok(offsets.iter().map(|one| (starts::folder_of(one), one.offset)).collect())
         };
         Ok(KafkaOffsets {
             is_clean: root.has(CLEAN_SHUTDOWN)?,

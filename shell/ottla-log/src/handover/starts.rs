@@ -7,6 +7,7 @@ use std::path::Path;
 use ottla_env::Disk;
 
 use super::folder::{DiskFolder, lock};
+use super::refusal;
 use crate::checkpoint::FILE_NAME;
 use crate::error::DiskError;
 use crate::fault::OpenError;
@@ -22,8 +23,7 @@ pub(crate) fn carry_starts<D: Disk>(
     roots: &[&Path],
 ) -> Result<(), OpenError> {
     let from = DiskFolder::new(disk, from);
-    // After a crash, the file may name a topic that was deleted and created anew.
-    if from.has(FILE_NAME)? || !from.has(CLEAN_SHUTDOWN)? {
+    if !has_final_offsets(&from)? {
         return Ok(());
     }
     carry_losses(disk, &from, roots)?;
@@ -80,11 +80,36 @@ fn carry_losses<D: Disk>(
     Ok(())
 }
 
-/// The adoption reports a damaged file.
-fn read<D: Disk>(root: &DiskFolder<'_, D>, file: &str) -> Result<Vec<PartitionOffset>, DiskError> {
-    Ok(offset_checkpoint::parse(&root.text(file)?).unwrap_or_default())
+/// Whether Kafka's files describe the directory's logs. After a crash, they may name a topic that was deleted and created
+/// anew.
+pub(super) fn has_final_offsets<D: Disk>(root: &DiskFolder<'_, D>) -> Result<bool, DiskError> {
+    Ok(!root.has(FILE_NAME)? && root.has(CLEAN_SHUTDOWN)?)
 }
 
-fn folder_of(offset: &PartitionOffset) -> String {
+/// Reads one of Kafka's files of offsets. Only the log starts cannot be done without.
+pub(super) fn read<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    file: &str,
+) -> Result<Vec<PartitionOffset>, OpenError> {
+    let (text, path) = (root.text(file)?, root.path().join(file));
+    match offset_checkpoint::parse(&text) {
+        Ok(offsets) => return Ok(offsets),
+        // Kafka creates these files empty.
+        Err(_) if text.is_empty() => {}
+        Err(error) if file == LOG_START_CHECKPOINT => {
+            let what = format!(
+                "it is damaged ({error}), and says which records are deleted. Repair it. If you remove it, the \
+                 records before each log start that are still in a segment come back"
+            );
+            return Err(refusal(path, what));
+        }
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "ignores a damaged file: its offsets count as 0");
+        }
+    }
+    Ok(Vec::new())
+}
+
+pub(super) fn folder_of(offset: &PartitionOffset) -> String {
     dir_name::current(&offset.topic, offset.partition)
 }

@@ -177,6 +177,40 @@ fn kafkas_partitions_without_their_metadata_log_are_refused() {
     );
 }
 
+/// Goal: a start script that formats at each start makes no founder of a controller that has lost its metadata.
+#[test]
+fn format_gives_a_controller_that_has_run_no_first_voters() {
+    let peers = "metadata.log.dir=metadata\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n";
+    let folder = configured(&format!("{WITH_CONTROLLER}{peers}"));
+    let first = "metadata/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
+    for has_run in [false, true] {
+        let said = storage(&folder, "format -t MkU3OEVBNTcwNTJENDM2Qg -c node -g --standalone", 0);
+        assert_eq!(said.contains("This node has run"), has_run, "{said}");
+        assert_eq!(folder.path().join(first).try_exists().unwrap(), !has_run);
+        std::fs::remove_dir_all(folder.path().join("metadata")).unwrap();
+        folder.file("data/ottla.node", "");
+    }
+}
+
+/// Goal: a node does not begin anew, or vote, with less metadata than its export had.
+#[test]
+fn an_exported_metadata_log_that_lacks_segments_is_refused() {
+    for removed in ["__cluster_metadata-0", "__cluster_metadata-0/*.log"] {
+        let folder = unpacked("stopped", ALONE);
+        end(start(&folder), "TERM");
+        let line = format!("rm -r metadata/{removed}");
+        assert_eq!(
+            finish(Command::new("sh").args(["-c", &line]).current_dir(folder.path())).code,
+            Some(0)
+        );
+        let ended = finish(ottla(&folder).args(["-c", "node"]));
+        assert!(
+            ended.code == Some(1) && ended.err.contains("metadata log are missing"),
+            "{ended:?}"
+        );
+    }
+}
+
 #[test]
 fn a_voter_of_a_larger_cluster_does_not_start_alone() {
     let folder = unpacked("stopped", ALONE);

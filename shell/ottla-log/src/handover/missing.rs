@@ -1,0 +1,62 @@
+//! Notices at an adoption that files have gone since the last stop. Kafka's files know only the bounds of each log.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_env::Disk;
+
+use super::adopt::KafkaOffsets;
+use super::folder::DiskFolder;
+use super::{ADOPTED, METADATA_FOLDER, has_kafka_run, refusal};
+use crate::fault::OpenError;
+use crate::loss::confess;
+use crate::segment::names::{FileStage, SegmentFileKind};
+
+/// Makes the node say that it may have lost records if a log is shorter than the export left it. Otherwise the replica
+/// would count as complete. `found` has the offsets of each folder.
+pub(super) fn confess_shorter_logs<D: Disk>(
+    disk: &D,
+    root: &DiskFolder<'_, D>,
+    offsets: &KafkaOffsets,
+    found: &BTreeMap<&str, Range<i64>>,
+) -> Result<(), OpenError> {
+    // The note of the last run is out of date after Kafka, which also omits most log starts.
+    if has_kafka_run(disk, root.path())? {
+        return Ok(());
+    }
+    let mut is_shorter = false;
+    for (name, had) in offsets.bounds().filter(|(name, _)| *name != METADATA_FOLDER) {
+        let has = found.get(name).cloned().unwrap_or_default();
+        if has.start > had.start || has.end < had.end {
+            tracing::warn!(
+                path = %root.join(name).path().display(), ?had, ?has,
+                "files of a log were removed or moved since the export; this node's replicas are elected last"
+            );
+            is_shorter = true;
+        }
+    }
+    Ok(if is_shorter { confess(disk, root.path()) } else { Ok(()) }?)
+}
+
+/// Refuses a metadata log whose last segments are missing. A voter with it could elect a leader that lacks committed
+/// records. `log_end` is `None` without any segment.
+pub(super) fn refuse_shorter_metadata<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    offsets: &KafkaOffsets,
+    log_end: Option<i64>,
+    is_controller: bool,
+) -> Result<(), OpenError> {
+    let folder = root.join(METADATA_FOLDER);
+    let files = if root.has(METADATA_FOLDER)? { folder.files()? } else { Vec::new() };
+    let is_shorter = match log_end {
+        // An export leaves a snapshot of the producers at the end of the log.
+        Some(log_end) => {
+            let snapshots = folder.offsets(SegmentFileKind::Snapshot, FileStage::Live)?;
+            offsets.is_clean && snapshots.last().is_some_and(|end| *end > log_end)
+        }
+        None => !files.is_empty() || is_controller && root.has(ADOPTED)?,
+    };
+    let what = "segments of the metadata log are missing. Put them back. If they are lost for good, start the node \
+                with an empty directory in place of this one: it copies the metadata from the other controllers";
+    if is_shorter { Err(refusal(root.path(), what)) } else { Ok(()) }
+}
