@@ -32,6 +32,9 @@ pub(crate) fn refuse_strangers<D: Disk>(
             origins.push((listed_by_kafka(&root)?, root));
         }
     }
+    if let Some(offline) = offline {
+        origins.iter().try_for_each(|(listed, from)| refuse_absent(from, listed, offline))?;
+    }
     for root in roots.iter().filter(|_| !origins.is_empty() || offline.is_some()) {
         let to = DiskFolder::new(disk, root);
         let is_ottlas = to.has(FILE_NAME)?;
@@ -60,6 +63,25 @@ pub(crate) fn refuse_strangers<D: Disk>(
                 _ => continue,
             };
             return Err(refusal(root.join(name), what));
+        }
+    }
+    Ok(())
+}
+
+/// An adoption forgets the log start of a folder that has gone, which may be in the directory that cannot be read.
+fn refuse_absent<D: Disk>(
+    from: &DiskFolder<'_, D>,
+    listed: &BTreeSet<String>,
+    offline: &Path,
+) -> Result<(), OpenError> {
+    for name in listed {
+        if !from.has(name)? {
+            let what = format!(
+                "it was here at the last stop, and may have been moved to {}, which cannot be read. Repair that \
+                 disk. If it is lost for good, start once with ottla.log.dirs.lost=*",
+                offline.display()
+            );
+            return Err(refusal(from.path().join(name), what));
         }
     }
     Ok(())

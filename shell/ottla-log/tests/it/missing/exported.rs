@@ -167,7 +167,7 @@ fn a_disk_that_comes_back_revives_no_deleted_record() {
     let disk = node.stop(Stop::InOrder);
     disk.remove_dir_all(Path::new("/b")).unwrap();
     disk.rename(Path::new("/away"), Path::new("/b")).unwrap();
-    assert_eq!(Some(numbers(&Node::start(&disk).log())), kept());
+    assert_eq!(Some(numbers(&Node::start_with(&disk, lost).log())), kept());
 }
 
 #[test]
