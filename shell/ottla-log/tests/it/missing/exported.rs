@@ -33,8 +33,8 @@ fn moved_back() -> SimDisk {
     disk
 }
 
-/// The records that a start serves.
-fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<u8>>, OpenError> {
+/// The offsets that a start serves.
+fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<i64>>, OpenError> {
     let lost_directories: Vec<String> = lost.iter().map(|id| (*id).to_owned()).collect();
     let with = |one| DataDirOptions {
         expects_kafka: true,
@@ -43,14 +43,15 @@ fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<u8>>, OpenError> {
     };
     let (sim, options) = (Sim::new(1), options().into_iter().map(with).collect());
     let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false)?;
-    Ok(dirs.partition(id("t", 1, 0).topic_id, 0).map(|log| numbers(&log)))
+    let offsets = dirs.partition(id("t", 1, 0).topic_id, 0).map(|log| log.offsets());
+    Ok(offsets.map(|offsets| (offsets.log_start..offsets.log_end).collect()))
 }
 
 fn refusal(disk: &SimDisk) -> String {
     served(disk, &[]).unwrap_err().to_string()
 }
 
-fn kept() -> Option<Vec<u8>> {
+fn kept() -> Option<Vec<i64>> {
     Some((4..12).collect())
 }
 
@@ -167,7 +168,7 @@ fn a_disk_that_comes_back_revives_no_deleted_record() {
     let disk = node.stop(Stop::InOrder);
     disk.remove_dir_all(Path::new("/b")).unwrap();
     disk.rename(Path::new("/away"), Path::new("/b")).unwrap();
-    assert_eq!(Some(numbers(&Node::start_with(&disk, lost).log())), kept());
+    assert_eq!(numbers(&Node::start_with(&disk, lost).log()), (4..12).collect::<Vec<_>>());
 }
 
 #[test]
