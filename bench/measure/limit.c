@@ -2,6 +2,7 @@
 //
 //   limit produce FILE BYTES    recv and write, while a second thread repeats fdatasync
 //   limit read FILE BYTES       sendfile, one megabyte for each request
+//   limit check FILE BYTES      the same, after pread and CRC-32C of that megabyte
 //
 // Prints the seconds, and the CPU seconds without those of the client.
 #include <fcntl.h>
@@ -9,6 +10,7 @@
 #include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,10 +22,24 @@
 
 // The size of librdkafka's batches and fetches.
 #define PIECE 1000000
+// A check reads so many bytes at once, which stay in the processor's cache.
+#define CHECKED (PIECE / 8)
+// It frees the page cache behind it in steps of this size.
+#define DROPPED (4 << 20)
+
+#ifdef __aarch64__
+#include <arm_acle.h>
+#define HAS_CRC __attribute__((target("+crc")))
+#define CRC __crc32cd
+#else
+#define HAS_CRC __attribute__((target("sse4.2")))
+#define CRC __builtin_ia32_crc32di
+#endif
 
 static char buffer[PIECE];
 static int file;
 static atomic_bool is_written;
+static volatile uint64_t checksum;
 
 static void must(int is_done, const char *call) {
     if (is_done) return;
@@ -62,15 +78,30 @@ static void store(int socket, long pieces) {
     must(fdatasync(file) == 0, "fdatasync");
 }
 
-static void serve(int socket, long pieces) {
-    while (pieces--) {
+// Five sums at once keep the processor's unit for the CRC busy. Joining them would cost almost nothing.
+HAS_CRC static void check(off_t start) {
+    static uint64_t words[CHECKED / 8];
+    for (off_t at = start; at < start + PIECE; at += CHECKED) {
+        must(pread(file, words, CHECKED, at) == CHECKED, "pread");
+        uint64_t a = 0, b = 0, c = 0, d = 0, e = 0;
+        for (uint64_t *word = words; word < words + CHECKED / 8; word += 5)
+            a = CRC(a, word[0]), b = CRC(b, word[1]), c = CRC(c, word[2]), d = CRC(d, word[3]), e = CRC(e, word[4]);
+        checksum = a ^ b ^ c ^ d ^ e;
+    }
+    // The read-ahead then reuses the pages that were sent. The first touch of a new page costs more than its check.
+    if (start % DROPPED < PIECE && start >= DROPPED) posix_fadvise(file, start - start % DROPPED - DROPPED, DROPPED, POSIX_FADV_DONTNEED);
+}
+
+static void serve(int socket, long pieces, int checks) {
+    for (long piece = 0; piece < pieces; piece++) {
         exchange(socket, 0, 1);
+        if (checks) check(piece * PIECE);
         for (ssize_t left = PIECE, sent; left > 0; left -= sent) must((sent = sendfile(socket, file, NULL, left)) > 0, "sendfile");
     }
 }
 
 int main(int count, char **words) {
-    if (count != 4) return fputs("usage: limit produce|read FILE BYTES\n", stderr), 2;
+    if (count != 4) return fputs("usage: limit produce|read|check FILE BYTES\n", stderr), 2;
     int produces = strcmp(words[1], "produce") == 0, listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
     long pieces = atol(words[3]) / PIECE;
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -91,7 +122,8 @@ int main(int count, char **words) {
     int served = accept(listener, NULL, NULL), status;
     must(served >= 0, "accept");
     double begin = seconds(CLOCK_MONOTONIC), cpu = seconds(CLOCK_PROCESS_CPUTIME_ID);
-    (produces ? store : serve)(served, pieces);
+    if (produces) store(served, pieces);
+    else serve(served, pieces, strcmp(words[1], "check") == 0);
     must(wait(&status) == child && status == 0, "the client");
     printf("%f %f\n", seconds(CLOCK_MONOTONIC) - begin, seconds(CLOCK_PROCESS_CPUTIME_ID) - cpu);
 }

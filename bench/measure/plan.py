@@ -53,7 +53,7 @@ STEPS = [
     Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
     Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
     Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, counts=False),
-    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 9)] * 3,
+    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * 3,
     *[Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11), Step(ONE, "produce_100", throughput.produce_100, "KO", 10)] * 2,
     Step(ONE, "requests", throughput.requests, "KO", 8),
     Step(ONE, "latency", throughput.latency, "KO", 23),

@@ -27,8 +27,8 @@ class Results:
         self.about, self.samples = data["about"], data["samples"]
 
     def figure(self, name: str, variant: str) -> Figure | None:
-        """`name` is `cell.key`. The limit has a cell of its own, with the keys of `backlog`."""
-        cell, key = (name.replace("backlog.", "limit.") if variant == "L" else name).split(".")
+        """`name` is `cell.key`. The limit has a cell of its own, with the keys of `backlog`. Ottla checks every cold read."""
+        cell, key = (name.replace("backlog.", "limit.") if variant == "L" else name.replace(".checked_", ".cold_")).split(".")
         rounds = [one["values"] for one in self.samples if (one["cell"], one["variant"]) == (cell, variant) and key in one.get("values", ())]
         values = [one[key] for one in rounds]
         cut = sum(one.get(f"{key}_is_cut", 0) for one in rounds)
@@ -81,7 +81,7 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         "write and first read together: CPU-s/GB": "backlog.both_cpu_s_per_gb",
         **speed("produce through TLS", "tls.produce_"), **speed("fetch through TLS", "tls.fetch_"),
         "one small record a request: requests/s": "requests.per_s", "one small record a request: CPU-µs": "requests.cpu_us"}),
-    "limit": ("LO", BACKLOG),
+    "limit": ("LO", {**BACKLOG, **speed("read it, cold, and check it", "backlog.checked_")}),
     "background": ("KO", {
         "a quiet node, a client that does not linger: p50 ms": "latency.p50_ms",
         "a quiet node, a client that does not linger: p99 ms": "latency.p99_ms", "a quiet node: p99 ms": "quiet.p99_ms",

@@ -42,7 +42,9 @@ def limit(clients: Clients, _: Cluster) -> Figures:
     try:
         produce, cached = measure("produce"), measure("read")
         machine.evict([path])
-        return prefixed(produce=produce, cached=cached, cold=measure("read"))
+        cold = measure("read")
+        machine.evict([path])
+        return prefixed(produce=produce, cached=cached, cold=cold, checked=measure("check"))
     finally:
         path.unlink(missing_ok=True)
 
