@@ -5,9 +5,9 @@ pub(crate) use ottla_log::producers::{ProducerState, TransactionGuard, Transacti
 pub(crate) use ottla_log::validate::RecordError;
 pub(crate) use ottla_log::{
     AppendError, AppendOptions, Appended, AsideReason, BatchOrigin, Cleaning, CleaningError,
-    CleaningHold, CleaningLimits, CleaningNeed, ColdRead, DataDir, DataDirOptions, DataDirs,
-    Failed, FileRange, FileRun, FlushMode, Headway, LogConfig, LogError, Mark, MovedOffset,
-    Offsets, OpenError, PartitionLog, ProgressListener, ReadError, ReadOptions, ReadOutcome,
-    ReadView, RemovalReason, RunStage, Sendable, Slices, TimestampedOffset, TopicIdPartition,
-    WorkPiece,
+    CleaningHold, CleaningLimits, CleaningNeed, ColdRead, ColdRecords, DataDir, DataDirOptions,
+    DataDirs, Failed, FileRange, FileRun, FlushMode, Headway, LogConfig, LogError, Mark,
+    MovedOffset, Offsets, OpenError, PartitionLog, ProgressListener, ReadError, ReadOptions,
+    ReadOutcome, ReadView, RemovalReason, RunStage, Sendable, Slices, TimestampedOffset,
+    TopicIdPartition, WorkPiece,
 };

@@ -64,7 +64,7 @@ pub use options::{
 };
 pub use pacer::WorkPiece;
 pub use partition::{
-    CleaningHold, CleaningNeed, ColdRead, FileRun, FormerRole, MovedOffset, PartitionLog,
-    ProgressListener, ReadOutcome, ReadView, Sendable,
+    CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, MovedOffset,
+    PartitionLog, ProgressListener, ReadOutcome, ReadView, Sendable,
 };
 pub use validate::BatchOrigin;

@@ -100,6 +100,16 @@ impl<F> OpenFile<F> {
         after > 0 && known.checked[after - 1].end >= range.end
     }
 
+    /// Forgets that a range is checked, because its bytes may come from the disk again.
+    pub(crate) fn forget_checked(&self, range: Range<u64>) {
+        let checked = &mut self.known.lock().checked;
+        let outside = |known: &Range<u64>| {
+            [known.start..known.end.min(range.start), known.start.max(range.end)..known.end]
+        };
+        let kept = checked.iter().flat_map(outside).filter(|part| !part.is_empty());
+        *checked = kept.take(RANGES_MAX).collect();
+    }
+
     /// Forgets everything about the bytes from `position` on, because the file is cut there.
     pub(crate) fn forget_from(&self, position: u64) {
         let mut known = self.known.lock();

@@ -54,7 +54,7 @@ pub(crate) use state::{Replacement, ReplacementStage};
 
 pub use cleaning::CleaningNeed;
 pub(crate) use cleaning::RoundStart;
-pub use cold::ColdRead;
+pub use cold::{ColdRead, ColdRecords};
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
 pub(crate) use folder::{mark_deleted, set_unknown_aside};

@@ -17,7 +17,9 @@ mod read;
 mod recover;
 mod walk;
 
-pub use read::{BatchRun, TimestampOffset, find_batch, find_timestamp, read_batches};
+pub use read::{
+    BatchRun, BatchRunLimits, TimestampOffset, find_batch, find_timestamp, read_batches,
+};
 pub use recover::{BatchWalk, RecoveredSegment, WalkedBatch, recover, scan};
 pub use walk::HeaderWalk;
 

@@ -6,11 +6,13 @@ use super::OpenFile;
 enum Step {
     Mark(u64, u64),
     Forget(u64),
+    Evict(u64, u64),
 }
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (0_u64..64, 0_u64..16).prop_map(|(start, len)| Step::Mark(start, start + len)),
+        1 => (0_u64..64, 1_u64..16).prop_map(|(start, len)| Step::Evict(start, start + len)),
         1 => (0_u64..80).prop_map(Step::Forget),
     ]
 }
@@ -27,6 +29,10 @@ proptest! {
                 Step::Mark(start, end) => {
                     file.mark_checked(start..end);
                     map[start as usize..end as usize].fill(true);
+                }
+                Step::Evict(start, end) => {
+                    file.forget_checked(start..end);
+                    map[start as usize..end as usize].fill(false);
                 }
                 Step::Forget(from) => {
                     file.forget_from(from);

@@ -1,25 +1,25 @@
 //! Reads from segment files. Checks the CRC of each batch and never returns a damaged one.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use ottla_env::{Advice, Env};
+use ottla_env::{Advice, Disk, Env};
 use ottla_plant::{Plant, planted};
-use ottla_protocol::records::{batches, verify_crc};
 use smallvec::smallvec;
 
-use super::{LogState, PartitionLog};
+use super::{FileRun, LogState, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{Corruption, DiskError};
 use crate::fault::ReadError;
 use crate::index::{FileView, OffsetEntry, OffsetIndex};
-use crate::open_file::{OpenFile, OpenOf, OrderedBatches};
+use crate::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
 use crate::options::{ReadOptions, Slices};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::segment::{
-    BatchRun, BatchWalk, HeaderWalk, IndexFiles, Segment, find_batch, read_batches, recover,
+    BatchRun, BatchRunLimits, BatchWalk, HeaderWalk, IndexFiles, Segment, find_batch, read_batches,
+    recover,
 };
 
 /// A read that must wait for the disk.
@@ -27,6 +27,13 @@ pub struct ColdRead<E: Env> {
     partition: Arc<PartitionLog<E>>,
     from: i64,
     options: ReadOptions,
+}
+
+/// The checked batches of a [`ColdRead`].
+pub enum ColdRecords<E: Env> {
+    Memory(Slices),
+    /// Their place in a file. The read has brought them into the page cache.
+    File(FileRun<<E::Disk as Disk>::File>),
 }
 
 /// One segment, as it was when the read looked it up.
@@ -49,32 +56,49 @@ impl<E: Env> ColdRead<E> {
     /// # Errors
     /// Damaged batches, errors of the disk, or an offset that was removed meanwhile.
     pub fn run(self) -> Result<Slices, ReadError> {
+        match self.read(usize::MAX)? {
+            ColdRecords::Memory(slices) => Ok(slices),
+            ColdRecords::File(_) => unreachable!("a buffer without a limit holds every read"),
+        }
+    }
+
+    /// Like [`ColdRead::run`], for callers that can send files. It leaves a large run of batches in the page cache.
+    ///
+    /// # Errors
+    /// Those of [`ColdRead::run`].
+    pub fn run_for_sending(self) -> Result<ColdRecords<E>, ReadError> {
+        self.read(CHECK_BUFFER_BYTES)
+    }
+
+    fn read(self, buffer_bytes: usize) -> Result<ColdRecords<E>, ReadError> {
+        let ReadOptions { max_bytes, min_one_batch, upper } = self.options;
+        let limits = BatchRunLimits { max_bytes, min_one_batch, buffer_bytes };
         let mut from = self.from;
         loop {
             let view = match self.partition.view(from)? {
                 Some(view) => view,
                 None => match self.partition.read_tail(from, &self.options) {
-                    Some(slices) => return Ok(slices),
+                    Some(slices) => return Ok(ColdRecords::Memory(slices)),
                     // The batch was flushed and dropped from memory between the two checks. It is in a segment.
                     None => continue,
                 },
             };
-            let read = self.partition.read_segment(&view, from, &self.options);
+            let read = self.partition.read_segment(&view, from..upper.min(view.end), limits);
             if self.partition.is_rewritten(&view) {
                 continue;
             }
             match read {
-                Ok(Some(slices))
+                Ok(Some(ColdRecords::Memory(slices)))
                     if planted(Plant::FetchSkipsRestOfSegment)
                         && slices.chunks.is_empty()
-                        && view.end < self.options.upper =>
+                        && view.end < upper =>
                 {
                     from = view.end;
                 }
-                Ok(Some(slices)) => return Ok(slices),
+                Ok(Some(records)) => return Ok(records),
                 // The rest of this segment was compacted away.
-                Ok(None) if view.end < self.options.upper => from = view.end,
-                Ok(None) => return Ok(Slices::empty(self.from)),
+                Ok(None) if view.end < upper => from = view.end,
+                Ok(None) => return Ok(ColdRecords::Memory(Slices::empty(self.from))),
                 Err(error) => {
                     // If the segment was removed meanwhile, `view` returns the error that says so.
                     self.partition.view(from)?;
@@ -141,23 +165,20 @@ impl<E: Env> PartitionLog<E> {
     fn read_segment(
         &self,
         view: &SegmentView,
-        from: i64,
-        options: &ReadOptions,
-    ) -> Result<Option<Slices>, ReadError> {
-        let path = self.log_path(view.record.base_offset);
+        offsets: Range<i64>,
+        limits: BatchRunLimits,
+    ) -> Result<Option<ColdRecords<E>>, ReadError> {
+        let (path, from) = (self.log_path(view.record.base_offset), offsets.start);
         let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| failed(&error))?;
         let source = FileView { file: &**file, size: view.record.size };
-        let upper = options.upper.min(view.end);
-        let read = |start| {
-            let (max, one) = (options.max_bytes, options.min_one_batch);
-            read_batches(&source, start, from, upper, max, one)
-        };
+        let read = |start| read_batches(&source, start, offsets.clone(), limits);
         let mut entry = self.index_entry(view, from, &source)?;
-        let mut run = checked(read(u64::from(entry.position)));
+        look_ahead(&file, u64::from(entry.position), limits.max_bytes, view.record.size);
+        let mut run = read(u64::from(entry.position));
         if run.is_err() && entry.position > 0 {
             // The index may be damaged, so read the segment from its beginning.
             entry = OffsetEntry { offset: view.record.base_offset, position: 0 };
-            run = checked(read(0));
+            run = read(0);
         }
         // Truncation and compaction leave gaps between offsets, but a damaged header looks the same.
         let gap_end = match &run {
@@ -166,7 +187,7 @@ impl<E: Env> PartitionLog<E> {
                 let next = find_batch(&source, u64::from(entry.position), from);
                 Some(next.ok().flatten().map_or(view.record.size, |(position, _)| position))
             }
-            Ok(Some(run)) => run.has_gap(from).then(|| run.end()),
+            Ok(Some(run)) => run.has_gap.then_some(run.range.end),
             Err(_) => None,
         };
         if let Some(end) = gap_end
@@ -176,22 +197,29 @@ impl<E: Env> PartitionLog<E> {
             verify_near(&file, view, whole, view.record.size)
                 .map_err(|error| self.damaged(Some(view), &path, &error))?;
             // Only the index is damaged, so it may have led to a later batch.
-            run = checked(read(0));
+            run = read(0);
         }
-        match run.map(|run| run.map(|run| run.batches)) {
-            Ok(Some(run)) => {
-                let end = run.position + run.bytes.len() as u64;
-                file.mark_checked(run.position..end);
-                file.mark_place(run.next_offset, end);
-                drop_behind(&file, run.position, end, view.record.size);
-                let next_offset = if run.bytes.is_empty() { from } else { run.next_offset };
-                let bytes = run.bytes.len();
-                let chunks = if bytes == 0 { smallvec![] } else { smallvec![run.bytes] };
-                Ok(Some(Slices { chunks, bytes, next_offset }))
+        let run = run.map_err(|error| self.damaged(Some(view), &path, &error))?;
+        Ok(run.map(|BatchRun { bytes, range, next_offset, .. }| {
+            file.mark_checked(range.clone());
+            if !range.is_empty() {
+                file.mark_place(next_offset, range.end);
             }
-            Ok(None) => Ok(None),
-            Err(error) => Err(self.damaged(Some(view), &path, &error)),
-        }
+            drop_behind(&file, &range);
+            let len = (range.end - range.start) as usize;
+            match bytes {
+                _ if len == 0 => ColdRecords::Memory(Slices::empty(from)),
+                Some(bytes) => ColdRecords::Memory(Slices {
+                    chunks: smallvec![bytes],
+                    bytes: len,
+                    next_offset,
+                }),
+                None => {
+                    let range = FileRange::new(file, range.start, len);
+                    ColdRecords::File(FileRun { range, next_offset })
+                }
+            }
+        }))
     }
 
     /// The position in a segment at which to start a search for `offset`.
@@ -270,7 +298,6 @@ impl<E: Env> PartitionLog<E> {
 
     fn saved_indexes(&self, log: &Path) -> Option<IndexFiles> {
         let read = |suffix: &str| {
-            use ottla_env::Disk;
             self.volume.env.disk().read_file(&log.with_extension(suffix), INDEX_BYTES_MAX).ok()
         };
         let txn = read("txnindex").unwrap_or_default();
@@ -321,64 +348,39 @@ pub(super) fn view_in(state: &LogState, offset: i64) -> Option<SegmentView> {
 /// Largest index file that is read.
 const INDEX_BYTES_MAX: u64 = 64 << 20;
 
-/// Drops the bytes from the page cache that a reader of old records has passed. They would push new records out, and the
-/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone.
-///
-/// The read-ahead is left to the system: on request it takes single pages, which costs three times as much.
-fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, position: u64, end: u64, size: u64) {
-    let (from, to) = (position - position % DROPPED_BYTES, end - end % DROPPED_BYTES);
-    if from < to && position < file.note_ahead(0) {
-        file.advise(from, to - from, Advice::DontNeed);
-    }
-    let ahead = end.saturating_add(AHEAD_BYTES).min(size);
-    if end < size && !file.is_cached(end, ahead - end) {
+/// Larger reads are checked through a buffer of this size, which stays in the processor's cache, and sent from the file.
+const CHECK_BUFFER_BYTES: usize = 128 << 10;
+
+/// Notes whether a read of `len` bytes at `position` may bring bytes from the disk. The system then reads ahead, so the
+/// bytes behind the read need a check too, even if they had one before they left the page cache.
+fn look_ahead<F: ottla_env::File>(file: &OpenFile<F>, position: u64, len: usize, size: u64) {
+    let ahead = position.saturating_add(len as u64).saturating_add(AHEAD_BYTES).min(size);
+    if position < ahead && !file.is_cached(position, ahead - position) {
         file.note_ahead(ahead);
+        file.forget_checked(position..ahead);
     }
 }
 
-/// A reader is taken for one of old records if the cache lacks some of this many bytes before it.
+/// Drops the bytes from the page cache that a reader of old records has passed. They would push new records out, and the
+/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone, and so is the range
+/// that was just `read`, because it is not sent yet.
+///
+/// The read-ahead is left to the system: on request it takes single pages, which costs three times as much.
+fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
+    let [to, next] = [read.start, read.end].map(|position| position - position % DROPPED_BYTES);
+    // The reader's previous read may have been larger than this one.
+    let from = to.saturating_sub(2 * (next - to));
+    if from < to && read.start < file.note_ahead(0) {
+        file.advise(from, to - from, Advice::DontNeed);
+    }
+}
+
+/// A reader is taken for one of old records if the cache lacks some of this many bytes before it. The system's usual
+/// read-ahead is smaller.
 const AHEAD_BYTES: u64 = 8 << 20;
 /// Bytes are dropped in units of this size, the largest piece of the page cache. The system keeps a piece that is named
 /// in part.
 const DROPPED_BYTES: u64 = 2 << 20;
-
-/// Batches with valid checksums.
-struct Checked {
-    batches: BatchRun,
-    first_offset: Option<i64>,
-    /// Each batch begins at the offset where the previous one ends.
-    contiguous: bool,
-}
-
-impl Checked {
-    /// The position after the last batch.
-    fn end(&self) -> u64 {
-        self.batches.position + self.batches.bytes.len() as u64
-    }
-
-    /// Whether offsets are missing from `from` on.
-    fn has_gap(&self, from: i64) -> bool {
-        !self.contiguous || self.first_offset.is_some_and(|first| first > from)
-    }
-}
-
-fn checked(run: io::Result<Option<BatchRun>>) -> io::Result<Option<Checked>> {
-    let Some(run) = run? else { return Ok(None) };
-    let invalid = |error: ottla_protocol::records::BatchError| {
-        io::Error::new(io::ErrorKind::InvalidData, error.to_string())
-    };
-    let (mut first_offset, mut next, mut contiguous) = (None, None, true);
-    for batch in batches(&run.bytes) {
-        let (header, bytes): (_, Bytes) = batch.map_err(invalid)?;
-        if !planted(Plant::BitFlipServed) {
-            verify_crc(&bytes).map_err(invalid)?;
-        }
-        first_offset = first_offset.or(Some(header.base_offset));
-        contiguous &= next.is_none_or(|next| next == header.base_offset);
-        next = Some(header.next_offset());
-    }
-    Ok(Some(Checked { batches: run, first_offset, contiguous }))
-}
 
 /// Checks the batches from an index entry up to the one behind `end`: all checksums, and offsets that rise. Remembers the
 /// result, because each read of a compacted log finds gaps. A read must not wait for a whole segment, so this goes on for

@@ -33,7 +33,7 @@ pub enum Sendable<E: Env> {
     Hot(Slices),
     /// The records' place in a file that is in the page cache.
     Warm(FileRun<<E::Disk as Disk>::File>),
-    /// The records must be read: call [`ColdRead::run`] through `Env::run_blocking`.
+    /// The records must be read: call [`ColdRead::run_for_sending`] through `Env::run_blocking`.
     Cold(ColdRead<E>),
 }
 

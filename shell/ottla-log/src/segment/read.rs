@@ -1,21 +1,37 @@
 //! Reads whole batches of one segment, by offset or by timestamp.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_protocol::records::{BatchHeader, records};
+use crc_fast::{CrcAlgorithm, Digest};
+use ottla_plant::{Plant, planted};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchError, BatchHeader, records};
 
 use super::walk::HeaderWalk;
 use crate::index::ReadAt;
 
-/// Consecutive whole batches.
+/// Consecutive whole batches with valid checksums.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchRun {
-    pub bytes: Bytes,
-    /// The first batch's position in the segment.
-    pub position: u64,
-    /// The offset after the last batch.
+    /// `None` if the read was larger than its buffer.
+    pub bytes: Option<Bytes>,
+    /// The batches' place in the segment.
+    pub range: Range<u64>,
+    /// The offset after the last batch. Without batches, the requested offset.
     pub next_offset: i64,
+    /// Offsets are missing from the requested one on, or a batch begins before the end of the previous one.
+    pub has_gap: bool,
+}
+
+/// Limits of one read.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchRunLimits {
+    pub max_bytes: usize,
+    /// The first batch may be larger than `max_bytes`.
+    pub min_one_batch: bool,
+    /// A larger read is checked in pieces of this size, and returns no bytes.
+    pub buffer_bytes: usize,
 }
 
 /// A record that was found by its timestamp.
@@ -45,48 +61,47 @@ pub fn find_batch(
     Ok(None)
 }
 
-/// Reads batches from the one that holds `offset` on. They end below `upper` and have at most `max_bytes`. With
-/// `min_one_batch`, the first may be larger. Returns `None` if there is no batch below `upper`, and no bytes if the
-/// first batch is too large.
+/// Reads and checks batches from the one that holds the first of `offsets` on. They end below the end of `offsets`.
+/// Returns `None` if there is no such batch, and an empty run if the first batch is too large.
 ///
 /// # Errors
 /// Errors of the disk. `InvalidData` if there is no valid batch at a position.
 pub fn read_batches(
     source: &(impl ReadAt + ?Sized),
     start_position: u64,
-    offset: i64,
-    upper: i64,
-    max_bytes: usize,
-    min_one_batch: bool,
+    offsets: Range<i64>,
+    limits: BatchRunLimits,
 ) -> io::Result<Option<BatchRun>> {
-    let Some((position, first)) = find_batch(source, start_position, offset)? else {
+    let Some((position, first)) = find_batch(source, start_position, offsets.start)? else {
         return Ok(None);
     };
-    if first.last_offset() >= upper {
+    if first.last_offset() >= offsets.end {
         return Ok(None);
     }
-    let first_size = first.size_in_bytes();
-    if first_size > max_bytes && !min_one_batch {
-        return Ok(Some(BatchRun {
-            bytes: Bytes::new(),
-            position,
-            next_offset: first.base_offset,
-        }));
-    }
-    let left = usize::try_from(source.size() - position).unwrap_or(usize::MAX);
-    let mut buffer = vec![0; max_bytes.max(first_size).min(left)];
-    source.read_exact_at(&mut buffer, position)?;
-    let (mut end, mut next_offset) = (0, first.base_offset);
-    while let Ok(header) = BatchHeader::parse(&buffer[end..]) {
-        let size = header.size_in_bytes();
-        if size > buffer.len() - end || header.last_offset() >= upper {
+    let (mut end, mut next_offset, mut has_gap) = (position, offsets.start, false);
+    let wanted = match first.size_in_bytes() {
+        size if size <= limits.max_bytes => limits.max_bytes,
+        size if limits.min_one_batch => size,
+        _ => 0,
+    };
+    let limit = position.saturating_add(wanted as u64).min(source.size());
+    let mut window = ReadWindow::new(source, position..limit, limits.buffer_bytes);
+    while let Ok(header) = BatchHeader::parse(window.bytes_at(end, BATCH_HEADER_SIZE)?) {
+        let after = end + header.size_in_bytes() as u64;
+        if after > limit || header.last_offset() >= offsets.end {
             break;
         }
-        end += size;
-        next_offset = header.next_offset();
+        let computed = window.checksum(end + CHECKSUM_FROM..after)?;
+        if computed != header.crc && !planted(Plant::BitFlipServed) {
+            return Err(invalid(BatchError::CrcMismatch { stored: header.crc, computed }));
+        }
+        // The first batch may begin before the requested offset.
+        has_gap |= header.base_offset > next_offset
+            || (header.base_offset < next_offset && end > position);
+        (end, next_offset) = (after, header.next_offset());
     }
-    buffer.truncate(end);
-    Ok(Some(BatchRun { bytes: buffer.into(), position, next_offset }))
+    let range = position..end;
+    Ok(Some(BatchRun { bytes: window.into_bytes(&range), range, next_offset, has_gap }))
 }
 
 /// Finds the first record at or after `from_offset` whose timestamp is at least `timestamp`. Starts at
@@ -123,6 +138,54 @@ pub fn find_timestamp(
     Ok(None)
 }
 
-fn invalid(error: ottla_protocol::records::BatchError) -> io::Error {
+/// A buffer that moves forward through a range of a segment.
+struct ReadWindow<'a, S: ?Sized> {
+    source: &'a S,
+    buffer: Vec<u8>,
+    /// The part of the segment that is in the buffer.
+    held: Range<u64>,
+    end: u64,
+}
+
+impl<'a, S: ReadAt + ?Sized> ReadWindow<'a, S> {
+    fn new(source: &'a S, range: Range<u64>, buffer_bytes: usize) -> ReadWindow<'a, S> {
+        let len = (range.end - range.start).min(buffer_bytes.max(BATCH_HEADER_SIZE) as u64);
+        let held = range.start..range.start;
+        ReadWindow { source, buffer: vec![0; len as usize], held, end: range.end }
+    }
+
+    /// The bytes from `position` on. There are at least `least`, unless the range ends before.
+    fn bytes_at(&mut self, position: u64, least: usize) -> io::Result<&[u8]> {
+        if (position + least as u64).min(self.end) > self.held.end {
+            let len = (self.end - position).min(self.buffer.len() as u64);
+            self.source.read_exact_at(&mut self.buffer[..len as usize], position)?;
+            self.held = position..position + len;
+        }
+        let start = self.held.start;
+        Ok(&self.buffer[(position - start) as usize..(self.held.end - start) as usize])
+    }
+
+    fn checksum(&mut self, mut range: Range<u64>) -> io::Result<u32> {
+        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        while !range.is_empty() {
+            let bytes = self.bytes_at(range.start, 1)?;
+            let len = (range.end - range.start).min(bytes.len() as u64);
+            digest.update(&bytes[..len as usize]);
+            range.start += len;
+        }
+        Ok(digest.finalize() as u32)
+    }
+
+    /// The bytes of a range that was read. `None` if the window has moved on from its start.
+    fn into_bytes(mut self, range: &Range<u64>) -> Option<Bytes> {
+        self.buffer.truncate((range.end - range.start) as usize);
+        (self.held.start == range.start).then(|| self.buffer.into())
+    }
+}
+
+/// The CRC of a batch covers its bytes from here on.
+const CHECKSUM_FROM: u64 = 21;
+
+fn invalid(error: BatchError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }

@@ -1,12 +1,14 @@
 //! Compares a segment with the list of its batches: reads, lookups, truncation, recovery and damage.
 
-use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions, batches};
+use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions, batches, verify_crc};
 use proptest::prelude::*;
 
 use super::names::{FileStage, SegmentFileKind};
 use super::*;
 
 const BASE: i64 = 100;
+const WHOLE: BatchRunLimits =
+    BatchRunLimits { max_bytes: 1 << 20, min_one_batch: true, buffer_bytes: usize::MAX };
 
 /// A segment, its file and its batches.
 #[derive(Debug, Clone)]
@@ -87,15 +89,16 @@ proptest! {
         let end = log.segment.next_offset();
         loop {
             let start = log.segment.start_position(offset);
-            let run = read_batches(&log.bytes[..], start, offset, end, max_bytes, one).unwrap();
+            let limits = BatchRunLimits { max_bytes, min_one_batch: one, ..WHOLE };
+            let run = read_batches(&log.bytes[..], start, offset..end, limits).unwrap();
             let Some(run) = run else { break };
-            if run.bytes.is_empty() {
+            if run.range.is_empty() {
                 prop_assert!(!one);
                 break;
             }
             prop_assert!(run.next_offset > offset);
-            prop_assert_eq!(run.position as usize, joined.len());
-            joined.extend_from_slice(&run.bytes);
+            prop_assert_eq!(run.range.start as usize, joined.len());
+            joined.extend_from_slice(&run.bytes.unwrap());
             offset = run.next_offset;
         }
         prop_assert!(log.bytes.starts_with(&joined));
@@ -104,15 +107,40 @@ proptest! {
         }
     }
 
+    /// Goal: the size of the buffer changes neither the batches of a read nor the damage that it finds.
+    #[test]
+    fn a_read_in_pieces_equals_a_whole_one(
+        shape in shapes(),
+        (max_bytes, buffer_bytes) in (0..3000usize, 0..600usize),
+        from in 0..20i64,
+        flipped in prop::option::of(0..3000usize),
+    ) {
+        let mut bytes = build(&shape).bytes;
+        if let Some(byte) = flipped.and_then(|at| bytes.get_mut(at)) {
+            *byte ^= 4;
+        }
+        let read = |buffer_bytes| {
+            let limits = BatchRunLimits { max_bytes, buffer_bytes, ..WHOLE };
+            let run = read_batches(&bytes[..], 0, BASE + from..i64::MAX, limits);
+            run.map_err(|error| error.to_string()).map(|run| run.map(|run| {
+                let placed = &bytes[run.range.start as usize..run.range.end as usize];
+                assert!(run.bytes.as_ref().is_none_or(|kept| kept == placed));
+                assert!(batches(&placed.to_vec().into()).all(|one| verify_crc(&one.unwrap().1).is_ok()));
+                BatchRun { bytes: None, ..run }
+            }))
+        };
+        prop_assert_eq!(read(buffer_bytes), read(usize::MAX));
+    }
+
     #[test]
     fn reads_never_pass_the_upper_offset(shape in shapes(), upper in 0..300i64, from in 0..300i64) {
         let log = build(&shape);
         let (from, upper) = (BASE + from, BASE + upper);
         let start = log.segment.start_position(from);
-        let run = read_batches(&log.bytes[..], start, from, upper, 1 << 20, true).unwrap();
+        let run = read_batches(&log.bytes[..], start, from..upper, WHOLE).unwrap();
         let expected: Vec<BatchHeader> = log.batches.iter().map(|b| b.0)
             .filter(|h| h.last_offset() >= from && h.last_offset() < upper).collect();
-        let bytes = run.map(|run| run.bytes).unwrap_or_default();
+        let bytes = run.and_then(|run| run.bytes).unwrap_or_default();
         let read: Vec<BatchHeader> = batches(&bytes).map(|b| b.unwrap().0).collect();
         prop_assert_eq!(read, expected);
     }

@@ -2,12 +2,13 @@
 
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
-use ottla_protocol::records::{BatchBuilder, BatchOptions};
+use ottla_protocol::records::{BatchBuilder, BatchOptions, batches};
 
 use super::*;
 use crate::config::LogConfig;
 use crate::data_dir::DataDir;
 use crate::options::{AppendOptions, DataDirOptions, TopicIdPartition};
+use crate::partition::Sendable;
 use crate::validate::BatchOrigin;
 
 fn append(partition: &Arc<PartitionLog<SimEnv>>) {
@@ -73,4 +74,56 @@ fn a_gap_does_not_make_a_read_check_the_whole_segment() {
     let options = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 119 };
     assert_eq!(partition.read_blocking(1, &options).unwrap().next_offset, 3);
     assert!(matches!(partition.read_blocking(117, &options), Err(ReadError::Corrupt { .. })));
+}
+
+/// Three batches of 200,000 bytes in a segment, and none in memory. A bit of the last one is flipped on the disk.
+fn with_damaged_end(sim: &Sim) -> (DataDir<SimEnv>, Arc<PartitionLog<SimEnv>>) {
+    let options = DataDirOptions::new(Path::new("/data"));
+    let (dir, _) = DataDir::open(SimEnv::clone(&sim.node("one")), options).unwrap();
+    let id = TopicIdPartition { topic: "orders".into(), topic_id: Uuid([1; 16]), partition: 0 };
+    let partition = dir.create_partition(&id, LogConfig::default()).unwrap();
+    for _ in 0..3 {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.push(1000, None, Some(&vec![7; 200_000]), &[]);
+        partition.append(builder.build(), &AppendOptions::client(0, 1000)).unwrap();
+    }
+    sim.block_on(dir.wait_durable(dir.staged())).unwrap();
+    partition.flush(None).unwrap();
+    partition.evict(u64::MAX);
+    let log = Path::new("/data/orders-0/00000000000000000000.log");
+    sim.disk("one").flip_bit(log, partition.size_in_bytes() - 100, 1).unwrap();
+    (dir, partition)
+}
+
+/// Goal: a large read for a socket is a range of the file with the same bytes, and only if all of them are intact.
+#[test]
+fn a_large_read_stays_in_its_file() {
+    let sim = Sim::new(3);
+    let (_dir, partition) = with_damaged_end(&sim);
+    let up_to = |upper| {
+        let options = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper };
+        ColdRead::new(partition.clone(), 0, options)
+    };
+    let Ok(ColdRecords::File(run)) = up_to(2).run_for_sending() else { panic!("no range") };
+    assert_eq!(run.next_offset, 2);
+    assert!(run.range.read().unwrap() == up_to(2).run().unwrap().into_bytes());
+    assert!(matches!(up_to(3).run_for_sending(), Err(ReadError::Corrupt { .. })));
+}
+
+/// Goal: bytes that the system reads ahead from the disk are checked, although this process wrote them.
+#[test]
+fn bytes_behind_a_read_from_the_disk_are_checked_again() {
+    let sim = Sim::new(4);
+    let (_dir, partition) = with_damaged_end(&sim);
+    let options = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 3 };
+    // The simulated page cache denies each page by chance.
+    for _ in 0..100 {
+        partition.read_blocking(0, &options).unwrap();
+    }
+    for _ in 0..100 {
+        let Ok(Sendable::Cold(cold)) = partition.read_for_sending(2, &options) else {
+            panic!("the damaged batch is sent");
+        };
+        assert!(matches!(cold.run_for_sending(), Err(ReadError::Corrupt { .. })));
+    }
 }

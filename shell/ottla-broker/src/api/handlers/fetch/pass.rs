@@ -13,7 +13,9 @@ use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
-use crate::log::{ColdRead, FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices, WorkPiece};
+use crate::log::{
+    ColdRead, ColdRecords, FileRun, Offsets, ReadOptions, ReadView, Sendable, Slices, WorkPiece,
+};
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
@@ -165,12 +167,16 @@ async fn read_cold<E: Env>(
     upper: i64,
 ) -> Result<PartitionRead<FileOf<E>>, ErrorCode> {
     let began = env.now();
-    let read = env.run_blocking(|| cold.run()).await.map_err(|_| ErrorCode::KafkaStorageError)?;
-    let slices = read.map_err(|error| error.kafka_code())?;
-    if reader.sight() == Sight::Committed && slices.bytes > 0 && slices.next_offset < upper {
-        partition.log.give_way(WorkPiece { began, bytes: slices.bytes as u64 }).await;
+    let read = env.run_blocking(|| cold.run_for_sending()).await;
+    let read = match read.map_err(|_| ErrorCode::KafkaStorageError)? {
+        Ok(ColdRecords::Memory(slices)) => PartitionRead::of(slices),
+        Ok(ColdRecords::File(run)) => PartitionRead::in_file(run),
+        Err(error) => return Err(error.kafka_code()),
+    };
+    if reader.sight() == Sight::Committed && read.bytes > 0 && read.next_offset < upper {
+        partition.log.give_way(WorkPiece { began, bytes: read.bytes as u64 }).await;
     }
-    Ok(PartitionRead::of(slices))
+    Ok(read)
 }
 
 async fn read_one<E: Env>(
