@@ -3,7 +3,8 @@
 usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.json] ...
        python3 bench/measure render FILE.json       rewrites the figures in docs/benchmarks and docs/guide/sizing.md
 
-Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface.
+Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
+and for the cell `cut` network namespaces of its own, which need root.
 """
 from __future__ import annotations
 
@@ -42,8 +43,10 @@ def parse() -> argparse.Namespace:
     add("--kafka", type=path, default=os.environ.get("KAFKA_LIBS"), help="folder of Kafka or of its jars; without it, Maven fetches them")
     add("--tools", type=path, default=home / "tools", help="folder in which the clients are built and kept")
     add("--data", type=path, default=home, help="folder for the nodes' data, on the file system to measure")
-    add("--port", type=int, default=26_100, help="the first of 30 ports")
+    add("--port", type=int, default=26_100, help="the first of 90 ports")
     add("--out", type=path, default=home / "run.json", help="file for the raw data; logs of failed samples go beside it")
+    # For together.py, which starts a run for each of its samples.
+    add("--alone", action="store_true", help=argparse.SUPPRESS)
     flags = parser.parse_args()
     if unknown := set(flags.cells) - set(plan.CELLS):
         parser.error(f"unknown cells: {', '.join(sorted(unknown))}")

@@ -5,10 +5,10 @@ import contextlib
 import itertools
 import pathlib
 import shutil
-import signal
 import socket
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 import admin
 import machine
@@ -37,19 +37,33 @@ def wait(is_reached: Callable[[], object], limit_s: float = float("inf")) -> boo
     return True
 
 
+class Place(NamedTuple):
+    """A node's first port and its host, and the words that put a command there."""
+
+    port: int
+    host: str = "127.0.0.1"
+    entry: Sequence[str] = ()
+
+    def address(self, offset: int = 0) -> str:
+        return f"{self.host}:{self.port + offset}"
+
+
 class Broker(harness.Node):
     """One node on a fixed port, so that a measurement can connect during its start."""
 
     # Users do not run a node with this flag.
     ends_with_parent = False
 
-    def __init__(self, folder: pathlib.Path, port: int, binary: pathlib.Path, settings: Mapping[str, object]) -> None:
+    def __init__(self, folder: pathlib.Path, place: Place, binary: pathlib.Path, settings: Mapping[str, object]) -> None:
         super().__init__(folder, settings, binary=binary)
-        self.port, self.addresses = port, {"PLAINTEXT": f"127.0.0.1:{port}"}
+        self.place, self.port, self.addresses = place, place.port, {"PLAINTEXT": place.address()}
+
+    def command(self) -> list[str]:
+        return [*self.place.entry, *super().command()]
 
     def connect(self) -> socket.socket:
         try:
-            sock: socket.socket = raw.connect(self.port, alive=self.alive, pause=0.02)
+            sock: socket.socket = raw.connect(self.port, alive=self.alive, pause=0.02, host=self.place.host)
         except RuntimeError as error:
             raise RuntimeError(f"{error}; its log ends with: {''.join(self.log[-3:])}") from error
         return sock
@@ -81,11 +95,11 @@ class Kafka(Broker, harness.KafkaNode):
     pass
 
 
-def voter(port: int, ports: list[int]) -> dict[str, object]:
+def voter(place: Place, places: list[Place]) -> dict[str, object]:
     """Settings of one node of a cluster. Both programs get the same ones."""
-    brokers, controllers = ([f"127.0.0.1:{one + offset}" for one in ports] for offset in (0, CONTROLLER))
-    return {**harness.voter_settings(ports.index(port), brokers, controllers), **(ALONE if len(ports) == 1 else {}),
-            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}",
+    brokers, controllers = ([one.address(offset) for one in places] for offset in (0, CONTROLLER))
+    return {**harness.voter_settings(places.index(place), brokers, controllers), **(ALONE if len(places) == 1 else {}),
+            "advertised.listeners": f"PLAINTEXT://{place.address()}",
             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
 
 
@@ -121,9 +135,8 @@ class Cluster:
         return sum(machine.numbers(f"/proc/{node.pid}/status")[key] for node in self.nodes) / machine.MIB
 
     def start(self) -> None:
-        """Also brings back nodes that a sample has killed or frozen, and waits until they are in sync."""
+        """Also brings back nodes that a sample has killed, and waits until they are in sync."""
         for node in self.nodes:
-            node.send_signal(signal.SIGCONT)
             if not node.alive():
                 node.launch()
         with self.nodes[0].connect() as sock:

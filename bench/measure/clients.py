@@ -21,11 +21,14 @@ from tools import Tools, output
 Figures = dict[str, float]
 RECORD_BYTES = 1024
 
-# Prints the seconds that each acknowledgement took.
+# Prints the seconds that each acknowledgement took. With a fourth argument it first writes to each partition, and so connects to all leaders.
 LIBRDKAFKA = """
 import itertools, sys, threading, time, confluent_kafka
 producer = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1], "log_level": 0})
 threading.Thread(target=lambda: [producer.poll(1) for _ in itertools.count()], daemon=True).start()
+if sys.argv[4:]:
+    for partition in producer.list_topics(sys.argv[2]).topics[sys.argv[2]].partitions:
+        producer.produce(sys.argv[2], b"", partition=partition)
 begin = time.monotonic()
 for count in itertools.count():
     time.sleep(max(begin + count / 100 - time.monotonic(), 0))
@@ -146,11 +149,11 @@ class Clients:
     @contextlib.contextmanager
     def ticker(self, cluster: Cluster, topic: str, partition: int = 0, client: str = "librdkafka") -> Iterator[Ticker]:
         """Yields once the producer has its first acknowledgement."""
-        command = {"librdkafka": [sys.executable, "-c", LIBRDKAFKA], "java": ["java", "-cp", self.tools.classes, "Loads"],
-                   "kafkajs": ["node", "-e", KAFKAJS]}[client]
+        words = [cluster.addresses, topic, str(partition)]
+        command = {"librdkafka": [sys.executable, "-c", LIBRDKAFKA, *words], "librdkafka_all": [sys.executable, "-c", LIBRDKAFKA, *words, "all"],
+                   "java": ["java", "-cp", self.tools.classes, "Loads", *words], "kafkajs": ["node", "-e", KAFKAJS, *words]}[client]
         variables = {**os.environ, "PYTHONPATH": str(self.tools.python), "NODE_PATH": str(self.tools.node_modules)}
-        process = subprocess.Popen([*command, cluster.addresses, topic, str(partition)], env=variables, stdin=subprocess.DEVNULL,
-                                   stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         try:
             ticker = Ticker(process)
             brokers.wait(lambda: ticker.has_record_since(0))

@@ -4,46 +4,57 @@ from __future__ import annotations
 import contextlib
 import signal
 import time
+from collections.abc import Callable
 
 import admin
+import network
 from brokers import Cluster, wait
 from clients import RECORD_BYTES, Clients, Figures, Ticker
 
 from harness import raw
 
 CLIENTS = ("librdkafka", "java", "kafkajs")
+# librdkafka asks for metadata at once only if it has a connection to another node. A silent leader gives it no cause to ask.
+KILL_CLIENTS = (*CLIENTS, "librdkafka_all")
 # An answer of the failed leader has arrived after this time.
 ANSWERED_S = 0.1
 # A broker that has just started again needs this long to be watched and followed like the others.
 SETTLED_S = 3
-# A little more than the request timeout of the Java client and of kafkajs.
-GAP_LIMIT_S = 35
+# A little more than the longest request timeout, that of librdkafka.
+GAP_LIMIT_S = 65
+SHORT_SESSION = {"broker.session.timeout.ms": 2000, "broker.heartbeat.interval.ms": 500}
 
 
 def kill_quorum_leader(clients: Clients, cluster: Cluster) -> Figures:
-    return fail(clients, cluster, signal.SIGKILL, leads_quorum=True)
+    return fail(clients, cluster, KILL_CLIENTS, lambda leader: cluster.nodes[leader - 1].send_signal(signal.SIGKILL), leads_quorum=True)
 
 
 def kill_other_leader(clients: Clients, cluster: Cluster) -> Figures:
-    return fail(clients, cluster, signal.SIGKILL, leads_quorum=False)
+    return fail(clients, cluster, KILL_CLIENTS, lambda leader: cluster.nodes[leader - 1].send_signal(signal.SIGKILL))
 
 
 def freeze(clients: Clients, cluster: Cluster) -> Figures:
-    return fail(clients, cluster, signal.SIGSTOP, leads_quorum=False)
+    cluster.start()
+    return fail(clients, cluster, CLIENTS, lambda leader: cluster.nodes[leader - 1].send_signal(signal.SIGSTOP))
 
 
-def fail(clients: Clients, cluster: Cluster, number: int, leads_quorum: bool) -> Figures:
-    """Sends a signal to the leader of a partition. Returns each client's longest gap, and the time until there is another leader."""
+def cut(clients: Clients, cluster: Cluster) -> Figures:
+    cluster.start()
+    return fail(clients, cluster, CLIENTS, network.unplug)
+
+
+def fail(clients: Clients, cluster: Cluster, names: tuple[str, ...], hit: Callable[[int], None], leads_quorum: bool = False) -> Figures:
+    """Hits the leader of a partition, by its id. Returns each client's longest gap, and the time until there is another leader."""
     topic = cluster.topic(6)
     with cluster.nodes[0].connect() as sock:
         quorum = raw.quorum_leader(sock)
     partition, leader = next((index, one.leader) for index, one in cluster.partitions(topic).items() if (one.leader == quorum) == leads_quorum)
     with contextlib.ExitStack() as stack:
-        tickers = {client: stack.enter_context(clients.ticker(cluster, topic, partition, client)) for client in CLIENTS}
+        tickers = {client: stack.enter_context(clients.ticker(cluster, topic, partition, client)) for client in names}
         witness = stack.enter_context(cluster.nodes[leader % len(cluster.nodes)].connect())
         time.sleep(SETTLED_S)
         failed = time.monotonic()
-        cluster.nodes[leader - 1].send_signal(number)
+        hit(leader)
         is_led = wait(lambda: admin.partitions(witness, topic)[partition].leader not in (leader, -1), GAP_LIMIT_S)
         found: Figures = {"leader_s": time.monotonic() - failed, "leader_s_is_cut": not is_led}
         wait(lambda: all(is_back(ticker, failed) for ticker in tickers.values()), failed + GAP_LIMIT_S - time.monotonic())

@@ -5,19 +5,19 @@ import math
 import operator
 from collections.abc import Iterator
 
-from failover import CLIENTS
+from failover import CLIENTS, KILL_CLIENTS
 from tables import Results, number
 
 # Ottla's figure divided by Kafka's.
 AT_MOST = {"produce_1k.cpu_s_per_gb": 0.15, "produce_100.cpu_s_per_gb": 0.15, "backlog.cached_cpu_s_per_gb": 0.4,
            "backlog.cold_cpu_s_per_gb": 0.4, "backlog.both_cpu_s_per_gb": 0.5, "tls.produce_cpu_s_per_gb": 0.4,
-           "tls.fetch_cpu_s_per_gb": 0.4, **{f"freeze.{client}_s": 1 / 3 for client in CLIENTS}}
+           "tls.fetch_cpu_s_per_gb": 0.4, **{f"{cell}.{client}_s": 1 / 3 for cell in ("freeze", "cut") for client in CLIENTS}}
 NOT_BELOW = ["produce_1k.mb_per_s", "produce_100.mb_per_s", "backlog.produce_mb_per_s", "backlog.cached_mb_per_s", "backlog.cold_mb_per_s"]
 # A p99 of Ottla, and the one of which it may be twice as much.
 STEADY = {**{f"{cell}.p99_ms": "quiet.p99_ms" for cell in ("compaction", "cold_read", "move", "deletion")}, "catch_up.p99_ms": "quiet_3.p99_ms",
           **{f"{cell}.many_p99_ms": f"{cell}.few_p99_ms" for cell in ("logged_in", "partitions")}}
 # Ottla's figure in its worst round.
-WORST = {**{f"kill.{client}_s": 0.5 for client in CLIENTS}, "steady.leader_changes": 0}
+WORST = {**{f"kill.{client}_s": 0.5 for client in KILL_CLIENTS}, "steady.leader_changes": 0}
 LINGER_MS = 5
 
 

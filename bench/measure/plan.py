@@ -15,6 +15,8 @@ from clients import Clients, Figures
 
 # Sets of nodes. Each sample of the first gets a new node that is not started; the others last for all their cells.
 NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "three nodes"
+# Three new nodes for each sample. These samples mostly wait, so they all run at the same time, at the end, and share their `seconds`.
+WAITING = DEFAULTS, SHORT_SESSION, NAMESPACES = "three new nodes", "a short session", "network namespaces"
 # A run that is short of time leaves out the steps of the last rank first.
 NEEDED, WANTED, SPARE = range(3)
 WARM_UP = "warm_up"
@@ -87,7 +89,10 @@ STEPS = [
     Step(THREE, "kill", failover.kill_other_leader, "KO", 45),
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
-    Step(THREE, "freeze", failover.freeze, "KO", 100),
+
+    Step(DEFAULTS, "freeze", failover.freeze, "KO", 60),
+    Step(SHORT_SESSION, "freeze_short", failover.freeze, "O", 30),
+    Step(NAMESPACES, "cut", failover.cut, "KO", 60),
 ]
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
 

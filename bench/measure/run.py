@@ -16,8 +16,11 @@ from typing import Any
 
 import background
 import brokers
+import failover
 import machine
+import network
 import plan
+import together
 import tools
 from brokers import Cluster
 from clients import Clients
@@ -70,9 +73,12 @@ class Run:
     def measure(self, steps: list[Step]) -> None:
         try:
             tools.output(self.flags.ottla, "cert", "dev", "--host", "127.0.0.1", self.clients.certificates)
+            waiting = [step for step in steps if step.nodes in plan.WAITING and not self.flags.alone]
             for at, step in enumerate(steps):
                 if at and step.nodes != steps[at - 1].nodes:
                     self.remove_nodes()
+                if step in waiting:
+                    continue
                 reserved = sum(later.seconds for later in steps[at:] if later.rank < step.rank)
                 # A needed step is tried in whatever time is left.
                 if self.left_s < (reserved + step.seconds if step.rank > plan.NEEDED else 10):
@@ -81,6 +87,11 @@ class Run:
                 rounds = sum(earlier.cell == step.cell and earlier.counts for earlier in steps[:at])
                 for variant in step.variants[::-1] if rounds % 2 else step.variants:
                     self.keep(step, variant, self.sample(step, variant))
+            self.clients.stop_java()
+            limit_s = min(PATIENCE * sum(step.seconds for step in plan.STEPS if step.nodes in plan.WAITING) + PATIENCE_S, self.left_s + END_S)
+            with contextlib.closing(together.samples(waiting, self.flags.port, self.flags.out, limit_s)) as samples:
+                for found in samples:
+                    self.keep(*found)
         finally:
             self.clients.stop_java()
             self.remove_nodes()
@@ -91,11 +102,11 @@ class Run:
         program, begin = variant.replace("F", "K"), time.monotonic()
         if program not in self.clusters:
             self.clusters[program] = self.new_cluster(step.nodes, program)
-        cluster, is_shared = self.clusters[program], step.nodes != plan.NEW and program != "L"
+        cluster, is_shared = self.clusters[program], step.nodes not in (plan.NEW, *plan.WAITING) and program != "L"
         cluster.topic_settings = {"flush.messages": "1"} if variant == "F" else {}
         found: dict[str, Any] = {}
         try:
-            with time_limit(min(PATIENCE * step.seconds + PATIENCE_S, self.left_s)):
+            with time_limit(self.left_s if self.flags.alone else min(PATIENCE * step.seconds + PATIENCE_S, self.left_s)):
                 if is_shared:
                     cluster.start()
                 found["busy_before"] = round(self.clients.settle(), 2)
@@ -121,22 +132,28 @@ class Run:
         return True
 
     def new_cluster(self, kind: str, program: str) -> Cluster:
-        count = 0 if program == "L" else 3 if kind == plan.THREE else 1
-        ports = [self.flags.port + brokers.PORTS * (at + 3 * (program == "K")) for at in range(count)]
+        count = 0 if program == "L" else 3 if kind in (plan.THREE, *plan.WAITING) else 1
+        places = [brokers.Place(self.flags.port + brokers.PORTS * (at + 3 * (program == "K"))) for at in range(count)]
+        if kind == plan.NAMESPACES:
+            network.build(count)
+            places = [brokers.Place(place.port, network.host(node), network.entry(node)) for node, place in enumerate(places, 1)]
         nodes: list[brokers.Broker] = []
-        for port in ports:
-            folder, settings = self.folder / f"{program}-{port}", brokers.voter(port, ports)
+        for place in places:
+            port = place.port
+            folder, settings = self.folder / f"{program}-{port}", brokers.voter(place, places)
             if kind != plan.NEW:
                 settings |= brokers.PROMPT_REMOVAL
             if kind == plan.ONE:
                 settings |= brokers.secured(port, self.clients.certificates)
             if kind == plan.TWO_DIRECTORIES:
                 settings |= {**background.SETTINGS, "log.dirs": ",".join(map(str, background.directories(folder)))}
+            if kind == plan.SHORT_SESSION:
+                settings |= failover.SHORT_SESSION
             if program == "K":
-                nodes.append(brokers.Kafka(folder, port, self.clients.tools.jars, settings))
+                nodes.append(brokers.Kafka(folder, place, self.clients.tools.jars, settings))
             else:
                 settings |= {"ottla.cluster.id": harness.CLUSTER_ID, "ottla.http.listen": f"127.0.0.1:{port + brokers.HTTP}"}
-                nodes.append(brokers.Broker(folder, port, self.flags.ottla, settings))
+                nodes.append(brokers.Broker(folder, place, self.flags.ottla, settings))
         return Cluster(nodes)
 
     def remove_nodes(self) -> None:

@@ -88,7 +88,10 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         **beside("compaction of 1.5 GB", "compaction"), **beside("cold read of 2 GB", "cold_read"),
         **beside("move of 1.5 GB to another directory", "move"), **beside("deletion of 3 GB", "deletion"),
         "three quiet nodes: p99 ms": "quiet_3.p99_ms", **beside("a replica catches up on 1.5 GB", "catch_up")}),
-    "failover": ("KO", {**gaps("`kill -9`", "kill"), **gaps("frozen", "freeze"), "changes of leaders under full load": "steady.leader_changes"}),
+    "failover": ("KO", {
+        **gaps("`kill -9`", "kill"), "`kill -9`: gap for librdkafka with connections to all nodes, s": "kill.librdkafka_all_s",
+        **gaps("frozen", "freeze"), **gaps("frozen, session of 2 s", "freeze_short"), **gaps("cut off", "cut"),
+        "changes of leaders under full load": "steady.leader_changes"}),
     "scale": ("KO", {
         "100 logged-in clients: p99 ms": "logged_in.few_p99_ms", "10,000 logged-in clients: p99 ms": "logged_in.many_p99_ms",
         "100 partitions, all busy: p99 ms": "partitions.few_p99_ms", "100,000 partitions, 1,000 busy: p99 ms": "partitions.many_p99_ms",

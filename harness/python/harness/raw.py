@@ -46,12 +46,12 @@ def call(sock, key, version, body, client="measure"):
     return answer(sock)
 
 
-def connect(port, limit=120.0, alive=lambda: True, pause=0.0005):
+def connect(port, limit=120.0, alive=lambda: True, pause=0.0005, host="127.0.0.1"):
     """Connects as soon as the port accepts connections."""
     end = time.monotonic() + limit
     while True:
         try:
-            sock = socket.create_connection(("127.0.0.1", port))
+            sock = socket.create_connection((host, port))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.settimeout(limit)
             return sock
