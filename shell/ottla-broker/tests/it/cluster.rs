@@ -23,6 +23,8 @@ mod addresses;
 
 mod failover;
 
+mod fetchers;
+
 mod formatting;
 
 mod forming;

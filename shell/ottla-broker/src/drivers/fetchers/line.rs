@@ -74,8 +74,9 @@ impl<E: Env> LeaderConnection<E> {
         let version = connection.version_of::<FetchRequest>()?;
         let settings = &fetchers.config.get().replication;
         let me = fetchers.node_wide.me();
+        let wait_ms = plan.next_ms.map(|next_ms| next_ms - fetchers.node_wide.now_ms());
         let mut request = FetchRequest {
-            max_wait_ms: max_wait_ms(settings.replica_fetch_wait_max_ms, plan.wait_ms),
+            max_wait_ms: max_wait_ms(settings.replica_fetch_wait_max_ms, wait_ms),
             min_bytes: settings.replica_fetch_min_bytes,
             max_bytes: settings.replica_fetch_response_max_bytes,
             ..FetchRequest::default()
@@ -178,8 +179,9 @@ impl<E: Env> LeaderConnection<E> {
     }
 }
 
-/// Longest wait of the leader for new records. It ends when the first throttled partition may be fetched again.
+/// Longest wait of the leader for new records. It ends when a partition that this fetch leaves out is due,
+/// because acknowledgements may wait for that partition.
 fn max_wait_ms(usual: i32, wait_ms: Option<i64>) -> i32 {
     let wait_ms = wait_ms.and_then(|wait| i32::try_from(wait).ok());
-    wait_ms.map_or(usual, |wait| usual.min(wait))
+    wait_ms.map_or(usual, |wait| usual.min(wait.max(1)))
 }

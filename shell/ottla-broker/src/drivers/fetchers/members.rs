@@ -32,9 +32,8 @@ pub(super) struct DueFetch<E: Env> {
 /// The partitions to fetch now, and the time to look again.
 pub(super) struct FetchSchedule<E: Env> {
     pub(super) due: BTreeMap<PartitionKey, DueFetch<E>>,
+    /// When the first of the others is due: after its backoff, or its throttle (KIP-73).
     pub(super) next_ms: Option<i64>,
-    /// Milliseconds until the first throttled partition may be fetched (KIP-73).
-    pub(super) wait_ms: Option<i64>,
 }
 
 impl<E: Env> Members<E> {
@@ -63,14 +62,13 @@ impl<E: Env> Members<E> {
         now_ms: i64,
         throttled_for: impl Fn(&HostedPartition<E>) -> Option<i64>,
     ) -> FetchSchedule<E> {
-        let mut plan = FetchSchedule { due: BTreeMap::new(), next_ms: None, wait_ms: None };
+        let mut plan = FetchSchedule { due: BTreeMap::new(), next_ms: None };
         for (key, partition) in self.partitions.lock().iter() {
             // The leader would count a fetch as progress of a replica that cannot store records.
             if partition.log.is_offline() {
                 continue;
             }
             if let Some(wait) = throttled_for(partition) {
-                plan.wait_ms = plan.wait_ms.into_iter().chain([wait]).min();
                 plan.next_ms = plan.next_ms.into_iter().chain([now_ms + wait]).min();
                 continue;
             }
