@@ -1,7 +1,8 @@
 //! Fetches the partitions that this node follows. For each leader there are `num.replica.fetchers` tasks, each with
 //! its own connection and a share of the partitions. A task asks for all its partitions in one fetch session
 //! (KIP-227), appends the batches, makes them durable with one group commit, and then asks for more. While one task
-//! waits for the disk, others fetch.
+//! waits for the disk, others fetch. Replicas that are out of sync have tasks of their own, so that no acknowledgement
+//! waits for the transfer of a backlog (ADR 13).
 //!
 //! The partitions' follower machines decide; a task only transfers requests and responses.
 
@@ -49,8 +50,15 @@ pub(crate) struct Fetchers<E: Env> {
     pub(crate) doubts: LeaderDoubts,
 }
 
-/// Identifies a fetcher: the leader's id, and the fetcher's number among those of this leader.
-type FetcherKey = (i32, u32);
+/// Identifies a fetcher.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FetcherKey {
+    leader: i32,
+    /// Its share of the leader's partitions.
+    share: u32,
+    /// Whether it serves the in-sync replicas of this share, or the others.
+    is_in_sync: bool,
+}
 
 struct FetcherState<E: Env> {
     /// The fetchers. One without partitions is kept, as it costs nothing.
@@ -126,9 +134,22 @@ impl<E: Env> Fetchers<E> {
             return;
         }
         let moving: Vec<_> = state.fetcher_of.values().cloned().collect();
-        for ((leader, _), partition) in moving {
-            self.reassign(state, partition, Some(leader), changed);
+        for (fetcher, partition) in moving {
+            self.reassign(state, partition, Some(fetcher.leader), changed);
         }
+    }
+
+    /// Passes on the replicas of a fetcher that have joined or left the ISR. The fetcher calls this itself between two
+    /// fetches, so that no other works on a log before it is done.
+    fn pass_on(self: &Arc<Self>, from: FetcherKey, members: &Members<E>) {
+        let mut changed = BTreeMap::new();
+        let mut state = self.state.lock();
+        let to = FetcherKey { is_in_sync: !from.is_in_sync, ..from };
+        for partition in members.matching(|partition| self.is_in_sync(partition) == to.is_in_sync) {
+            self.place(&mut state, partition, Some(to), &mut changed);
+        }
+        drop(state);
+        changed.values().for_each(|members| members.wake());
     }
 
     fn reassign(
@@ -139,7 +160,25 @@ impl<E: Env> Fetchers<E> {
         changed: &mut BTreeMap<FetcherKey, Arc<Members<E>>>,
     ) {
         let key = (partition.topic_id(), partition.index());
-        let fetcher_key = leader.map(|leader| (leader, share_of(key, state.per_leader)));
+        let fetcher_key = leader.map(|leader| {
+            let is_in_sync = match state.fetcher_of.get(&key) {
+                // A change of the ISR alone is left to `pass_on`.
+                Some((before, _)) if before.leader == leader => before.is_in_sync,
+                _ => self.is_in_sync(&partition),
+            };
+            FetcherKey { leader, share: share_of(key, state.per_leader), is_in_sync }
+        });
+        self.place(state, partition, fetcher_key, changed);
+    }
+
+    fn place(
+        self: &Arc<Self>,
+        state: &mut FetcherState<E>,
+        partition: Arc<HostedPartition<E>>,
+        fetcher_key: Option<FetcherKey>,
+        changed: &mut BTreeMap<FetcherKey, Arc<Members<E>>>,
+    ) {
+        let key = (partition.topic_id(), partition.index());
         let before = match fetcher_key {
             Some(fetcher_key) => {
                 state.fetcher_of.insert(key, (fetcher_key, Arc::clone(&partition)))
@@ -157,7 +196,7 @@ impl<E: Env> Fetchers<E> {
             None => {
                 let members = Arc::new(Members::default());
                 state.by_leader.insert(fetcher_key, Arc::clone(&members));
-                let fetcher = run::run(Arc::clone(self), fetcher_key.0, Arc::clone(&members));
+                let fetcher = run::run(Arc::clone(self), fetcher_key, Arc::clone(&members));
                 state.tasks.push(self.env.spawn_lasting("fetcher", fetcher));
                 members
             }
@@ -194,15 +233,18 @@ impl<E: Env> Fetchers<E> {
     /// Milliseconds until a throttled partition may be fetched. `None` if it is not throttled, or if this replica is
     /// in sync: the throttle is for catching up only (KIP-73).
     fn throttled_for(&self, partition: &HostedPartition<E>) -> Option<i64> {
-        if !partition.fetches_throttled() {
-            return None;
-        }
-        let image = Arc::clone(&self.image.lock());
-        let known = image.topics.by_id(partition.topic_id())?.partitions.get(&partition.index())?;
-        if known.isr.contains(&self.node_wide.node_id()) {
+        if !partition.fetches_throttled() || self.is_in_sync(partition) {
             return None;
         }
         self.node_wide.fetching_closed_for()
+    }
+
+    /// Whether the metadata has this node's replica in the ISR.
+    fn is_in_sync(&self, partition: &HostedPartition<E>) -> bool {
+        let image = self.image.lock();
+        let topic = image.topics.by_id(partition.topic_id());
+        let known = topic.and_then(|topic| topic.partitions.get(&partition.index()));
+        known.is_some_and(|known| known.isr.contains(&self.node_wide.node_id()))
     }
 
     fn client_options(&self) -> ClientOptions {

@@ -45,7 +45,14 @@ impl<E: Env> Members<E> {
         self.partitions.lock().remove(&key);
     }
 
-    /// Wakes the fetcher after a partition was added.
+    pub(super) fn matching(
+        &self,
+        is_wanted: impl Fn(&HostedPartition<E>) -> bool,
+    ) -> Vec<Arc<HostedPartition<E>>> {
+        self.partitions.lock().values().filter(|partition| is_wanted(partition)).cloned().collect()
+    }
+
+    /// Wakes the fetcher after a partition was added or has changed.
     pub(super) fn wake(&self) {
         self.changes.send_modify(|count| *count += 1);
     }

@@ -6,22 +6,30 @@ use std::time::Duration;
 use ottla_env::Env;
 use tokio::sync::watch;
 
-use super::Fetchers;
 use super::line::LeaderConnection;
 use super::members::{FetchSchedule, Members};
+use super::{FetcherKey, Fetchers};
 
 /// Longest pause before the plan is made again.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Runs until it is aborted.
-pub(super) async fn run<E: Env>(fetchers: Arc<Fetchers<E>>, leader: i32, members: Arc<Members<E>>) {
+pub(super) async fn run<E: Env>(
+    fetchers: Arc<Fetchers<E>>,
+    key: FetcherKey,
+    members: Arc<Members<E>>,
+) {
+    let leader = key.leader;
     let mut line = LeaderConnection::closed();
     let mut changes = members.watch();
     let meter = fetchers.meters.new_fetcher();
-    let mut is_answering = false;
+    let (mut is_answering, mut changes_seen) = (false, None);
     loop {
         // Changes from here on cause another round.
-        changes.mark_unchanged();
+        let changes_now = Some(*changes.borrow_and_update());
+        if std::mem::replace(&mut changes_seen, changes_now) != changes_now {
+            fetchers.pass_on(key, &members);
+        }
         let now_ms = fetchers.node_wide.now_ms();
         let plan = members.plan(now_ms, |partition| fetchers.throttled_for(partition));
         if plan.due.is_empty() {

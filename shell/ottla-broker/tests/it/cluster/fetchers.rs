@@ -1,5 +1,9 @@
 //! A follower fetches many partitions from one leader. None of them may hold up the acknowledgements of another.
 
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use ottla_protocol::records::BatchOptions;
 
 use super::*;
@@ -40,5 +44,65 @@ fn a_fetch_ends_with_the_backoff_of_another_partition() {
         create_on(&mut leader, "new", &[LEADER, FOLLOWER]).await;
         let took = time_to_write(cluster, &mut leader, "new").await;
         assert!(took < Duration::from_secs(1), "{took:?}");
+    });
+}
+
+async fn add_follower(client: &mut Client<SimEnv>, topics: &[&str]) {
+    let replicas = Some(vec![LEADER, FOLLOWER]);
+    let partition = ReassignablePartition { replicas, ..Default::default() };
+    let topics = topics.iter().map(|name| ReassignableTopic {
+        name: Str::copy_from(name),
+        partitions: vec![partition.clone()],
+        ..Default::default()
+    });
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: 5000,
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    assert_eq!(client.call(0, &request).await.error_code, 0);
+}
+
+/// The number of these topics that have two replicas in sync.
+async fn in_sync(client: &mut Client<SimEnv>, topics: &[&str]) -> usize {
+    let answer = metadata(client, topics).await;
+    answer.topics.iter().filter(|topic| topic.partitions[0].isr_nodes.len() == 2).count()
+}
+
+async fn until_in_sync(cluster: &Cluster, client: &mut Client<SimEnv>, topics: &[&str]) {
+    let deadline = cluster.client.now() + FORMING_MAX;
+    while in_sync(client, topics).await < topics.len() {
+        assert!(cluster.client.now() < deadline, "{topics:?} did not catch up");
+        cluster.client.sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Goal: an in-sync replica does not wait for its turn among replicas that catch up, also if it was one of them before.
+/// Method: a response has room for one batch, and takes long.
+#[test]
+fn replicas_that_catch_up_do_not_delay_those_in_sync() {
+    const BEHIND: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    const ROUND: Duration = Duration::from_millis(50);
+    Cluster::new(231, &ROLES).run(async |cluster| {
+        let nodes = cluster.start_with(&[("replica.fetch.response.max.bytes", "1")]).await;
+        let mut leader = cluster.connect(&nodes[1]).await;
+        for topic in BEHIND.into_iter().chain(["calm"]) {
+            create_on(&mut leader, topic, &[LEADER]).await;
+            for _ in 0..20 {
+                time_to_write(cluster, &mut leader, topic).await;
+            }
+        }
+        add_follower(&mut leader, &["calm"]).await;
+        until_in_sync(cluster, &mut leader, &["calm"]).await;
+        cluster.sim.set_link_delay("n2", "n3", Some((ROUND, ROUND)));
+        add_follower(&mut leader, &BEHIND).await;
+        // This record may wait for a new connection.
+        time_to_write(cluster, &mut leader, "calm").await;
+        for _ in 0..5 {
+            let took = time_to_write(cluster, &mut leader, "calm").await;
+            assert!(took < 3 * ROUND, "{took:?}");
+        }
+        assert_eq!(in_sync(&mut leader, &BEHIND).await, 0);
+        until_in_sync(cluster, &mut leader, &BEHIND).await;
     });
 }
