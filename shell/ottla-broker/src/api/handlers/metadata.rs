@@ -2,7 +2,8 @@
 //!
 //! - If a topic does not exist and may be auto-created, the answer waits for the new topic. Kafka answers
 //!   UNKNOWN_TOPIC_OR_PARTITION at first, and the client has to ask again.
-//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a successor.
+//! - If this node's connection to a leader has just broken, the answer waits up to 0.3 s for a successor. For 3 s, answers
+//!   about named topics keep that leader in the list of brokers (ADR 11).
 //! - An empty list (v0) or null (v1+) asks for all topics.
 //! - v10+ (KIP-516): answers have topic ids. v12+: requests can name topics by id.
 //! - v8+ (KIP-430): the client can ask for the authorized operations. v13 (KIP-1102): answers have a top-level error.
@@ -105,7 +106,8 @@ pub(crate) async fn handle<E: Env>(
             topics.iter_mut().filter(|topic| topic.name.is_some() && topic.error_code != denied);
         named.for_each(|topic| topic.topic_authorized_operations = operations::TOPIC);
     }
-    let mut response = answer(node, context, &image, topics);
+    let names_topics = asked.is_some_and(|asked| !asked.is_empty());
+    let mut response = answer(node, context, &image, topics, names_topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
@@ -113,7 +115,7 @@ pub(crate) async fn handle<E: Env>(
 }
 
 /// The image, once it has the successors of a leader that has just died. Clients ask the moment their connection breaks,
-/// and librdkafka waits up to two seconds if it is told the dead leader again.
+/// and librdkafka waits up to a second if it is told the dead leader again.
 async fn settled_image<E: Env>(node: &Node<E>) -> Arc<MetadataImage> {
     let doubts = node.replica.doubts();
     // One doubt may follow another.
@@ -132,9 +134,15 @@ fn answer<E: Env>(
     context: &RequestContext,
     image: &MetadataImage,
     topics: Vec<MetadataResponseTopic>,
+    names_topics: bool,
 ) -> MetadataResponse {
-    let nodes = nodes::live_nodes(node, context, image);
+    let mut nodes = nodes::live_nodes(node, context, image);
     let controller_id = nodes::controller(node.identity.node_id, nodes.iter().map(|node| node.id));
+    if names_topics {
+        // If one answer moves a partition and drops its last leader, librdkafka forgets the new leader for a second.
+        let dead = node.replica.doubts().just_fenced(image, || node.env.now());
+        nodes.extend(dead.into_iter().filter_map(|dead| nodes::address_of(node, context, dead)));
+    }
     let brokers = nodes.into_iter().map(|node| MetadataResponseBroker {
         node_id: node.id,
         host: node.host,

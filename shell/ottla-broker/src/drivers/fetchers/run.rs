@@ -61,7 +61,8 @@ pub(super) async fn run<E: Env>(
             }
             Some(Err(error)) => {
                 if std::mem::take(&mut is_answering) {
-                    fetchers.doubts.begin(leader, fetchers.env.now());
+                    let image = Arc::clone(&fetchers.image.lock());
+                    fetchers.doubts.begin(leader, &image, fetchers.env.now());
                 }
                 line.close();
                 let now_ms = fetchers.node_wide.now_ms();
