@@ -21,7 +21,7 @@ ANSWERED_S = 0.1
 # A broker that has just started again needs this long to be watched and followed like the others.
 SETTLED_S = 3
 # A little more than the longest request timeout, that of librdkafka.
-GAP_LIMIT_S = 65
+GAP_LIMIT_S = 70
 SHORT_SESSION = {"broker.session.timeout.ms": 2000, "broker.heartbeat.interval.ms": 500}
 
 
@@ -48,11 +48,15 @@ def fail(clients: Clients, cluster: Cluster, names: tuple[str, ...], hit: Callab
     topic = cluster.topic(6)
     with cluster.nodes[0].connect() as sock:
         quorum = raw.quorum_leader(sock)
-    partition, leader = next((index, one.leader) for index, one in cluster.partitions(topic).items() if (one.leader == quorum) == leads_quorum)
+    partition = next(index for index, one in cluster.partitions(topic).items() if (one.leader == quorum) == leads_quorum)
     with contextlib.ExitStack() as stack:
         tickers = {client: stack.enter_context(clients.ticker(cluster, topic, partition, client)) for client in names}
-        witness = stack.enter_context(cluster.nodes[leader % len(cluster.nodes)].connect())
         time.sleep(SETTLED_S)
+        # A short session may have ended while the clients started.
+        leader = cluster.partitions(topic)[partition].leader
+        if leader < 0:
+            raise RuntimeError("the partition had no leader before the failure")
+        witness = stack.enter_context(cluster.nodes[leader % len(cluster.nodes)].connect())
         failed = time.monotonic()
         hit(leader)
         is_led = wait(lambda: admin.partitions(witness, topic)[partition].leader not in (leader, -1), GAP_LIMIT_S)
