@@ -136,9 +136,12 @@ class Cluster:
 
     def start(self) -> None:
         """Also brings back nodes that a sample has killed, and waits until they are in sync."""
-        for node in self.nodes:
-            if not node.alive():
-                node.launch()
+        stopped = [node for node in self.nodes if not node.alive()]
+        # A node of Kafka gives up if the others take a minute to join it.
+        for node in stopped:
+            node.prepare()
+        for node in stopped:
+            node.launch()
         with self.nodes[0].connect() as sock:
             wait(lambda: self.partitions(self.WATCHED) or
                  raw.create_topic(sock, self.WATCHED, self.WATCHED_PARTITIONS, replicas=len(self.nodes)) == 0)
