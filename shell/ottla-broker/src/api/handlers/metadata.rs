@@ -75,8 +75,9 @@ pub(crate) async fn handle<E: Env>(
     let access = access.as_deref();
     let mut refusals = BTreeMap::new();
     // Requests before v4 cannot turn auto-creation off.
+    let may_create = version < 4 || request.allow_auto_topic_creation;
     if let Some(topics) = &asked
-        && (version < 4 || request.allow_auto_topic_creation)
+        && may_create
         && node.config.get().topic.auto_create_topics_enable
     {
         refusals = create_missing(node, context, topics, access).await;
@@ -106,8 +107,9 @@ pub(crate) async fn handle<E: Env>(
             topics.iter_mut().filter(|topic| topic.name.is_some() && topic.error_code != denied);
         named.for_each(|topic| topic.topic_authorized_operations = operations::TOPIC);
     }
-    let names_topics = asked.is_some_and(|asked| !asked.is_empty());
-    let mut response = answer(node, context, &image, topics, names_topics);
+    // Producers name their topics and allow their creation. Tools take each listed broker for a running one.
+    let is_producer = may_create && asked.is_some_and(|asked| !asked.is_empty());
+    let mut response = answer(node, context, &image, topics, is_producer);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = operations::CLUSTER;
     }
@@ -134,11 +136,11 @@ fn answer<E: Env>(
     context: &RequestContext,
     image: &MetadataImage,
     topics: Vec<MetadataResponseTopic>,
-    names_topics: bool,
+    is_producer: bool,
 ) -> MetadataResponse {
     let mut nodes = nodes::live_nodes(node, context, image);
     let controller_id = nodes::controller(node.identity.node_id, nodes.iter().map(|node| node.id));
-    if names_topics {
+    if is_producer {
         // If one answer moves a partition and drops its last leader, librdkafka forgets the new leader for a second.
         let dead = node.replica.doubts().just_fenced(image, || node.env.now());
         nodes.extend(dead.into_iter().filter_map(|dead| nodes::address_of(node, context, dead)));

@@ -77,24 +77,30 @@ fn metadata_does_not_name_a_leader_that_has_just_died() {
     }
 }
 
-/// Goal: the answer that names the successors still lists the dead broker, as librdkafka needs it. A question for the
-/// brokers alone, and a later one, get only the live brokers.
+/// Goal: the answer that names the successors still lists the dead broker, as librdkafka needs it. A tool's question, and a
+/// later one, get only the live brokers.
 #[test]
 fn a_leader_that_has_just_died_stays_among_the_brokers_for_a_moment() {
     Cluster::combined(221).run(async |cluster| {
         let nodes = cluster.start().await;
         time_to_write(cluster, &producer(cluster, &nodes).await).await;
         let mut client = cluster.connect(&nodes[0]).await;
-        let mut listed = async |topics: &[&str]| -> Vec<i32> {
-            let answer = metadata(&mut client, topics).await;
+        let mut listed = async |allow_auto_topic_creation: bool| -> Vec<i32> {
+            let topic = MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
+            let request = MetadataRequest {
+                topics: Some(vec![topic]),
+                allow_auto_topic_creation,
+                ..Default::default()
+            };
+            let answer = client.call(12, &request).await;
             answer.brokers.iter().map(|broker| broker.node_id).collect()
         };
         cluster.kill(2);
         cluster.revive(2);
         cluster.until_live(&nodes[0], &[1, 2]).await;
-        assert_eq!(listed(&["t"]).await, [1, 2, 3]);
+        assert_eq!((listed(true).await, listed(false).await), (vec![1, 2, 3], vec![1, 2]));
         cluster.client.sleep(Duration::from_secs(3)).await;
-        assert_eq!(listed(&["t"]).await, [1, 2]);
+        assert_eq!(listed(true).await, [1, 2]);
     });
 }
 
