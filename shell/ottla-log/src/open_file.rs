@@ -5,8 +5,8 @@
 
 use std::io;
 use std::ops::{Deref, Range};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use ottla_env::{Disk, Env, File};
 use parking_lot::Mutex;
@@ -40,6 +40,8 @@ struct CheckedRanges {
     places: SmallVec<[(i64, u64); 2]>,
     /// In order. Ranges may touch: it is then unknown whether the offsets rise between them.
     ordered: SmallVec<[OrderedBatches; 1]>,
+    /// The ranges that were handed out. Those that are still alive wait to be sent.
+    queued: Vec<Weak<Range<u64>>>,
 }
 
 /// Batches of a file whose offsets are known to rise. Missing offsets among them were removed on purpose.
@@ -173,6 +175,25 @@ impl<F> OpenFile<F> {
         self.known.lock().ordered.iter().any(explains)
     }
 
+    /// Whether a part of `range` waits to be sent.
+    pub(crate) fn is_queued(&self, range: &Range<u64>) -> bool {
+        let known = self.known.lock();
+        let mut queued = known.queued.iter().filter_map(Weak::upgrade);
+        queued.any(|one| one.start < range.end && range.start < one.end)
+    }
+
+    /// Counts `range` as waiting to be sent until the result is dropped.
+    fn queue(&self, range: Range<u64>) -> Arc<Range<u64>> {
+        let (range, queued) = (Arc::new(range), &mut self.known.lock().queued);
+        if queued.len() == queued.capacity() {
+            queued.retain(|one| one.strong_count() > 0);
+            // With room for as many again, many readers cost each of them no more than a few.
+            queued.reserve(queued.len());
+        }
+        queued.push(Arc::downgrade(&range));
+        range
+    }
+
     /// Notes that a reader brings bytes up to `end` into the page cache. Returns the previous end.
     pub(crate) fn note_ahead(&self, end: u64) -> u64 {
         self.ahead.fetch_max(end, Ordering::Relaxed)
@@ -184,11 +205,14 @@ pub struct FileRange<F> {
     file: Arc<OpenFile<F>>,
     position: u64,
     len: usize,
+    /// Keeps other readers from dropping the bytes from the page cache.
+    queued: Arc<Range<u64>>,
 }
 
 impl<F> Clone for FileRange<F> {
     fn clone(&self) -> FileRange<F> {
-        FileRange { file: Arc::clone(&self.file), position: self.position, len: self.len }
+        let (file, queued) = (Arc::clone(&self.file), Arc::clone(&self.queued));
+        FileRange { file, position: self.position, len: self.len, queued }
     }
 }
 
@@ -204,7 +228,8 @@ impl<F> std::fmt::Debug for FileRange<F> {
 impl<F: File> FileRange<F> {
     /// The file must have the whole range.
     pub(crate) fn new(file: Arc<OpenFile<F>>, position: u64, len: usize) -> FileRange<F> {
-        FileRange { file, position, len }
+        let queued = file.queue(position..position + len as u64);
+        FileRange { file, position, len, queued }
     }
 
     /// A range of a file that belongs to no partition.

@@ -70,3 +70,14 @@ fn positions_of_readers_are_remembered() {
     }
     assert_eq!(file.place(10), None);
 }
+
+#[test]
+fn a_range_is_queued_until_it_is_dropped() {
+    let file = OpenFile::new(());
+    let kept = file.queue(10..20);
+    (0..100).for_each(|_| drop(file.queue(30..40)));
+    assert_eq!([0..10, 19..25, 20..40].map(|range| file.is_queued(&range)), [false, true, false]);
+    assert!(file.known.lock().queued.len() <= 4);
+    drop(kept);
+    assert!(!file.is_queued(&(0..40)));
+}

@@ -171,9 +171,13 @@ impl<E: Env> PartitionLog<E> {
         let (path, from) = (self.log_path(view.record.base_offset), offsets.start);
         let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| failed(&error))?;
         let source = FileView { file: &**file, size: view.record.size };
-        let read = |start| read_batches(&source, start, offsets.clone(), limits);
         let mut entry = self.index_entry(view, from, &source)?;
-        look_ahead(&file, u64::from(entry.position), limits.max_bytes, view.record.size);
+        let indexed = entry.position as usize;
+        let read = |start: u64| {
+            let len = (indexed - start as usize).saturating_add(limits.max_bytes);
+            look_ahead(&file, start, len, view.record.size);
+            read_batches(&source, start, offsets.clone(), limits)
+        };
         let mut run = read(u64::from(entry.position));
         if run.is_err() && entry.position > 0 {
             // The index may be damaged, so read the segment from its beginning.
@@ -353,7 +357,12 @@ const CHECK_BUFFER_BYTES: usize = 128 << 10;
 
 /// Notes whether a read of `len` bytes at `position` may bring bytes from the disk. The system then reads ahead, so the
 /// bytes behind the read need a check too, even if they had one before they left the page cache.
-fn look_ahead<F: ottla_env::File>(file: &OpenFile<F>, position: u64, len: usize, size: u64) {
+pub(super) fn look_ahead<F: ottla_env::File>(
+    file: &OpenFile<F>,
+    position: u64,
+    len: usize,
+    size: u64,
+) {
     let ahead = position.saturating_add(len as u64).saturating_add(AHEAD_BYTES).min(size);
     if position < ahead && !file.is_cached(position, ahead - position) {
         file.note_ahead(ahead);
@@ -362,15 +371,16 @@ fn look_ahead<F: ottla_env::File>(file: &OpenFile<F>, position: u64, len: usize,
 }
 
 /// Drops the bytes from the page cache that a reader of old records has passed. They would push new records out, and the
-/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone, and so is the range
-/// that was just `read`, because it is not sent yet.
+/// system's read-ahead can use the same pages again. Bytes that were cached anyway are left alone, and so are those
+/// that are not sent yet: the range that was just `read`, and the ranges of slower readers.
 ///
 /// The read-ahead is left to the system: on request it takes single pages, which costs three times as much.
 fn drop_behind<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
     let [to, next] = [read.start, read.end].map(|position| position - position % DROPPED_BYTES);
     // The reader's previous read may have been larger than this one.
     let from = to.saturating_sub(2 * (next - to));
-    if from < to && read.start < file.note_ahead(0) {
+    if from < to && read.start < file.note_ahead(0) && !file.is_queued(&(from..to)) {
+        file.forget_checked(from..to);
         file.advise(from, to - from, Advice::DontNeed);
     }
 }

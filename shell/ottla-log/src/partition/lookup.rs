@@ -10,7 +10,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
-use super::cold::{SegmentView, io_error, view_in};
+use super::cold::{SegmentView, io_error, look_ahead, view_in};
 use crate::fault::ReadError;
 use crate::index::{FileView, TimeIndex};
 use crate::options::{ReadOptions, TimestampedOffset};
@@ -157,7 +157,10 @@ impl<E: Env> PartitionLog<E> {
         let source = FileView { file: &**file, size: view.record.size };
         let hint = self.time_hint(view, timestamp, &source)?.max(from);
         let start = self.start_position(view, hint, &source)?;
-        let find = |start| find_timestamp(&source, start, timestamp, from, UNPACKED_BYTES_MAX);
+        let find = |at: u64| {
+            look_ahead(&file, at, (start - at) as usize, view.record.size);
+            find_timestamp(&source, at, timestamp, from, UNPACKED_BYTES_MAX)
+        };
         let mut found = find(start);
         if found.is_err() && start > 0 {
             found = find(0);
