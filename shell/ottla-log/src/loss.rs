@@ -105,6 +105,8 @@ impl fmt::Display for Loss {
 const FILE_NAME: &str = "ottla.losses";
 const HEAD: &str =
     "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion ";
+/// The stage of a line with a leader's gap, which the follower may not have reached.
+const NAMED: &str = "named";
 const BYTES_MAX: u64 = 1 << 30;
 /// Has the node's last run. Without it, the node registers as after an unclean stop.
 pub(crate) const RUN_FILE: &str = "ottla.run";
@@ -126,6 +128,19 @@ pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
 
 /// Reads the losses of a directory.
 pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
+    read_lines(disk, root, |line| !line.ends_with(NAMED))
+}
+
+/// Reads the gaps that the leaders of a directory's logs have named.
+pub(crate) fn read_named<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
+    read_lines(disk, root, |line| line.ends_with(NAMED))
+}
+
+fn read_lines<D: Disk>(
+    disk: &D,
+    root: &Path,
+    is_wanted: fn(&&str) -> bool,
+) -> Result<Vec<Loss>, OpenError> {
     let path = root.join(FILE_NAME);
     let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
     let Some(bytes) = bytes else { return Ok(Vec::new()) };
@@ -133,7 +148,7 @@ pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenErro
     let losses = text
         .strip_prefix(HEAD)
         .and_then(|rest| rest.strip_prefix("1\n").or(rest.strip_prefix("2\n")))
-        .and_then(|rest| rest.lines().map(|line| parse(line, root)).collect());
+        .and_then(|rest| rest.lines().filter(is_wanted).map(|line| parse(line, root)).collect());
     let what =
         "this list of missing records is damaged; remove the file to accept their loss".to_owned();
     losses.ok_or(OpenError::Foreign { path, what })
@@ -159,16 +174,24 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
 
 /// Replaces the losses of a directory durably.
 pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), DiskError> {
+    write_with_named(disk, root, losses, &[])
+}
+
+fn write_with_named<D: Disk>(
+    disk: &D,
+    root: &Path,
+    losses: &[Loss],
+    named: &[Loss],
+) -> Result<(), DiskError> {
     let (path, mut text) = (root.join(FILE_NAME), String::new());
-    for Loss { id, offsets, stage, .. } in
-        losses.iter().filter(|loss| loss.stage != LossStage::Vanished)
-    {
-        let stage = match stage {
-            LossStage::Fetching => "fetching",
-            LossStage::Accepted => "accepted",
-            LossStage::Unshared => "unshared",
-            _ => "gap",
-        };
+    let own = losses.iter().filter_map(|loss| match loss.stage {
+        LossStage::Fetching => Some((loss, "fetching")),
+        LossStage::Accepted => Some((loss, "accepted")),
+        LossStage::Unshared => Some((loss, "unshared")),
+        LossStage::Gap | LossStage::Served => Some((loss, "gap")),
+        LossStage::Vanished => None,
+    });
+    for (Loss { id, offsets, .. }, stage) in own.chain(named.iter().map(|gap| (gap, NAMED))) {
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
@@ -179,8 +202,9 @@ pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(
     if text.is_empty() {
         return remove(disk, root, FILE_NAME);
     }
-    // A reader of version 1 would take unshared records for a gap.
-    let version = if losses.iter().any(|loss| loss.stage == LossStage::Unshared) { 2 } else { 1 };
+    // A reader of version 1 would take these lines for gaps.
+    let has_unshared = losses.iter().any(|loss| loss.stage == LossStage::Unshared);
+    let version = if has_unshared || !named.is_empty() { 2 } else { 1 };
     let text = format!("{HEAD}{version}\n{text}");
     disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
 }
@@ -210,6 +234,8 @@ pub(crate) struct Losses {
 struct LossList {
     /// By topic id and partition.
     by_log: BTreeMap<(Uuid, i32), Vec<Loss>>,
+    /// The gaps that the leader of each log has named. Only a start after a crash uses them.
+    named: BTreeMap<(Uuid, i32), Vec<Loss>>,
     /// The file is out of date. It may be written once the write-ahead log is stable up to here.
     due_lsn: Option<u64>,
     changes: u64,
@@ -260,6 +286,30 @@ impl Losses {
         gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
     }
 
+    /// Whether these are the gaps that the leader of a log has named last.
+    pub(crate) fn are_named(&self, id: &TopicIdPartition, gaps: &[LogGap]) -> bool {
+        if !self.is_used.load(Ordering::Acquire) {
+            return gaps.is_empty();
+        }
+        let inner = self.inner.lock();
+        let named = inner.named.get(&(id.topic_id, id.partition)).into_iter().flatten();
+        named.map(|gap| &gap.offsets).eq(gaps.iter().map(|gap| &gap.offsets))
+    }
+
+    /// Replaces the gaps that the leader of a log has named. Returns the earlier ones.
+    pub(crate) fn name(&self, id: &TopicIdPartition, gaps: Vec<Loss>) -> Vec<Loss> {
+        let (mut inner, key) = (self.inner.lock(), (id.topic_id, id.partition));
+        let earlier = inner.named.remove(&key).unwrap_or_default();
+        if earlier != gaps {
+            inner.changed(0);
+        }
+        if !gaps.is_empty() {
+            self.is_used.store(true, Ordering::Release);
+            inner.named.insert(key, gaps);
+        }
+        earlier
+    }
+
     /// Adds a loss. Returns false if it is known.
     pub(crate) fn add(&self, loss: Loss) -> bool {
         let mut inner = self.inner.lock();
@@ -306,27 +356,30 @@ impl Losses {
         }
     }
 
-    /// Writes the file if it is out of date.
+    /// Writes the file if it is out of date. Returns false if it must wait for the write-ahead log.
     pub(crate) fn save<D: Disk>(
         &self,
         disk: &D,
         root: &Path,
         stable_lsn: u64,
-    ) -> Result<(), DiskError> {
+    ) -> Result<bool, DiskError> {
         let _saving = self.saving.lock();
-        let (all, changes) = {
+        let all = |logs: &BTreeMap<_, Vec<Loss>>| -> Vec<Loss> {
+            logs.values().flatten().cloned().collect()
+        };
+        let (own, named, changes) = {
             let inner = self.inner.lock();
             if inner.due_lsn.is_none_or(|lsn| lsn > stable_lsn) {
-                return Ok(());
+                return Ok(inner.due_lsn.is_none());
             }
-            (inner.by_log.values().flatten().cloned().collect::<Vec<_>>(), inner.changes)
+            (all(&inner.by_log), all(&inner.named), inner.changes)
         };
-        write(disk, root, &all)?;
+        write_with_named(disk, root, &own, &named)?;
         let mut inner = self.inner.lock();
         if inner.changes == changes {
             inner.due_lsn = None;
         }
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -7,11 +7,12 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
-use ottla_protocol::Uuid;
+use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::aside::Shelf;
 use crate::error::{DiskError, SYNC};
+use crate::fault::LogError;
 use crate::freeing::Freeing;
 use crate::handles::Handles;
 use crate::ledger::Ledger;
@@ -78,6 +79,8 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) taken_in: Mutex<Vec<u64>>,
     /// The gaps that the logs had before this start.
     pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
+    /// The unshared records that the logs had before this start. Their folder may be in another directory now.
+    pub(crate) earlier_unshared: Mutex<Vec<Loss>>,
     /// The path and the error of the first sync that has failed for good.
     failed_sync: OnceLock<(PathBuf, String)>,
     /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
@@ -112,6 +115,7 @@ impl<E: Env> Volume<E> {
             losses: Losses::default(),
             taken_in: Mutex::default(),
             earlier_gaps: Mutex::default(),
+            earlier_unshared: Mutex::default(),
             failed_sync: OnceLock::new(),
             replayed_starts: Mutex::default(),
         }
@@ -126,6 +130,19 @@ impl<E: Env> Volume<E> {
         if let Err(error) = self.losses.save(self.env.disk(), self.path(), self.wal.stable()) {
             tracing::debug!(%error, "cannot write the list of losses; the flusher retries it");
         }
+    }
+
+    /// Blocks until the write-ahead log and the file of losses are on stable storage.
+    pub(crate) fn make_stable(&self) -> Result<(), LogError> {
+        let end = self.wal.next_lsn();
+        self.wal.write_staged()?;
+        let save = |()| self.losses.save(self.env.disk(), self.path(), self.wal.stable());
+        let message = match self.wal.sync().and_then(save) {
+            Ok(true) if self.wal.stable() >= end => return Ok(()),
+            Ok(_) => "the write-ahead log cannot be written".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message })
     }
 
     pub(crate) fn is_recovering(&self) -> bool {

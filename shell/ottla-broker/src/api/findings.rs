@@ -3,6 +3,7 @@
 use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
 
+use crate::drivers::coordinators::Coordinators;
 use crate::log::{AsideReason, Loss};
 use crate::node::Node;
 
@@ -31,6 +32,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     add(
         "replicas have records that others may lack: let them lead, restart the others, and run `ottla storage accept`",
         &mut node.data_dirs.unshared().into_iter().map(place),
+    );
+    let Coordinators { groups, transactions, shares, .. } = &node.coordinators;
+    add(
+        "coordinators cannot load their partitions: the node's log says why",
+        &mut [groups.failed_shards(), transactions.failed_shards(), shares.failed_shards()]
+            .into_iter()
+            .flatten(),
     );
     // Such a folder was no log of this node, or has been a stray of Kafka's all along.
     let aside = node.data_dirs.aside().into_iter();

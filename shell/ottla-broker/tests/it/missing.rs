@@ -63,7 +63,8 @@ async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
 fn on_record(sim: &Sim, at: usize) -> Vec<String> {
     let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.losses"), 1 << 20);
     let text = String::from_utf8(bytes.unwrap().unwrap_or_default()).unwrap();
-    text.lines().skip(2).map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
+    let own = text.lines().skip(2).filter(|line| !line.ends_with("named"));
+    own.map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
 }
 
 /// Waits until a node has set a log aside. Returns its offsets.

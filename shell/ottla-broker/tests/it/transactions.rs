@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::{Disk, Env, File, OpenOptions};
+use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::offset_fetch_request::{
@@ -15,9 +16,9 @@ use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
-    FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, OffsetFetchRequest,
-    ProduceRequest, TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeLogDirsRequest,
+    DescribeTransactionsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
 };
 use ottla_protocol::records::{BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str};
@@ -384,6 +385,14 @@ async fn missing_records_of_coordinators<E: Env>(place: Place<E>) {
     };
     let answer = node.connect().await.call(0, &describe).await;
     assert_eq!(answer.transaction_states[0].error_code, ErrorCode::CoordinatorNotAvailable.code());
+    let unknown_tagged_fields = vec![NodeFinding::field(&[])];
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
+    let answer = node.connect().await.call(4, &request).await;
+    let findings = NodeFinding::among(&answer.unknown_tagged_fields).unwrap();
+    let is_named = |one: &NodeFinding| {
+        one.problem.starts_with("coordinators") && one.place.starts_with("__transaction_state-")
+    };
+    assert!(findings.iter().any(is_named), "{findings:?}");
     node.broker.shutdown().await;
     assert_eq!(ottla_log::inspect::accept(place.env.disk(), &place.folder, None).unwrap().len(), 2);
 

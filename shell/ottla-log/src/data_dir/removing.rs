@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_protocol::{ErrorCode, Uuid};
+use ottla_protocol::Uuid;
 
 use super::DataDir;
 use crate::aside::{AsideLog, AsideReason};
@@ -72,16 +72,7 @@ impl<E: Env> DataDir<E> {
 
     /// Makes all entries and losses survive a power cut. Blocks, so only for a start.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
-        let volume = &self.inner.volume;
-        let end = volume.wal.next_lsn();
-        volume.wal.write_staged()?;
-        let save = |()| volume.losses.save(volume.env.disk(), volume.path(), volume.wal.stable());
-        let message = match volume.wal.sync().and_then(save) {
-            Ok(()) if volume.wal.stable() >= end => return Ok(()),
-            Ok(()) => "the write-ahead log cannot be written".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message })
+        self.inner.volume.make_stable()
     }
 
     /// The logs that this start has made from folders that the checkpoint did not know.
@@ -98,6 +89,12 @@ impl<E: Env> DataDir<E> {
     /// The gaps that a log had before this start.
     pub(crate) fn earlier_gaps(&self, id: &TopicIdPartition) -> Vec<Loss> {
         let earlier = self.inner.volume.earlier_gaps.lock();
+        earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
+    }
+
+    /// The unshared records that a log had before this start.
+    pub(crate) fn earlier_unshared(&self, id: &TopicIdPartition) -> Vec<Loss> {
+        let earlier = self.inner.volume.earlier_unshared.lock();
         earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
     }
 

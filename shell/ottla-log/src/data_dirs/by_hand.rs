@@ -57,8 +57,8 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
                             .filter(|gap| gap.start > has.log_start),
                     );
                     to.note_gaps(id, merged(gaps));
-                    earlier.extend(from.unshared().into_iter().filter(|loss| loss.id == *id));
-                    new.inherit_losses(earlier, 0);
+                    new.inherit_losses(earlier.clone(), 0);
+                    new.inherit_unshared(earlier.into_iter().chain(from.earlier_unshared(id)));
                     let had_all = has.log_end >= had.log_end;
                     end_old(from, to, id, had_all.then_some(RemovalReason::Moved))
                 }

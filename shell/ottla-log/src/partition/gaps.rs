@@ -2,6 +2,7 @@
 //! its first gap, and fetches the rest anew.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -48,6 +49,12 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
     }
 
+    /// Whether readers skip records that may still come back. They get an error for a file that vanishes while the node runs.
+    pub fn skips_awaited_records(&self) -> bool {
+        let own = self.volume.losses.of(&self.id);
+        own.iter().any(|loss| loss.is_awaited() && loss.stage != LossStage::Vanished)
+    }
+
     /// Whether the log has any loss, also an accepted one.
     pub(crate) fn has_losses(&self) -> bool {
         self.volume.losses.concern(&self.id)
@@ -62,10 +69,23 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
+    /// Counts the records as unshared that a folder has brought within the `losses` of its old directory. Files may have come
+    /// back with the move; their gap then lasts until the next start has read them.
+    pub(crate) fn inherit_unshared(self: &Arc<Self>, losses: impl Iterator<Item = Loss>) {
+        let own = self.offsets();
+        for Loss { offsets: Range { start, end }, .. } in losses {
+            let offsets = start.max(own.log_start)..end.min(own.log_end);
+            if self.has_records_in(&offsets).unwrap_or(true) {
+                self.volume.losses.add(self.loss(offsets, LossStage::Unshared));
+            }
+        }
+    }
+
     /// The log leads, so its gaps are those of the partition. Offsets that it has not fetched anew get other records.
     /// Without other replicas, none lacks a record of this log.
     pub(super) fn serve_gaps(&self) {
         let is_replicated = self.is_replicated();
+        self.volume.losses.name(&self.id, Vec::new());
         self.volume.losses.update(&self.id, 0, |loss| {
             if loss.stage == LossStage::Gap {
                 loss.stage = LossStage::Served;

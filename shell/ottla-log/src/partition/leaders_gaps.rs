@@ -3,8 +3,8 @@
 //! | in a gap of the leader, the follower has | it |
 //! |--|--|
 //! | no records | notes the gap as its own, and names it when it leads |
-//! | records, and its log reaches the end of the last gap | keeps them as unshared |
-//! | records, and its log ends earlier | sets them aside, and goes back to the gap's start |
+//! | records, and its log reaches the end of the last gap and passes the leader's log start | keeps them as unshared |
+//! | other records | sets them aside, and goes back to the gap's start |
 //!
 //! The last row keeps outcomes right: the leader's stand-ins end only the transactions that the leader's own log opens.
 
@@ -46,6 +46,9 @@ impl<E: Env> PartitionLog<E> {
 
     /// Whether [`PartitionLog::note_leaders_gaps`] has nothing to do. Reads no file.
     pub fn knows_leaders_gaps(&self, gaps: &[LogGap]) -> bool {
+        if !self.volume.losses.are_named(&self.id, gaps) {
+            return false;
+        }
         if gaps.is_empty() {
             return true;
         }
@@ -57,12 +60,13 @@ impl<E: Env> PartitionLog<E> {
     /// Notes for each gap of the leader of `epoch` whether this log has records there. Reads and writes files.
     ///
     /// # Errors
-    /// If the log cannot be read.
+    /// If the log cannot be read, or the gaps cannot be stored. The log must not copy more of this leader then.
     pub fn note_leaders_gaps(
         self: &Arc<Self>,
         epoch: i32,
         gaps: &[LogGap],
     ) -> Result<(), ReadError> {
+        self.store_named(gaps)?;
         let (losses, rewrites) = (&self.volume.losses, self.state.lock().segments.rewrites);
         let (offsets, mut found) = (self.offsets(), Vec::new());
         for part in unknown(&losses.of(&self.id), gaps, offsets) {
@@ -96,9 +100,31 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// The offset to which a follower must go back before it copies more of a leader with these gaps.
-    pub fn rewind_for(&self, gaps: &[LogGap]) -> Option<i64> {
-        gaps.last().filter(|last| self.offsets().log_end < last.offsets.end)?;
+    /// Stores the leader's gaps before the log copies them, because a crash may come before it notes them as its own.
+    fn store_named(&self, gaps: &[LogGap]) -> Result<(), ReadError> {
+        let losses = &self.volume.losses;
+        if losses.are_named(&self.id, gaps) {
+            return Ok(());
+        }
+        let named = gaps.iter().map(|gap| self.loss(gap.offsets.clone(), LossStage::Gap));
+        let earlier = losses.name(&self.id, named.collect());
+        if !gaps.is_empty()
+            && let Err(error) = self.volume.make_stable()
+        {
+            losses.name(&self.id, earlier);
+            return Err(ReadError::Io {
+                path: self.volume.path().to_path_buf(),
+                what: error.to_string(),
+            });
+        }
+        Ok(())
+    }
+
+    /// The offset to which a follower must go back before it copies more of a leader with these gaps. That leader has no
+    /// epochs below `leaders_start`, so it cannot tell whether a log that ends there has another history.
+    pub fn rewind_for(&self, gaps: &[LogGap], leaders_start: i64) -> Option<i64> {
+        let end = self.offsets().log_end;
+        gaps.last().filter(|last| end < last.offsets.end || end <= leaders_start)?;
         let unshared = self.unshared();
         let overlaps = |gap: &&LogGap| {
             unshared.iter().any(|own| own.start < gap.offsets.end && gap.offsets.start < own.end)

@@ -110,5 +110,6 @@ impl<E: Env> PartitionLog<E> {
         state.deleted = true;
         state.tail.clear();
         self.volume.losses.update(&self.id, lsn, |_| false);
+        self.volume.losses.name(&self.id, Vec::new());
     }
 }

@@ -3,6 +3,7 @@
 //! Nothing is cut or removed before all entries of the write-ahead log are replayed: the segments have the only copy.
 
 use std::io;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use ottla_env::{Disk, Env, File};
@@ -22,7 +23,8 @@ impl<E: Env> PartitionLog<E> {
     /// Adds the batches below `upto` that follow the log's end in its segments. Returns the log end.
     ///
     /// Bytes that were synced are trusted: if some are damaged since, the start goes on, and readers get an error for
-    /// their batch. Only a damaged marker ends the walk: one bit tells a commit from an abort. Without a sync, the log ends at the first damaged batch.
+    /// their batch. Only a damaged marker ends the walk: one bit tells a commit from an abort. Without a sync, the log
+    /// ends at the first damaged batch.
     pub(crate) fn take_in(&self, upto: i64, is_synced: bool) -> Result<i64, DiskError> {
         let mut written = self.files.lock();
         loop {
@@ -44,6 +46,12 @@ impl<E: Env> PartitionLog<E> {
                 return Ok(offsets.log_end);
             }
         }
+    }
+
+    /// The file in which [`PartitionLog::take_in`] has stopped.
+    pub(crate) fn last_segment_path(&self) -> PathBuf {
+        let last = self.state.lock().segments.list.last().map(|last| last.base_offset);
+        last.map_or_else(|| self.folder(), |base_offset| self.log_path(base_offset))
     }
 
     /// Sets the log end behind records that are not there, because a later entry has removed them. That entry is

@@ -167,9 +167,12 @@ impl<E: Env> PartitionLog<E> {
             );
             return Err(out_of_range(message));
         }
-        if why == RemovalReason::DeleteRecords && offset <= state.offsets.log_start {
-            // Missing files may have raised the log start. It goes down again when they are back.
-            self.volume.losses.update(&self.id, 0, |loss| loss.keep_from(offset));
+        let is_missing =
+            || self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < offset);
+        if why == RemovalReason::DeleteRecords && offset <= state.offsets.log_start && is_missing()
+        {
+            // Missing files have raised the log start. It goes down again when they are back, but not below this entry.
+            self.stage_removal(&mut state, RemovedPart::Below(offset), why)?;
         }
         self.advance_log_start(&mut state, offset, why)
     }

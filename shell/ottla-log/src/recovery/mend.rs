@@ -59,7 +59,11 @@ impl<E: Env> Mending<'_, E> {
     ) -> Result<Option<Vec<Loss>>, OpenError> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let unknown = self.unknown_folders(entries)?;
+        let named = loss::read_named(disk, root)?;
         self.keep_copied_gaps(known);
+        if self.follows_crash {
+            self.find_copied_gaps(&named);
+        }
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -90,7 +94,7 @@ impl<E: Env> Mending<'_, E> {
         losses.extend(self.unshared(known));
         let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
         let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
-        if recorded != known {
+        if recorded != known || !named.is_empty() {
             loss::write(disk, root, &recorded)?;
         }
         let later = (recorded != losses).then(|| losses.clone());
@@ -99,6 +103,8 @@ impl<E: Env> Mending<'_, E> {
         }
         self.volume.losses.fill(losses);
         *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
+        let unshared = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
+        *self.volume.earlier_unshared.lock() = unshared.cloned().collect();
         for log in
             self.findings.with_surplus.iter().filter_map(|number| self.registry.by_number(*number))
         {
@@ -150,6 +156,24 @@ impl<E: Env> Mending<'_, E> {
                 gaps.entry(log.number())
                     .or_default()
                     .push(gap.start.max(offsets.log_start)..gap.end);
+            }
+        }
+    }
+
+    /// A follower may have crashed after it copied a gap that its leader had `named`, and before it noted the gap as its own.
+    fn find_copied_gaps(&mut self, named: &[Loss]) {
+        for Loss { id, offsets: gap, .. } in named {
+            let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
+            let own = log.offsets();
+            let copied = gap.start..gap.end.min(own.log_end);
+            if !copied.is_empty()
+                && copied.end >= own.log_start
+                && log.has_records_in(&copied).is_ok_and(|has_records| !has_records)
+            {
+                self.findings
+                    .fetching
+                    .retain(|other| other.id != *id || other.offsets.end > copied.end);
+                self.findings.gaps.entry(log.number()).or_default().push(copied);
             }
         }
     }

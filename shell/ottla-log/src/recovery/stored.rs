@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_env::Env;
@@ -23,8 +23,11 @@ use crate::wal::{EntryKind, WalEntry, end_offset};
 pub(crate) enum EntryReplayError {
     /// The entry contradicts the log or cannot be read. Its checksum is valid, so a bug wrote it.
     Malformed(String),
-    /// Records that were on stable storage are damaged.
-    Lost(String),
+    /// Records that were on stable storage are damaged in this segment.
+    Damaged {
+        segment: PathBuf,
+        what: String,
+    },
     Disk(DiskError),
 }
 
@@ -32,9 +35,16 @@ impl EntryReplayError {
     /// The error of an entry in the file `path`.
     pub(crate) fn at(self, path: &Path) -> OpenError {
         match self {
-            EntryReplayError::Malformed(what) | EntryReplayError::Lost(what) => {
+            EntryReplayError::Malformed(what) => {
                 OpenError::Corrupt { path: path.to_path_buf(), what }
             }
+            EntryReplayError::Damaged { segment, what } => OpenError::Foreign {
+                path: segment,
+                what: format!(
+                    "this segment is damaged: {what}. Move the file out of its folder and start again: its records then \
+                     count as missing"
+                ),
+            },
             EntryReplayError::Disk(error) => error.into(),
         }
     }
@@ -213,7 +223,7 @@ impl Progress {
                 "the segments of {} end at offset {log_end}, but records up to {wanted} were on stable storage",
                 partition.id()
             );
-            return Err(EntryReplayError::Lost(what));
+            return Err(EntryReplayError::Damaged { segment: partition.last_segment_path(), what });
         }
         Ok(())
     }

@@ -64,7 +64,8 @@ impl fmt::Display for LoadError {
                 )
             }
             LoadError::Gap => f.write_str(
-                "files of its log are missing: stop the node, then put them back or run `ottla storage accept`",
+                "files of its log are missing: if no other replica has them, stop this node and put them back or run \
+                 `ottla storage accept`; then make that replica the leader",
             ),
             LoadError::Stopped => f.write_str("this node stops"),
         }
@@ -84,7 +85,7 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
 ) -> Result<Arc<LiveShard<E, M>>, LoadError> {
     let mut machine = M::create(settings);
     let log = &led.partition.log;
-    if log.awaits_records() {
+    if log.skips_awaited_records() {
         return Err(LoadError::Gap);
     }
     let mut offsets = log.offsets();

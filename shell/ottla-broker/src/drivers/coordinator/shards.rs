@@ -225,6 +225,13 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         led.into_iter().find(|partition| !is_known(partition))
     }
 
+    /// The partitions that this node leads and could not load.
+    pub(crate) fn failed_shards(&self) -> Vec<String> {
+        let shards = self.shards.lock();
+        let failed = shards.values().filter(|slot| matches!(*slot.loaded.borrow(), Some(Err(_))));
+        failed.map(|slot| format!("{}-{}", K::TOPIC, slot.partition.index())).collect()
+    }
+
     /// All loaded shards.
     pub(crate) fn live_shards(&self) -> Vec<Arc<LiveShardOf<E, K>>> {
         self.shards.lock().values().filter_map(|slot| slot.live()).collect()

@@ -158,7 +158,9 @@ async fn take_in<E: Env>(
     found: &PartitionFetchResponse,
     gaps: &[LogGap],
 ) -> Option<AppliedFetch> {
-    if !note_gaps(fetchers, line, due, gaps).await {
+    // A node that rejects the fetch may not be the leader, and then knows no gaps.
+    let is_told = !gaps.is_empty() || matches!(found, PartitionFetchResponse::Records { .. });
+    if is_told && !note_gaps(fetchers, line, due, gaps).await {
         return None;
     }
     loop {

@@ -54,7 +54,7 @@ fn a_part_of_a_gap_is_fetched_anew_from_the_next_leader() {
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
     node.log().append(part, &copy).unwrap();
     node.log().note_leaders_gaps(0, &leaders).unwrap();
-    assert_eq!((node.log().rewind_for(&leaders), node.log().missing()), (None, None));
+    assert_eq!((node.log().rewind_for(&leaders, 0), node.log().missing()), (None, None));
     node.log().follow(1);
     assert_eq!(node.log().missing(), Some(12..19));
 }
@@ -107,4 +107,53 @@ fn a_leader_epoch_that_begins_in_a_gap_has_a_batch_there() {
     let first = node.log().read_blocking(3, &read).unwrap().into_bytes();
     let first = ottla_protocol::records::BatchHeader::parse(&first).unwrap();
     assert_eq!((first.base_offset + 1, first.partition_leader_epoch), (node.lost()[0].1, 1));
+}
+
+#[test]
+fn records_stay_unshared_in_a_folder_that_is_moved_by_hand() {
+    let bytes = follower(&[]).disk.read_file(&segment(3), 1 << 20).unwrap();
+    for is_back_before in [true, false] {
+        let mut disk = follower(&[3, 6]).stop(Stop::InOrder);
+        disk.replace_file(&segment(3), &bytes).unwrap();
+        if is_back_before {
+            disk = Node::start(&disk).stop(Stop::InOrder);
+        }
+        put_back::move_by_hand(&disk);
+        let node = Node::start(&disk);
+        assert!(node.log().unshared()[0].contains(&5));
+        let node = Node::start(&node.stop(Stop::InOrder));
+        assert_eq!((node.log().unshared().pop(), node.lost()), (Some(3..6), vec![(6, 9)]));
+    }
+}
+
+#[test]
+fn a_crash_hides_no_gap_that_was_just_copied() {
+    for (leaders, is_copied, lost) in
+        [(12..20, false, None), (12..20, true, Some((12, 20))), (0..20, true, Some((0, 20)))]
+    {
+        let node = follower(&[]);
+        node.log().note_leaders_gaps(0, &gap(leaders.clone(), false)).unwrap();
+        if leaders.start == 0 {
+            node.log().restart_following(0, 20).unwrap();
+        }
+        if is_copied {
+            let options =
+                BatchOptions { base_offset: 20, leader_epoch: 0, ..BatchOptions::default() };
+            let copy =
+                AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+            let lsn = node.log().append(keyed(options, &[(0, Some(&[20]))]), &copy).unwrap().lsn;
+            node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+        }
+        let node = Node::start(&node.stop(Stop::Killed));
+        assert_eq!(node.lost(), Vec::from_iter(lost), "{leaders:?}");
+    }
+}
+
+#[test]
+fn records_below_the_leaders_start_are_kept_only_if_a_later_one_matches() {
+    for (leaders_start, rewind) in [(11, None), (12, Some(0))] {
+        let (node, leaders) = (follower(&[]), gap(0..leaders_start, true));
+        node.log().note_leaders_gaps(0, &leaders).unwrap();
+        assert_eq!(node.log().rewind_for(&leaders, leaders_start), rewind);
+    }
 }

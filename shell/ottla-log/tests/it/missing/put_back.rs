@@ -186,6 +186,20 @@ fn delete_before(node: &Node, offset: i64) {
 }
 
 #[test]
+fn a_deletion_of_missing_records_outlasts_a_kill() {
+    for deleted_to in [2, 3] {
+        let disk = Node::filled().stop(Stop::InOrder);
+        let bytes = disk.read_file(&segment(0), 1 << 20).unwrap();
+        disk.remove_file(&segment(0)).unwrap();
+        let node = Node::start(&disk);
+        delete_before(&node, deleted_to.into());
+        let disk = node.stop(Stop::Killed);
+        disk.replace_file(&segment(0), &bytes).unwrap();
+        assert_eq!(numbers(&Node::start(&disk).log()), (deleted_to..12).collect::<Vec<_>>());
+    }
+}
+
+#[test]
 fn a_folder_that_is_moved_after_an_export_revives_no_deleted_record() {
     let node = Node::filled();
     delete_before(&node, 4);

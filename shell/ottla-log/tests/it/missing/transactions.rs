@@ -351,7 +351,10 @@ fn a_damaged_marker_that_only_a_segment_has_refuses_the_start() {
     // The last byte of the record's key is the kind of marker.
     bytes[at + 61 + 8] ^= 1;
     disk.replace_file(&segment(12), &bytes).unwrap();
-    let opened = DataDirs::open(&Sim::new(1).node_on("n", disk), super::options(), false);
+    let opened = DataDirs::open(&Sim::new(1).node_on("n", disk.clone()), super::options(), false);
     let error = opened.map(drop).unwrap_err().to_string();
     assert!(error.contains("end at offset 13, but records up to 15"), "{error}");
+    assert!(error.starts_with(&segment(12).display().to_string()), "{error}");
+    disk.remove_file(&segment(12)).unwrap();
+    assert_eq!(Node::start(&disk).lost(), [(12, 15)]);
 }
