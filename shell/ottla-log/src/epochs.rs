@@ -114,5 +114,23 @@ impl EpochCache {
     }
 }
 
+/// Notes in `entries` that the batch at `offset` has this `epoch`. A log forgets the epochs of missing files, which may come back.
+pub(crate) fn restore(entries: &mut Vec<EpochEntry>, epoch: i32, offset: i64) {
+    let at = entries.partition_point(|entry| entry.start_offset <= offset);
+    let before = entries[..at].last().copied();
+    let Some(next) = entries.get_mut(at) else { return };
+    if epoch <= before.map_or(-1, |before| before.epoch) || epoch > next.epoch {
+        return;
+    }
+    if epoch == next.epoch {
+        next.start_offset = offset;
+    } else {
+        entries.insert(at, EpochEntry { epoch, start_offset: offset });
+    }
+    if before.is_some_and(|before| before.start_offset == offset) {
+        entries.remove(at - 1);
+    }
+}
+
 #[cfg(test)]
 mod tests;

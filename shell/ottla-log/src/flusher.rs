@@ -341,6 +341,10 @@ impl<E: Env> Flusher<E> {
             self.flush_with(|| partition.flush(Some(&mut builder))).await?;
             self.cached.push(Arc::clone(partition));
         }
+        // A start replays no entry before the checkpoint, so the file must have their changes.
+        let volume = Arc::clone(&self.volume);
+        let save = || volume.losses.save(volume.env.disk(), volume.path(), volume.wal.stable());
+        self.flush_with(|| save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn)))).await?;
         let mut header = CheckpointHeader {
             directory: self.session.directory,
             epoch: self.session.epoch,

@@ -172,9 +172,9 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
     })
 }
 
-/// Replaces the losses of a directory durably.
-pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), DiskError> {
-    write_with_named(disk, root, losses, &[])
+/// Replaces the losses of a directory durably. The gaps that leaders have named stay.
+pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), OpenError> {
+    Ok(write_with_named(disk, root, losses, &read_named(disk, root)?)?)
 }
 
 fn write_with_named<D: Disk>(
@@ -234,7 +234,7 @@ pub(crate) struct Losses {
 struct LossList {
     /// By topic id and partition.
     by_log: BTreeMap<(Uuid, i32), Vec<Loss>>,
-    /// The gaps that the leader of each log has named. Only a start after a crash uses them.
+    /// The gaps that the leader of each log has named. Only a start uses them.
     named: BTreeMap<(Uuid, i32), Vec<Loss>>,
     /// The file is out of date. It may be written once the write-ahead log is stable up to here.
     due_lsn: Option<u64>,
@@ -356,13 +356,13 @@ impl Losses {
         }
     }
 
-    /// Writes the file if it is out of date. Returns false if it must wait for the write-ahead log.
+    /// Writes the file if it is out of date. Returns the position that must become stable first, if there is one.
     pub(crate) fn save<D: Disk>(
         &self,
         disk: &D,
         root: &Path,
         stable_lsn: u64,
-    ) -> Result<bool, DiskError> {
+    ) -> Result<Option<u64>, DiskError> {
         let _saving = self.saving.lock();
         let all = |logs: &BTreeMap<_, Vec<Loss>>| -> Vec<Loss> {
             logs.values().flatten().cloned().collect()
@@ -370,7 +370,7 @@ impl Losses {
         let (own, named, changes) = {
             let inner = self.inner.lock();
             if inner.due_lsn.is_none_or(|lsn| lsn > stable_lsn) {
-                return Ok(inner.due_lsn.is_none());
+                return Ok(inner.due_lsn);
             }
             (all(&inner.by_log), all(&inner.named), inner.changes)
         };
@@ -379,7 +379,7 @@ impl Losses {
         if inner.changes == changes {
             inner.due_lsn = None;
         }
-        Ok(true)
+        Ok(None)
     }
 }
 

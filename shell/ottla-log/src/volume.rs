@@ -138,7 +138,7 @@ impl<E: Env> Volume<E> {
         self.wal.write_staged()?;
         let save = |()| self.losses.save(self.env.disk(), self.path(), self.wal.stable());
         let message = match self.wal.sync().and_then(save) {
-            Ok(true) if self.wal.stable() >= end => return Ok(()),
+            Ok(None) if self.wal.stable() >= end => return Ok(()),
             Ok(_) => "the write-ahead log cannot be written".to_owned(),
             Err(error) => error.to_string(),
         };

@@ -47,6 +47,8 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
             let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
                 Some(lost) => {
                     let mut earlier = from.earlier_gaps(id);
+                    let mut lacked = from.earlier_unshared(id);
+                    lacked.extend(earlier.iter().cloned());
                     // An interrupted start has recorded the absence of the whole folder.
                     earlier.retain(|loss| loss.offsets != lost);
                     let mut gaps =
@@ -57,8 +59,8 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
                             .filter(|gap| gap.start > has.log_start),
                     );
                     to.note_gaps(id, merged(gaps));
-                    new.inherit_losses(earlier.clone(), 0);
-                    new.inherit_unshared(earlier.into_iter().chain(from.earlier_unshared(id)));
+                    new.inherit_losses(earlier, 0);
+                    new.inherit_unshared(lacked);
                     let had_all = has.log_end >= had.log_end;
                     end_old(from, to, id, had_all.then_some(RemovalReason::Moved))
                 }

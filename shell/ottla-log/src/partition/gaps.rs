@@ -71,7 +71,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Counts the records as unshared that a folder has brought within the `losses` of its old directory. Files may have come
     /// back with the move; their gap then lasts until the next start has read them.
-    pub(crate) fn inherit_unshared(self: &Arc<Self>, losses: impl Iterator<Item = Loss>) {
+    pub(crate) fn inherit_unshared(self: &Arc<Self>, losses: Vec<Loss>) {
         let own = self.offsets();
         for Loss { offsets: Range { start, end }, .. } in losses {
             let offsets = start.max(own.log_start)..end.min(own.log_end);

@@ -15,6 +15,7 @@ use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
 
 use crate::aside::NOTE;
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
+use crate::epochs::{self, EpochCache};
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::index::FileView;
@@ -353,6 +354,11 @@ impl<D: Disk> ComparedLog<'_, D> {
         if let (Some(front), Some(first)) = (front, segments.first()) {
             record.log_start = record.log_start.min(front.start.max(first.base_offset));
         }
+        // A segment that was read may begin with deleted records.
+        if let Some(mut cache) = EpochCache::from_entries(record.epochs.clone()) {
+            cache.truncate_from_start(record.log_start);
+            record.epochs = cache.entries().to_vec();
+        }
         (record.segments, self.gaps) = (segments, without(&wanted, &merged(present)));
         Ok(())
     }
@@ -456,6 +462,7 @@ impl<D: Disk> ComparedLog<'_, D> {
                     && !stands_in(header, marker)
                 {
                     end = next;
+                    epochs::restore(epochs, header.partition_leader_epoch, header.base_offset);
                 }
                 Ok(())
             })?;

@@ -61,9 +61,7 @@ impl<E: Env> Mending<'_, E> {
         let unknown = self.unknown_folders(entries)?;
         let named = loss::read_named(disk, root)?;
         self.keep_copied_gaps(known);
-        if self.follows_crash {
-            self.find_copied_gaps(&named);
-        }
+        self.find_copied_gaps(&named);
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -94,7 +92,7 @@ impl<E: Env> Mending<'_, E> {
         losses.extend(self.unshared(known));
         let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
         let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
-        if recorded != known || !named.is_empty() {
+        if recorded != known {
             loss::write(disk, root, &recorded)?;
         }
         let later = (recorded != losses).then(|| losses.clone());
@@ -102,6 +100,13 @@ impl<E: Env> Mending<'_, E> {
             tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
         }
         self.volume.losses.fill(losses);
+        for gaps in named.chunk_by(|one, next| one.id == next.id) {
+            let id = &gaps[0].id;
+            self.volume.losses.name(id, gaps.to_vec());
+            if self.registry.by_id(id.topic_id, id.partition).is_none() {
+                self.volume.losses.name(id, Vec::new());
+            }
+        }
         *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
         let unshared = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
         *self.volume.earlier_unshared.lock() = unshared.cloned().collect();
@@ -160,7 +165,7 @@ impl<E: Env> Mending<'_, E> {
         }
     }
 
-    /// A follower may have crashed after it copied a gap that its leader had `named`, and before it noted the gap as its own.
+    /// A follower may have stopped after it copied a gap that its leader had `named`, and before it noted the gap as its own.
     fn find_copied_gaps(&mut self, named: &[Loss]) {
         for Loss { id, offsets: gap, .. } in named {
             let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };

@@ -127,7 +127,7 @@ fn records_stay_unshared_in_a_folder_that_is_moved_by_hand() {
 }
 
 #[test]
-fn a_crash_hides_no_gap_that_was_just_copied() {
+fn no_stop_hides_a_gap_that_was_just_copied() {
     for (leaders, is_copied, lost) in
         [(12..20, false, None), (12..20, true, Some((12, 20))), (0..20, true, Some((0, 20)))]
     {
@@ -144,8 +144,11 @@ fn a_crash_hides_no_gap_that_was_just_copied() {
             let lsn = node.log().append(keyed(options, &[(0, Some(&[20]))]), &copy).unwrap().lsn;
             node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
         }
-        let node = Node::start(&node.stop(Stop::Killed));
-        assert_eq!(node.lost(), Vec::from_iter(lost), "{leaders:?}");
+        let killed = node.disk.after(&LossPlan::kill());
+        for disk in [killed, node.stop(Stop::InOrder)] {
+            let node = Node::start(&Node::start(&disk).stop(Stop::Killed));
+            assert_eq!(node.lost(), Vec::from_iter(lost), "{leaders:?}");
+        }
     }
 }
 
@@ -156,4 +159,31 @@ fn records_below_the_leaders_start_are_kept_only_if_a_later_one_matches() {
         node.log().note_leaders_gaps(0, &leaders).unwrap();
         assert_eq!(node.log().rewind_for(&leaders, leaders_start), rewind);
     }
+}
+
+#[test]
+fn oldest_files_come_back_with_their_leader_epochs() {
+    let node = Node::filled();
+    node.log().truncate_to(1).unwrap();
+    for epoch in [1, 3, 3, 3, 4, 4] {
+        let record = keyed(BatchOptions::default(), &[(0, Some(&[0; 1000]))]);
+        let lsn = node.log().append(record, &AppendOptions::client(epoch, 0)).unwrap().lsn;
+        node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    }
+    let epochs = node.log().epochs();
+    let disk = node.stop(Stop::InOrder);
+    let bytes = disk.read_file(&segment(0), 1 << 20).unwrap();
+    disk.remove_file(&segment(0)).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    disk.replace_file(&segment(0), &bytes).unwrap();
+    assert_eq!((epochs.len(), Node::start(&disk).log().epochs()), (4, epochs));
+}
+
+#[test]
+fn a_folder_that_comes_back_in_another_directory_is_unshared() {
+    let whole = follower(&[]).stop(Stop::InOrder);
+    let disk = follower(&[0, 3, 6, 9]).stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    copy_folder((&whole, "/a/t-0"), (&disk, "/b/t-0"));
+    assert_eq!(Node::start(&disk).log().unshared().pop(), Some(0..12));
 }

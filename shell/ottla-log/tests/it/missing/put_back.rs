@@ -1,5 +1,6 @@
 //! Goal: a folder that is put back or moved hides no loss, revives no record, and keeps its records from a truncation.
 
+use ottla_env::sim::{DiskFault, Errno};
 use ottla_log::{AppendError, FlushMode};
 
 use super::*;
@@ -186,14 +187,16 @@ fn delete_before(node: &Node, offset: i64) {
 }
 
 #[test]
-fn a_deletion_of_missing_records_outlasts_a_kill() {
-    for deleted_to in [2, 3] {
+fn a_deletion_of_missing_records_outlasts_a_kill_and_a_failed_write() {
+    for (deleted_to, stop) in [(2, Stop::Killed), (3, Stop::Killed), (3, Stop::InOrder)] {
         let disk = Node::filled().stop(Stop::InOrder);
         let bytes = disk.read_file(&segment(0), 1 << 20).unwrap();
         disk.remove_file(&segment(0)).unwrap();
         let node = Node::start(&disk);
+        node.disk.plan(DiskFault::new(Errno::InputOutput).at("ottla.losses").times(u64::MAX));
         delete_before(&node, deleted_to.into());
-        let disk = node.stop(Stop::Killed);
+        let disk = node.stop(stop);
+        disk.clear_faults();
         disk.replace_file(&segment(0), &bytes).unwrap();
         assert_eq!(numbers(&Node::start(&disk).log()), (deleted_to..12).collect::<Vec<_>>());
     }
