@@ -126,3 +126,15 @@ fn a_redrive_tells_topics_of_one_name_apart_and_keeps_its_place_when_it_fails() 
         "dead letters sent back: 2\n5\ndead letters sent back: 0\n5\nnew\nold\nnew\n",
     );
 }
+
+#[test]
+fn a_group_that_began_at_the_end_gets_the_jobs_of_an_added_partition() {
+    prints(
+        r#"echo old | ottla produce jobs
+        ottla queue work jobs --from end --exit -- cat 2> /dev/null
+        ottla topic alter jobs --partitions 2 > /dev/null
+        echo new | ottla produce jobs -p 1
+        ottla queue work jobs --from end --exit -- cat 2> /dev/null"#,
+        "new",
+    );
+}

@@ -22,6 +22,9 @@ pub(super) async fn set_missing(
     if missing.is_empty() {
         return Ok(());
     }
+    // A partition that was added since the group began has no old records to skip.
+    let is_new = missing.len() == partitions(admin, topic).await?.len();
+    let from = from.filter(|_| is_new);
     if from.is_none() {
         let settings = match super::own_settings(admin, group).await {
             Err(failure) if failure.is(ErrorCode::GroupAuthorizationFailed) => Vec::new(),
