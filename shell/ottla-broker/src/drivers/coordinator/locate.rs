@@ -51,11 +51,15 @@ where
     F: Future<Output = Result<T, ErrorCode>> + Send,
 {
     let mut images = driver.metadata.watch_image();
-    let mut stopped = driver.stopped.subscribe();
+    let (mut stopped, began) = (driver.stopped.subscribe(), driver.env.now());
     loop {
         images.mark_unchanged();
         let found = driver.env.timeout(deadline - driver.env.now(), attempt()).await;
         let found = found.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
+        let is_leaderless = matches!(found, Err(ErrorCode::LeaderNotAvailable));
+        let found = if is_leaderless { Err(ErrorCode::CoordinatorNotAvailable) } else { found };
+        // An election ends within a pause. A longer wait would hold up the client's fetches from healthy partitions.
+        let deadline = if is_leaderless { deadline.min(began + FIND_PAUSE) } else { deadline };
         let left = deadline - driver.env.now();
         if found.is_ok() || left.is_zero() {
             return found;
@@ -89,6 +93,9 @@ async fn find_shard<E: Env, K: CoordinatedTopic>(
     let image = driver.metadata.image();
     let topic = image.topics.get(K::TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let partition = topic.partitions.get(&index).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    if partition.leader < 0 {
+        return Err(ErrorCode::LeaderNotAvailable);
+    }
     if partition.leader == own_id {
         driver.shard_at(index).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
         return Ok(own_id);

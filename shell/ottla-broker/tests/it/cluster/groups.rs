@@ -192,3 +192,19 @@ fn offsets_can_be_read_while_too_few_replicas_are_in_sync() {
         assert_eq!(committed(cluster, &nodes[at]).await, 9);
     });
 }
+
+/// Goal: the search for a coordinator without a leader does not hold up the other requests of its connection.
+#[test]
+fn a_coordinator_without_a_leader_is_not_waited_for() {
+    Cluster::combined(45).run(async |cluster| {
+        let nodes = cluster.start_with(&[FEW, ("offsets.topic.replication.factor", "1")]).await;
+        let gone = until_found(cluster, &nodes[0]).await;
+        cluster.kill(gone);
+        let others = Vec::from_iter((1..=3).filter(|id| usize::try_from(*id) != Ok(gone + 1)));
+        let asked = &nodes[(gone + 1) % 3];
+        cluster.until_live(asked, &others).await;
+        let began = cluster.client.now();
+        assert_eq!(find(cluster, asked).await, Err(ErrorCode::CoordinatorNotAvailable));
+        assert!(cluster.client.now() - began < Duration::from_millis(500));
+    });
+}
