@@ -207,7 +207,7 @@ impl<E: Env> HostedPartition<E> {
         own: &LogBounds,
     ) -> LeaderResponse {
         if let PartitionFetchResponse::Records { log_start, .. } = found
-            && let Some(end_offset) = self.log.rewind_for(gaps, *log_start)
+            && let Some(end_offset) = self.log.rewind_for(gaps)
         {
             let gap = EpochEnd { epoch: 0, end_offset };
             return match own.log_start < end_offset {

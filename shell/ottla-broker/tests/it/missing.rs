@@ -123,8 +123,12 @@ fn a_follower_fetches_missing_segments_anew() {
 /// Goal: a follower whose log ends in its leader's gap gets the leader's log, and its own records are set aside.
 #[test]
 fn a_follower_does_not_go_on_from_within_a_gap() {
-    let cases: [(&[i64], &[i64], Range<i64>); 3] =
-        [(&[1, 2], &[0, 3], 1..2), (&[0, 1, 2], &[3], 0..2), (&[1, 3], &[0, 2], 1..2)];
+    let cases: [(&[i64], &[i64], Range<i64>); 4] = [
+        (&[1], &[0, 2, 3], 1..2),
+        (&[1, 2], &[0, 3], 1..2),
+        (&[0, 1, 2], &[3], 0..2),
+        (&[1, 3], &[0, 2], 1..2),
+    ];
     for (removed, left, aside) in cases {
         let sim = Sim::new(42);
         sim.block_on(async {
@@ -146,7 +150,7 @@ fn a_follower_does_not_go_on_from_within_a_gap() {
 /// Goal: a whole follower keeps the records that its leader lacks, and no reassignment deletes them.
 #[test]
 fn a_follower_keeps_the_records_in_a_gap_of_its_leader() {
-    for removed in [0, 1, 3] {
+    for removed in [0, 1, 2] {
         let sim = Sim::new(43);
         sim.block_on(async {
             let mut cluster = placed(&sim, &[0, 1]).await;
@@ -184,7 +188,7 @@ fn a_copied_gap_is_passed_on() {
 /// Goal: files that are back after their gap was copied reach the follower, or outlive the removal of their replica.
 #[test]
 fn files_that_are_back_reach_the_follower_or_are_set_aside() {
-    for (removed, is_shared) in [(0, true), (1, true), (3, true), (0, false), (1, false)] {
+    for (removed, is_shared) in [(0, true), (1, true), (2, true), (0, false), (1, false)] {
         let sim = Sim::new(45);
         sim.block_on(async {
             let mut cluster = placed(&sim, &[0]).await;

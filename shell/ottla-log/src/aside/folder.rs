@@ -227,9 +227,21 @@ pub(crate) fn copy_file<D: Disk>(disk: &D, from: &Path, to: &Path) -> Result<u64
     copy().map_err(DiskError::at("copy", from))
 }
 
+const DAMAGED: &str = ".damaged";
+
 /// Copies a damaged segment to `folder`, under a name that no reader takes for a segment. Batches behind the damage may be
-/// whole. Returns its size.
+/// whole. A segment that has vanished leaves an empty file. Returns its size.
 pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Result<u64, DiskError> {
     let name = log.file_name().unwrap_or_default().to_string_lossy();
-    copy_file(disk, log, &folder.join(format!("{name}.damaged")))
+    let copy = folder.join(format!("{name}{DAMAGED}"));
+    match disk.try_exists(log).map_err(DiskError::at("look at", log))? {
+        true => copy_file(disk, log, &copy),
+        false => disk.replace_file(&copy, &[]).map(|()| 0).map_err(DiskError::at("write", &copy)),
+    }
+}
+
+/// Whether a folder lacks batches because their segment was damaged or had vanished.
+pub(crate) fn has_damaged<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+    let entries = disk.read_dir(folder).map_err(DiskError::at("list", folder))?;
+    Ok(entries.iter().any(|entry| entry.name.ends_with(DAMAGED)))
 }

@@ -258,10 +258,8 @@ impl<E: Env> PartitionLog<E> {
                     return Err(DiskError::at("read", &path)(std::io::Error::other(what)));
                 }
                 // Damaged records must not keep a follower from its leader. The later segments may be whole.
-                Err(error @ (ReadError::Corrupt { .. } | ReadError::Io { .. })) => {
-                    if let ReadError::Corrupt { path, .. } = error {
-                        writer.bytes += aside::keep_damaged(self.volume.env.disk(), &path, folder)?;
-                    }
+                Err(ReadError::Corrupt { path, .. } | ReadError::Io { path, .. }) => {
+                    writer.bytes += aside::keep_damaged(self.volume.env.disk(), &path, folder)?;
                     from = self.view(from).ok().flatten().map_or(offsets.end, |view| view.end);
                     continue;
                 }

@@ -3,7 +3,7 @@
 //! | in a gap of the leader, the follower has | it |
 //! |--|--|
 //! | no records | notes the gap as its own, and names it when it leads |
-//! | records, and its log reaches the end of the last gap and passes the leader's log start | keeps them as unshared |
+//! | records, and a record behind the last gap | keeps them as unshared |
 //! | other records | sets them aside, and goes back to the gap's start |
 //!
 //! The last row keeps outcomes right: the leader's stand-ins end only the transactions that the leader's own log opens.
@@ -120,11 +120,10 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// The offset to which a follower must go back before it copies more of a leader with these gaps. That leader has no
-    /// epochs below `leaders_start`, so it cannot tell whether a log that ends there has another history.
-    pub fn rewind_for(&self, gaps: &[LogGap], leaders_start: i64) -> Option<i64> {
-        let end = self.offsets().log_end;
-        gaps.last().filter(|last| end < last.offsets.end || end <= leaders_start)?;
+    /// The offset to which a follower must go back before it copies more of a leader with these gaps. That leader may have
+    /// forgotten the epochs in a gap, so only a record behind the gaps proves that both logs have the same history.
+    pub fn rewind_for(&self, gaps: &[LogGap]) -> Option<i64> {
+        gaps.last().filter(|last| self.offsets().log_end <= last.offsets.end)?;
         let unshared = self.unshared();
         let overlaps = |gap: &&LogGap| {
             unshared.iter().any(|own| own.start < gap.offsets.end && gap.offsets.start < own.end)

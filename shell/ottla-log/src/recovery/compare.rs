@@ -416,6 +416,10 @@ impl<D: Disk> ComparedLog<'_, D> {
             let is_same =
                 |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
             if found.size > 0 {
+                if !record.segments.iter().any(|one| is_same(&one)) && end > base_offset {
+                    // The file may be from before the last cleaning, so the cleaner must see its keys again.
+                    record.cleaned_end = record.cleaned_end.min(base_offset);
+                }
                 segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
                 present.push(base_offset..end);
                 last_read = Some(base_offset);

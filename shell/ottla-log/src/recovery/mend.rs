@@ -61,7 +61,7 @@ impl<E: Env> Mending<'_, E> {
         let unknown = self.unknown_folders(entries)?;
         let named = loss::read_named(disk, root)?;
         self.keep_copied_gaps(known);
-        self.find_copied_gaps(&named);
+        self.find_copied_gaps(&named, known);
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -166,12 +166,18 @@ impl<E: Env> Mending<'_, E> {
     }
 
     /// A follower may have stopped after it copied a gap that its leader had `named`, and before it noted the gap as its own.
-    fn find_copied_gaps(&mut self, named: &[Loss]) {
+    fn find_copied_gaps(&mut self, named: &[Loss], known: &[Loss]) {
         for Loss { id, offsets: gap, .. } in named {
             let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
             let own = log.offsets();
             let copied = gap.start..gap.end.min(own.log_end);
+            // The log had records there, and its own cleaner may have removed them since.
+            let is_unshared = |loss: &Loss| {
+                let overlaps = loss.offsets.start < copied.end && copied.start < loss.offsets.end;
+                loss.id == *id && loss.stage == LossStage::Unshared && overlaps
+            };
             if !copied.is_empty()
+                && !known.iter().any(is_unshared)
                 && copied.end >= own.log_start
                 && log.has_records_in(&copied).is_ok_and(|has_records| !has_records)
             {

@@ -54,7 +54,7 @@ fn a_part_of_a_gap_is_fetched_anew_from_the_next_leader() {
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
     node.log().append(part, &copy).unwrap();
     node.log().note_leaders_gaps(0, &leaders).unwrap();
-    assert_eq!((node.log().rewind_for(&leaders, 0), node.log().missing()), (None, None));
+    assert_eq!((node.log().rewind_for(&leaders), node.log().missing()), (None, None));
     node.log().follow(1);
     assert_eq!(node.log().missing(), Some(12..19));
 }
@@ -153,11 +153,11 @@ fn no_stop_hides_a_gap_that_was_just_copied() {
 }
 
 #[test]
-fn records_below_the_leaders_start_are_kept_only_if_a_later_one_matches() {
-    for (leaders_start, rewind) in [(11, None), (12, Some(0))] {
-        let (node, leaders) = (follower(&[]), gap(0..leaders_start, true));
+fn records_in_a_gap_are_kept_only_if_a_later_one_matches() {
+    for (offsets, rewind) in [(0..11, None), (0..12, Some(0)), (3..12, Some(3))] {
+        let (node, leaders) = (follower(&[]), gap(offsets, true));
         node.log().note_leaders_gaps(0, &leaders).unwrap();
-        assert_eq!(node.log().rewind_for(&leaders, leaders_start), rewind);
+        assert_eq!(node.log().rewind_for(&leaders), rewind);
     }
 }
 

@@ -335,9 +335,18 @@ fn a_folder_from_before_a_compaction_keeps_its_records() {
     let (all, backup) = (numbers(&node.log()), node.disk.after(&LossPlan::kill()));
     clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
     node.sim.advance(Duration::from_secs(5));
+    let cleaned = numbers(&node.log());
     let disk = node.stop(Stop::InOrder);
     disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
     copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
     let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
     assert_eq!((numbers(&node.log()), node.lost()), (all, vec![]));
+    // The cleaner takes the files for dirty, and so finds their replaced values.
+    node.log().set_config(compacted());
+    // The first call after a start only asks for a checkpoint.
+    for _ in 0..2 {
+        clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 });
+        node.sim.advance(Duration::from_secs(5));
+    }
+    assert_eq!(numbers(&node.log()), cleaned);
 }

@@ -358,3 +358,22 @@ fn a_damaged_marker_that_only_a_segment_has_refuses_the_start() {
     disk.remove_file(&segment(12)).unwrap();
     assert_eq!(Node::start(&disk).lost(), [(12, 15)]);
 }
+
+#[test]
+fn a_damaged_segment_commits_no_record_of_a_set_aside_log() {
+    for (seed, history) in histories(Stop::InOrder) {
+        for base in &history.bases {
+            let disk = history.without(&[]);
+            disk.flip_bit(&segment(*base), 30, 1).unwrap();
+            let node = Node::start(&disk);
+            node.log().set_replicated(true).unwrap();
+            node.log().follow(1);
+            node.log().truncate_following(1, 0).unwrap();
+            let is_committed = |header: &ottla_protocol::records::BatchHeader, _: &_| {
+                assert!(history.committed.contains(&header.base_offset), "{seed}, {base}");
+                true
+            };
+            inspect::read_aside(&disk, &node.dirs.aside()[0], is_committed).unwrap();
+        }
+    }
+}
