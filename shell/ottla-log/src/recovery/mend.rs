@@ -100,13 +100,7 @@ impl<E: Env> Mending<'_, E> {
             tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
         }
         self.volume.losses.fill(losses);
-        for gaps in named.chunk_by(|one, next| one.id == next.id) {
-            let id = &gaps[0].id;
-            self.volume.losses.name(id, gaps.to_vec());
-            if self.registry.by_id(id.topic_id, id.partition).is_none() {
-                self.volume.losses.name(id, Vec::new());
-            }
-        }
+        self.keep_named(&named);
         *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
         let unshared = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
         *self.volume.earlier_unshared.lock() = unshared.cloned().collect();
@@ -124,6 +118,17 @@ impl<E: Env> Mending<'_, E> {
             }
         }
         Ok(later)
+    }
+
+    /// Keeps the gaps that leaders have named. Those of deleted logs leave the file at its next write.
+    fn keep_named(&self, named: &[Loss]) {
+        for gaps in named.chunk_by(|one, next| one.id == next.id) {
+            let id = &gaps[0].id;
+            self.volume.losses.name(id, gaps.to_vec());
+            if self.registry.by_id(id.topic_id, id.partition).is_none() {
+                self.volume.losses.name(id, Vec::new());
+            }
+        }
     }
 
     fn losses(&self, known: &[Loss]) -> Result<Vec<Loss>, OpenError> {

@@ -1,5 +1,5 @@
-//! Data directories of earlier releases open without loss, can be used, and open again. The script `released/write`
-//! creates them.
+//! Data directories of earlier releases open without loss, can be used, and open again. The scripts in `released`
+//! create them.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -12,18 +12,27 @@ use crate::node::{Folder, Node, finish, ottla};
 
 /// Opens, uses and opens again every directory that a release left in this way.
 fn all_open(left: &str) {
+    archives(left).iter().for_each(|archive| opens_and_opens_again(archive));
+}
+
+fn archives(left: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
     let archives: Vec<PathBuf> =
         files.filter(|file| file.to_string_lossy().ends_with(&format!("-{left}.tar.gz"))).collect();
     assert!(!archives.is_empty());
-    archives.iter().for_each(|archive| opens_and_opens_again(archive));
+    archives
 }
 
-fn opens_and_opens_again(archive: &Path) {
+fn unpack(archive: &Path) -> Folder {
     let folder = Folder::new();
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(folder.path()).status();
     assert!(unpacked.unwrap().success(), "tar cannot unpack {}", archive.display());
+    folder
+}
+
+fn opens_and_opens_again(archive: &Path) {
+    let folder = unpack(archive);
     let wrote = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
     let mut records = lines(&wrote("records.jsonl"));
     assert!(records.len() >= 515);
@@ -135,4 +144,18 @@ fn directories_that_releases_stopped_open_whole_and_open_again() {
 #[test]
 fn directories_that_releases_killed_open_whole_and_open_again() {
     all_open("killed");
+}
+
+#[test]
+fn a_follower_of_a_release_keeps_its_unshared_records_and_its_leaders_gap() {
+    for archive in archives("follower") {
+        let folder = unpack(&archive);
+        let storage = |command| finish(ottla(&folder).args(["storage", command, "--data", "data"]));
+        let checked = storage("check");
+        assert_eq!(checked.code, Some(0), "{checked:?}");
+        let confirmed = "Confirmed that the other replicas have the offsets 1 to 1 of t-0.\n";
+        assert_eq!(storage("accept").out, confirmed);
+        let losses = std::fs::read_to_string(folder.path().join("data/ottla.losses")).unwrap();
+        assert!(losses.ends_with(" 1 2 named\n"), "{losses}");
+    }
 }
