@@ -144,6 +144,7 @@ pub(super) async fn open<E: Env>(
     if had_peers && sets.is_empty() && (is_alone || !config.has_peers()) {
         refuse_lone_start(&data_dir, config).map_err(RaftStartError::Disk)?;
     }
+    warn_if_outgrown(config, &sets, me);
     let start = RaftStart {
         me,
         listener: endpoints::listener_name(config),
@@ -165,6 +166,17 @@ pub(super) async fn open<E: Env>(
     // A quorum of one elects its leader here, as it waits for no other voter.
     while driver.do_next().await {}
     Ok(driver)
+}
+
+/// A quorum may have grown from this voter alone. Only the metadata log knows that, and it goes with the disk.
+fn warn_if_outgrown(config: &BrokerConfig, sets: &[(i64, VoterSet)], me: ReplicaKey) {
+    let has_others = sets.last().is_some_and(|(_, set)| set.len() > usize::from(set.contains(&me)));
+    if has_others && config.is_controller() && !config.has_peers() {
+        tracing::warn!(
+            "the quorum has other voters, but this node's settings name none; with an empty disk it would begin a second \
+             cluster. Remove controller.quorum.voters, and name all controllers in controller.quorum.bootstrap.servers"
+        );
+    }
 }
 
 /// A node of a larger cluster that starts without its list of voters would elect itself, and split the cluster. A list with
