@@ -334,10 +334,11 @@ pub fn read_aside<D: Disk>(
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
     let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
-    let (has_damage, mut next) = (aside::has_damaged(disk, &log.path)?, 0);
+    let (bases, mut next) = (aside::behind_damage(disk, &log.path)?, 0);
     let first_pass = each_batch(disk, &log.path, |header, batch| {
         // The batches that could not be copied may have aborted the open transactions.
-        if std::mem::replace(&mut next, header.next_offset()) < header.base_offset && has_damage {
+        let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
+        if !hole.is_empty() && bases.range(hole.start..=hole.end).next().is_some() {
             producers = Producers::new();
         }
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());

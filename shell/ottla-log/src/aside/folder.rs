@@ -1,5 +1,6 @@
 //! The folders of set-aside logs. Each step may be repeated.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -205,6 +206,13 @@ impl<'a, D: Disk> AsideWriter<'a, D> {
         Ok(())
     }
 
+    /// The next batch begins a segment.
+    pub(crate) fn end_segment(&mut self) -> Result<(), DiskError> {
+        self.sync()?;
+        self.last = None;
+        Ok(())
+    }
+
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
         let Some((file, ..)) = &self.last else { return Ok(()) };
         file.sync_all().map_err(DiskError::at(SYNC, self.folder))
@@ -240,8 +248,15 @@ pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Resu
     }
 }
 
-/// Whether a folder lacks batches because their segment was damaged or had vanished.
-pub(crate) fn has_damaged<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+/// The base offsets of a folder's segments before which batches may be missing, because a segment was damaged or had vanished.
+pub(crate) fn behind_damage<D: Disk>(disk: &D, folder: &Path) -> Result<BTreeSet<i64>, DiskError> {
     let entries = disk.read_dir(folder).map_err(DiskError::at("list", folder))?;
-    Ok(entries.iter().any(|entry| entry.name.ends_with(DAMAGED)))
+    let damaged =
+        entries.iter().filter_map(|entry| names::parse(entry.name.strip_suffix(DAMAGED)?));
+    let first = damaged.map(|(base_offset, ..)| base_offset).min().unwrap_or(i64::MAX);
+    Ok(log_files(disk, folder)?
+        .into_iter()
+        .map(|file| file.0)
+        .filter(|base| *base > first)
+        .collect())
 }

@@ -260,6 +260,7 @@ impl<E: Env> PartitionLog<E> {
                 // Damaged records must not keep a follower from its leader. The later segments may be whole.
                 Err(ReadError::Corrupt { path, .. } | ReadError::Io { path, .. }) => {
                     writer.bytes += aside::keep_damaged(self.volume.env.disk(), &path, folder)?;
+                    writer.end_segment()?;
                     from = self.view(from).ok().flatten().map_or(offsets.end, |view| view.end);
                     continue;
                 }

@@ -36,6 +36,8 @@ pub(crate) struct Findings {
     pub(crate) fetching: Vec<Loss>,
     /// The gaps of the last session. Files may have filled them since.
     pub(crate) earlier: Vec<Loss>,
+    /// The lowest offset at which an entry behind the checkpoint cuts a log, by its number.
+    pub(crate) cuts: BTreeMap<u64, i64>,
     /// Numbers of the logs whose folders may have records that the log does not list.
     pub(crate) with_surplus: BTreeSet<u64>,
     /// The checkpoint's file does not describe the segments.
@@ -57,7 +59,8 @@ pub(crate) fn compare<D: Disk>(
     survey: &mut Survey,
     known: &[Loss],
 ) -> Result<Findings, OpenError> {
-    let mut findings = Findings::default();
+    let cuts = survey.changes.iter().filter_map(|(number, one)| Some((*number, one.cut_from?)));
+    let mut findings = Findings { cuts: cuts.collect(), ..Findings::default() };
     let mut by_id: BTreeMap<_, Vec<&Loss>> = BTreeMap::new();
     for loss in known.iter().filter(|loss| loss.stage != LossStage::Unshared) {
         by_id.entry(&loss.id).or_default().push(loss);
@@ -156,7 +159,10 @@ impl<D: Disk> ComparedLog<'_, D> {
         let (listed, earlier) = (record.segments.clone(), self.gaps.clone());
         self.relist(record, has_folder)?;
         // An adoption lists the files that are back, but Kafka's small files do not have their transactions.
-        let has_returned = !without(&earlier, &self.gaps).is_empty();
+        let returned = without(&earlier, &self.gaps).first().map(|offsets| offsets.start);
+        // Such a file may be from before the last cleaning.
+        record.cleaned_end = record.cleaned_end.min(returned.unwrap_or(i64::MAX));
+        let has_returned = returned.is_some();
         if has_returned
             || record.segments != listed
             || record.has_folder != has_folder

@@ -176,10 +176,14 @@ impl<E: Env> Mending<'_, E> {
             let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
             let own = log.offsets();
             let copied = gap.start..gap.end.min(own.log_end);
-            // The log had records there, and its own cleaner may have removed them since.
+            // The log had records there, and its own cleaner may have removed them since. The file may not know of a cut.
+            let cut = self.findings.cuts.get(&log.number()).copied().unwrap_or(i64::MAX);
             let is_unshared = |loss: &Loss| {
                 let overlaps = loss.offsets.start < copied.end && copied.start < loss.offsets.end;
-                loss.id == *id && loss.stage == LossStage::Unshared && overlaps
+                loss.id == *id
+                    && loss.stage == LossStage::Unshared
+                    && overlaps
+                    && loss.offsets.start < cut
             };
             if !copied.is_empty()
                 && !known.iter().any(is_unshared)
