@@ -3,6 +3,8 @@
 //!
 //! Everything below the log end is written, whoever staged it, so that a reference covers all earlier records too.
 
+use std::sync::atomic::Ordering;
+
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 
@@ -32,6 +34,11 @@ impl<E: Env> PartitionLog<E> {
                 state.wal.cut_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
             // Only the flusher makes folders, because it also moves away old ones with the same name.
             let can_store = !state.deleted && !is_cut && state.file_work.has_folder;
+            if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
+                // Until then these records are written twice, the second time in a burst that delays acknowledgements.
+                self.volume.awaits_folder.store(true, Ordering::Release);
+                wal.flush_wanted.notify_one();
+            }
             if !can_store || state.file_work.barrier_lsn > wal.stable() {
                 return Ok(StoreAnswer::Refused);
             }

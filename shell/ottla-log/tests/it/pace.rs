@@ -132,3 +132,18 @@ fn a_recovery_cuts_off_zeroes_behind_the_last_batch() {
         assert_eq!(at.file_bytes(), size);
     }
 }
+
+/// Goal: large runs of a new log do not pile up in the write-ahead log for want of a folder. Small ones need none yet.
+#[test]
+fn the_first_large_run_gets_its_log_a_folder() {
+    for (bytes, has_folder) in [(10, false), (200_000, true)] {
+        let sim = Sim::new(4);
+        let env = SimEnv::clone(&sim.node("n"));
+        let (dir, _) = DataDir::open(env.clone(), DataDirOptions::new("/data")).unwrap();
+        let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
+        let new = Written { sim, env, dir, log };
+        new.append(bytes);
+        new.sim.advance(Duration::from_millis(50));
+        assert_eq!(new.env.disk().try_exists(Path::new(SEGMENT)).unwrap(), has_folder);
+    }
+}
