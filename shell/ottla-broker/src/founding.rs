@@ -60,6 +60,8 @@ pub enum FormatError {
     DataDir(OpenError),
     /// The data directory is empty, and no controller answered within `waited`.
     NoController { asked: Vec<String>, waited: Duration },
+    /// The node has no metadata and would elect itself, although its bootstrap servers belong to this cluster.
+    SecondQuorum { cluster_id: String },
 }
 
 impl fmt::Display for FormatError {
@@ -74,6 +76,11 @@ impl fmt::Display for FormatError {
                  ottla.cluster.id (CLUSTER_ID)",
                 waited.as_secs(),
                 asked.join(", ")
+            ),
+            Self::SecondQuorum { cluster_id } => write!(
+                f,
+                "this node has no metadata, and controller.quorum.voters names only itself, so it would begin a second \
+                 quorum beside that of cluster {cluster_id}; remove that key, and it joins its bootstrap servers"
             ),
         }
     }
@@ -102,6 +109,14 @@ pub(crate) async fn begin<E: Env>(
         let has_peers = config.has_peers();
         if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
             return Ok(founder::decide(env, config, keyring).await);
+        }
+        if matches!(&config.quorum.voters[..], [only] if only.id == config.node_id)
+            && has_peers
+            && !remembers(env, &config.data_dir)
+            && let QuorumFindings::Cluster(cluster_id) =
+                ask_all(env, keyring, &controllers(config)).await
+        {
+            return Err(FormatError::SecondQuorum { cluster_id });
         }
         let cluster_id = cluster_id(env, config, keyring).await?;
         Ok(Beginning { cluster_id, founds_quorum: config.founds_quorum() && !has_peers })

@@ -221,3 +221,20 @@ fn the_first_bootstrap_server_waits_for_the_others() {
         });
     }
 }
+
+/// Goal: an empty node whose list of voters is from before the quorum grew does not elect itself beside that quorum.
+#[test]
+fn an_empty_voter_with_a_list_of_one_does_not_begin_beside_its_bootstrap_servers() {
+    Cluster::new(77, &["broker,controller"; 2]).run(async |cluster| {
+        let [first, second] = [0, 1].map(|at| cluster.controller_address(at).to_string());
+        let list = format!("1@{first}");
+        let _running = cluster.try_start(0, &[("controller.quorum.voters", &list)]).await.unwrap();
+        let (list, servers) = (format!("2@{second}"), format!("{first},{second}"));
+        let both = [
+            ("controller.quorum.voters", &*list),
+            ("controller.quorum.bootstrap.servers", &servers),
+        ];
+        let refusal = cluster.try_start(1, &both).await.map(drop).unwrap_err().to_string();
+        assert!(refusal.contains("would begin a second quorum"), "{refusal}");
+    });
+}
