@@ -15,7 +15,7 @@ use ottla_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub(crate) use folder::{
-    AsideWriter, TAIL, behind_damage, copy_file, doomed_path, finish, forget_note, keep_damaged,
+    AsideWriter, TAIL, copy_file, damaged_bases, doomed_path, finish, forget_note, keep_damaged,
     list, log_files, read_note, segments, shelve, unique_path,
 };
 pub(crate) use note::{AsideNote, KeptSegment, NOTE};

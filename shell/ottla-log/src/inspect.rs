@@ -334,11 +334,17 @@ pub fn read_aside<D: Disk>(
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
     let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
-    let (bases, mut next) = (aside::behind_damage(disk, &log.path)?, 0);
+    let (mut damaged, mut next) = (aside::damaged_bases(disk, &log.path)?, log.offsets.start);
+    let bases: BTreeSet<i64> =
+        aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
     let first_pass = each_batch(disk, &log.path, |header, batch| {
-        // The batches that could not be copied may have aborted the open transactions.
+        // The first hole between two files behind a damaged segment is its place. It may have aborted the open transactions.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
-        if !hole.is_empty() && bases.range(hole.start..=hole.end).next().is_some() {
+        if !hole.is_empty()
+            && let Some(resumed) = bases.range(hole.start..=hole.end).next_back()
+            && damaged.iter().any(|base| base < resumed)
+        {
+            damaged.retain(|base| base >= resumed);
             producers = Producers::new();
         }
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());

@@ -1,6 +1,5 @@
 //! The folders of set-aside logs. Each step may be repeated.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -248,15 +247,10 @@ pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Resu
     }
 }
 
-/// The base offsets of a folder's segments before which batches may be missing, because a segment was damaged or had vanished.
-pub(crate) fn behind_damage<D: Disk>(disk: &D, folder: &Path) -> Result<BTreeSet<i64>, DiskError> {
+/// The base offsets of a folder's segments that were damaged or had vanished.
+pub(crate) fn damaged_bases<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<i64>, DiskError> {
     let entries = disk.read_dir(folder).map_err(DiskError::at("list", folder))?;
     let damaged =
         entries.iter().filter_map(|entry| names::parse(entry.name.strip_suffix(DAMAGED)?));
-    let first = damaged.map(|(base_offset, ..)| base_offset).min().unwrap_or(i64::MAX);
-    Ok(log_files(disk, folder)?
-        .into_iter()
-        .map(|file| file.0)
-        .filter(|base| *base > first)
-        .collect())
+    Ok(damaged.map(|(base_offset, ..)| base_offset).collect())
 }

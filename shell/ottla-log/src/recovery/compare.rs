@@ -160,8 +160,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         self.relist(record, has_folder)?;
         // An adoption lists the files that are back, but Kafka's small files do not have their transactions.
         let returned = without(&earlier, &self.gaps).first().map(|offsets| offsets.start);
-        // Such a file may be from before the last cleaning.
-        record.cleaned_end = record.cleaned_end.min(returned.unwrap_or(i64::MAX));
+        returned.into_iter().for_each(|offset| clean_again_from(record, offset));
         let has_returned = returned.is_some();
         if has_returned
             || record.segments != listed
@@ -423,8 +422,7 @@ impl<D: Disk> ComparedLog<'_, D> {
                 |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
             if found.size > 0 {
                 if !record.segments.iter().any(|one| is_same(&one)) && end > base_offset {
-                    // The file may be from before the last cleaning, so the cleaner must see its keys again.
-                    record.cleaned_end = record.cleaned_end.min(base_offset);
+                    clean_again_from(record, base_offset);
                 }
                 segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
                 present.push(base_offset..end);
@@ -480,6 +478,12 @@ impl<D: Disk> ComparedLog<'_, D> {
         });
         Ok((read.map_err(DiskError::at("read", &path))?, end))
     }
+}
+
+/// A file that is back may be from before the last cleaning, so the cleaner must see its keys again. A log with 0 would count
+/// as never cleaned, and the record at that offset replaces no other.
+fn clean_again_from(record: &mut PartitionRecord, offset: i64) {
+    record.cleaned_end = record.cleaned_end.min(offset.max(1));
 }
 
 /// Whether the log has had no entry, as after an adoption.

@@ -183,7 +183,7 @@ impl<E: Env> Mending<'_, E> {
                 loss.id == *id
                     && loss.stage == LossStage::Unshared
                     && overlaps
-                    && loss.offsets.start < cut
+                    && loss.offsets.start.max(copied.start) < cut
             };
             if !copied.is_empty()
                 && !known.iter().any(is_unshared)

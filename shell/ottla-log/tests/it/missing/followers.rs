@@ -193,13 +193,14 @@ fn a_gap_that_replaces_unshared_records_is_found_without_a_current_list() {
     let (node, leaders) = (follower(&[]), gap(9..12, false));
     node.log().note_leaders_gaps(0, &leaders).unwrap();
     let stale = node.disk.read_file(Path::new("/a/ottla.losses"), 1 << 20).unwrap();
+    let stale = String::from_utf8(stale).unwrap().replace("9 12 unshared", "6 12 unshared");
     node.log().truncate_following(0, 9).unwrap();
     let options = BatchOptions { base_offset: 12, leader_epoch: 0, ..BatchOptions::default() };
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
     let lsn = node.log().append(keyed(options, &[(0, Some(&[12]))]), &copy).unwrap().lsn;
     node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
     let disk = node.stop(Stop::Killed);
-    disk.replace_file(Path::new("/a/ottla.losses"), &stale).unwrap();
+    disk.replace_file(Path::new("/a/ottla.losses"), stale.as_bytes()).unwrap();
     let node = Node::start(&disk);
-    assert_eq!((node.lost(), node.log().unshared()), (vec![(9, 12)], vec![]));
+    assert_eq!((node.lost(), node.log().unshared().pop()), (vec![(9, 12)], Some(6..9)));
 }
