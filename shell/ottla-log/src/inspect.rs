@@ -10,7 +10,7 @@ use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
-use crate::aside::{self, AsideLog, log_files};
+use crate::aside::{self, AsideLog, AsideReason, log_files};
 use crate::checkpoint::PartitionRecord;
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
@@ -334,7 +334,9 @@ pub fn read_aside<D: Disk>(
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
 ) -> Result<(), DiskError> {
     let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
-    let (mut damaged, mut next) = (aside::damaged_bases(disk, &log.path)?, log.offsets.start);
+    let mut damaged = aside::damaged_bases(disk, &log.path)?;
+    // Without a note, the start is only that of the first readable segment.
+    let mut next = if log.reason == AsideReason::Unexplained { 0 } else { log.offsets.start };
     let bases: BTreeSet<i64> =
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
     let first_pass = each_batch(disk, &log.path, |header, batch| {
