@@ -7,10 +7,13 @@ use rustls::ServerConnection;
 
 /// Most bytes that one call encrypts or decrypts. A client that does not read holds this much memory.
 const STEP_BYTES: usize = 128 << 10;
+/// rustls copies plain text to five bytes behind the start of a page. On AMD's processors such a copy is several times slower if its
+/// source begins at the start of a page too.
+const SKEW_BYTES: usize = 2 << 10;
 
 thread_local! {
     /// Bytes on their way into rustls. Shared, so that an idle connection has no such buffer.
-    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; STEP_BYTES]);
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SKEW_BYTES + STEP_BYTES]);
 }
 
 /// Encrypts and decrypts the bytes of one connection.
@@ -82,7 +85,7 @@ impl TlsSession {
     ) -> io::Result<usize> {
         if self.encrypted == 0 {
             self.encrypted = SCRATCH.with_borrow_mut(|scratch| {
-                let bytes = &mut scratch[..length.min(STEP_BYTES)];
+                let bytes = &mut scratch[SKEW_BYTES..][..length.min(STEP_BYTES)];
                 fill(bytes)?;
                 self.connection.writer().write(bytes)
             })?;
