@@ -37,7 +37,7 @@ def parse() -> argparse.Namespace:
     add("--cells", type=lambda text: text.split(","), default=plan.CELLS, help=f"only these of {', '.join(plan.CELLS)}")
     add("--variants", default="KFOL", help="K Kafka, F Kafka with flush.messages=1, O Ottla, L the limit")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=27.5, help="end within this time; further rounds are left out first")
+    add("--minutes", type=float, default=34.5, help="end within this time; further rounds are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")
     add("--kafka", type=path, default=os.environ.get("KAFKA_LIBS"), help="folder of Kafka or of its jars; without it, Maven fetches them")

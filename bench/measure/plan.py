@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import background
+import disk
 import failover
 import messaging
 import scale
@@ -51,6 +52,7 @@ STEPS = [
     *[Step(NEW, "start", scale.start, "O", 4)] * 2,
     Step(NEW, "recovery", scale.recovery, "KO", 70),
     Step(NEW, "partitions", scale.partitions, "O", 40),
+    *[Step(NEW, "disk", disk.alone, "L", 25)] * 2,
 
     Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
     Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
@@ -90,9 +92,9 @@ STEPS = [
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
 
-    Step(DEFAULTS, "freeze", failover.freeze, "KO", 60),
+    Step(DEFAULTS, "freeze", failover.freeze, "KO", 120),
     Step(SHORT_SESSION, "freeze_short", failover.freeze, "O", 30),
-    Step(NAMESPACES, "cut", failover.cut, "KO", 60),
+    Step(NAMESPACES, "cut", failover.cut, "KO", 120),
 ]
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
 

@@ -29,6 +29,8 @@ class Results:
     def figure(self, name: str, variant: str) -> Figure | None:
         """`name` is `cell.key`. The limit has a cell of its own, with the keys of `backlog`. Ottla checks every cold read."""
         cell, key = (name.replace("backlog.", "limit.") if variant == "L" else name.replace(".checked_", ".cold_")).split(".")
+        if variant == "L" and key == "p99_ms":
+            cell, key = "disk", f"{cell}_{key}"
         rounds = [one["values"] for one in self.samples if (one["cell"], one["variant"]) == (cell, variant) and key in one.get("values", ())]
         values = [one[key] for one in rounds]
         cut = sum(one.get(f"{key}_is_cut", 0) for one in rounds)
@@ -88,6 +90,8 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         **beside("compaction of 1.5 GB", "compaction"), **beside("cold read of 2 GB", "cold_read"),
         **beside("move of 1.5 GB to another directory", "move"), **beside("deletion of 3 GB", "deletion"),
         "three quiet nodes: p99 ms": "quiet_3.p99_ms", **beside("a replica catches up on 1.5 GB", "catch_up")}),
+    "disk": ("LO", {"no other work: p99 ms": "quiet.p99_ms", "cold read of 2 GB: p99 ms": "cold_read.p99_ms",
+                    "deletion of 3 GB: p99 ms": "deletion.p99_ms"}),
     "failover": ("KO", {
         **gaps("`kill -9`", "kill"), "`kill -9`: gap for librdkafka with connections to all nodes, s": "kill.librdkafka_all_s",
         **gaps("frozen", "freeze"), **gaps("frozen, session of 2 s", "freeze_short"), **gaps("cut off", "cut"),
