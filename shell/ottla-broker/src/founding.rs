@@ -113,8 +113,7 @@ pub(crate) async fn begin<E: Env>(
         if matches!(&config.quorum.voters[..], [only] if only.id == config.node_id)
             && has_peers
             && !remembers(env, &config.data_dir)
-            && let QuorumFindings::Cluster(cluster_id) =
-                ask_all(env, keyring, &controllers(config)).await
+            && let Some(cluster_id) = founder::kept_cluster(env, config, keyring).await
         {
             return Err(FormatError::SecondQuorum { cluster_id });
         }

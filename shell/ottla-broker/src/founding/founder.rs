@@ -71,6 +71,16 @@ pub(super) async fn decide<E: Env>(
     }
 }
 
+/// The cluster of which another controller has data, if one says so now.
+pub(super) async fn kept_cluster<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    keyring: &Arc<Keyring>,
+) -> Option<String> {
+    let reports = ask_all(env, keyring, config.node_id, &controllers(config)).await;
+    reports.into_iter().find(|report| report.memory == VoterMemory::Kept)?.cluster_id
+}
+
 /// Asks all controllers at once. Returns their reports in the order of the addresses.
 async fn ask_all<E: Env>(
     env: &E,
