@@ -346,7 +346,8 @@ pub fn read_aside<D: Disk>(
             && let Some(resumed) = bases.range(hole.start..=hole.end).next_back()
             && damaged.iter().any(|base| base < resumed)
         {
-            damaged.retain(|base| base >= resumed);
+            // The files of a copied tail may begin within the damaged segment, so each of their holes may be the place.
+            damaged.retain(|base| base >= resumed || log.reason == AsideReason::Truncated);
             producers = Producers::new();
         }
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());

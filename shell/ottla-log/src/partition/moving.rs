@@ -57,7 +57,7 @@ impl<E: Env> PartitionLog<E> {
     /// The copy gets the producers of its original, which also knows those whose batches were deleted or cleaned.
     ///
     /// # Errors
-    /// If the directory is offline.
+    /// If the directory is offline, or the copy was deleted because its move was cancelled.
     pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
         let (log_end, producers) = {
             let theirs = original.state.lock();
@@ -66,6 +66,7 @@ impl<E: Env> PartitionLog<E> {
         let mut payload = log_end.to_be_bytes().to_vec();
         producers.encode(&mut payload);
         let mut state = self.state.lock();
+        super::truncate::check_exists(&state)?;
         let copying = CopyState { is_copy: false, ..state.role.copying };
         let (offset, extra) = copying.to_entry();
         let head = EntryHead { kind: EntryKind::Move, number: self.number, offset, extra };

@@ -350,3 +350,12 @@ fn a_folder_from_before_a_compaction_keeps_its_records() {
     }
     assert_eq!(numbers(&node.log()), cleaned);
 }
+
+#[test]
+fn a_cancelled_copy_does_not_replace_its_replica() {
+    let node = Node::filled();
+    let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
+    let copy = node.dirs.begin_copy(&old, b.directory_id()).unwrap();
+    b.delete_partition(old.id().topic_id, 0, ottla_log::RemovalReason::CopyCancelled).unwrap();
+    assert!(copy.become_replica(&old).is_err() && copy.is_copy());
+}
