@@ -200,6 +200,11 @@ impl BrokerConfig {
         other_voter || self.quorum.bootstrap_servers.iter().any(|server| !self.is_own(server))
     }
 
+    /// Whether `controller.quorum.voters` names this node and no other.
+    pub fn lists_only_itself(&self) -> bool {
+        matches!(&self.quorum.voters[..], [only] if only.id == self.node_id)
+    }
+
     /// Whether an empty node founds a quorum of its own, which others may join. This is a controller without a list of
     /// voters; if there are bootstrap servers, it must be the first of them.
     pub fn founds_quorum(&self) -> bool {

@@ -110,7 +110,7 @@ pub(crate) async fn begin<E: Env>(
         if config.founds_quorum() && has_peers && !remembers(env, &config.data_dir) {
             return Ok(founder::decide(env, config, keyring).await);
         }
-        if matches!(&config.quorum.voters[..], [only] if only.id == config.node_id)
+        if config.lists_only_itself()
             && has_peers
             && !remembers(env, &config.data_dir)
             && let Some(cluster_id) = founder::kept_cluster(env, config, keyring).await

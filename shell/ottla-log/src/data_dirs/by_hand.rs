@@ -103,6 +103,9 @@ fn continue_with<E: Env>(
     new: &Arc<PartitionLog<E>>,
     lost: &Range<i64>,
 ) -> Option<()> {
+    if let Some(offset) = divergence(old, new) {
+        new.cut_aside(offset).ok()?;
+    }
     let had = old.offsets();
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
@@ -118,6 +121,22 @@ fn continue_with<E: Env>(
         new.append(batches, &copy).ok()?;
     }
     delete_before(new, lost.start).ok()
+}
+
+/// The first offset at which the two logs have records of different leader epochs. Files follow the write-ahead log, so the
+/// moved folder may have records that a truncation has removed.
+fn divergence<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Option<i64> {
+    let (had, has) = (old.offsets(), new.offsets());
+    let shared = had.log_start.max(has.log_start)..had.log_end.min(has.log_end);
+    let epochs = [old.epochs(), new.epochs()];
+    let differs_at = |offset: &i64| {
+        let [one, other] = epochs.each_ref().map(|all| {
+            all[..all.partition_point(|(_, start)| start <= offset)].last().map(|(epoch, _)| *epoch)
+        });
+        one.zip(other).is_some_and(|(one, other)| one != other)
+    };
+    let starts = epochs.iter().flatten().map(|(_, start)| shared.start.max(*start));
+    starts.filter(|offset| shared.contains(offset)).filter(differs_at).min()
 }
 
 /// The transactions that are open in the moved log, and have ended in the old one. That log has forgotten how.

@@ -49,6 +49,12 @@ impl<E: Env> PartitionLog<E> {
         self.truncate_in(Some(epoch), offset)
     }
 
+    /// Like [`PartitionLog::truncate_to`], but sets the records aside first.
+    pub(crate) fn cut_aside(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
+        self.save(offset..self.offsets().log_end)?;
+        self.truncate_to(offset)
+    }
+
     fn truncate_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
         let _files = self.files.lock();
         {

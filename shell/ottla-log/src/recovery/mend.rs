@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 use crate::aside::{log_files, read_note};
 use crate::checkpoint::PartitionRecord;
 use crate::error::DiskError;
-use crate::fault::OpenError;
+use crate::fault::{OpenError, ReadError};
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
@@ -60,8 +60,8 @@ impl<E: Env> Mending<'_, E> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let unknown = self.unknown_folders(entries)?;
         let named = loss::read_named(disk, root)?;
-        self.keep_copied_gaps(known);
-        self.find_copied_gaps(&named, known);
+        self.keep_copied_gaps(known)?;
+        self.find_copied_gaps(&named, known)?;
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -149,7 +149,7 @@ impl<E: Env> Mending<'_, E> {
 
     /// The comparison drops a known gap if the log was made or cut behind the checkpoint. A follower may have copied the gap
     /// after that.
-    fn keep_copied_gaps(&mut self, known: &[Loss]) {
+    fn keep_copied_gaps(&mut self, known: &[Loss]) -> Result<(), DiskError> {
         let Findings { gaps, fetching, earlier, .. } = &mut self.findings;
         for loss in known.iter().filter(|loss| loss.is_gap()) {
             let Some(log) = self.registry.by_id(loss.id.topic_id, loss.id.partition) else {
@@ -160,7 +160,7 @@ impl<E: Env> Mending<'_, E> {
             let (offsets, gap) = (log.offsets(), &loss.offsets);
             if !earlier.iter().any(is_kept)
                 && (offsets.log_start + 1..=offsets.log_end).contains(&gap.end)
-                && log.has_records_in(gap).is_ok_and(|has_records| !has_records)
+                && is_copied_gap(&log, gap)?
             {
                 fetching.retain(|other| !is_kept(other));
                 gaps.entry(log.number())
@@ -168,10 +168,11 @@ impl<E: Env> Mending<'_, E> {
                     .push(gap.start.max(offsets.log_start)..gap.end);
             }
         }
+        Ok(())
     }
 
     /// A follower may have stopped after it copied a gap that its leader had `named`, and before it noted the gap as its own.
-    fn find_copied_gaps(&mut self, named: &[Loss], known: &[Loss]) {
+    fn find_copied_gaps(&mut self, named: &[Loss], known: &[Loss]) -> Result<(), DiskError> {
         for Loss { id, offsets: gap, .. } in named {
             let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
             let own = log.offsets();
@@ -188,7 +189,7 @@ impl<E: Env> Mending<'_, E> {
             if !copied.is_empty()
                 && !known.iter().any(is_unshared)
                 && copied.end >= own.log_start
-                && log.has_records_in(&copied).is_ok_and(|has_records| !has_records)
+                && is_copied_gap(&log, &copied)?
             {
                 self.findings
                     .fetching
@@ -196,6 +197,7 @@ impl<E: Env> Mending<'_, E> {
                 self.findings.gaps.entry(log.number()).or_default().push(copied);
             }
         }
+        Ok(())
     }
 
     /// The records that other replicas may lack: the known ones, and those whose files are back.
@@ -333,6 +335,17 @@ impl<E: Env> Mending<'_, E> {
         record.high_watermark = record.log_start;
         (record.replicated, record.copying) = (log.is_replicated(), log.copying());
         true
+    }
+}
+
+/// Whether the log has only stand-ins at these offsets. A failed read proves neither, so it fails the start.
+fn is_copied_gap<E: Env>(log: &Log<E>, offsets: &Range<i64>) -> Result<bool, DiskError> {
+    match log.has_records_in(offsets) {
+        Err(ReadError::Io { path, what }) => {
+            Err(DiskError::at("read", &path)(std::io::Error::other(what)))
+        }
+        // Readers report damage.
+        read => Ok(read.is_ok_and(|has_records| !has_records)),
     }
 }
 

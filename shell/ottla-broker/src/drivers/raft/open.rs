@@ -171,8 +171,7 @@ pub(super) async fn open<E: Env>(
 /// A quorum may have grown from this voter alone. Only the metadata log knows that, and it goes with the disk.
 fn warn_if_outgrown(config: &BrokerConfig, sets: &[(i64, VoterSet)], me: ReplicaKey) {
     let has_others = sets.last().is_some_and(|(_, set)| set.len() > usize::from(set.contains(&me)));
-    let lists_itself = matches!(&config.quorum.voters[..], [only] if only.id == config.node_id);
-    if has_others && config.is_controller() && (lists_itself || !config.has_peers()) {
+    if has_others && config.is_controller() && (config.lists_only_itself() || !config.has_peers()) {
         tracing::warn!(
             "the quorum has other voters, but this node's settings name none; with an empty disk it would begin a second \
              cluster. Remove controller.quorum.voters, and name all controllers in controller.quorum.bootstrap.servers"

@@ -234,6 +234,37 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_deleted_record() {
     }
 }
 
+/// The files still have the records from `cut` on; only the write-ahead log has their truncation and their successors.
+#[test]
+fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
+    for (cut, end) in [(10, 11), (10, 14), (7, 12), (6, 9)] {
+        let node = Node::filled();
+        let files = node.disk.after(&LossPlan::kill());
+        node.log().truncate_to(cut.into()).unwrap();
+        for offset in cut..end {
+            let record = batch(&[&[100 + offset]], 1000);
+            let lsn = node.log().append(record, &AppendOptions::client(1, 0)).unwrap().lsn;
+            node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+        }
+        let disk = node.stop(Stop::Killed);
+        disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        copy_folder((&files, "/a/t-0"), (&disk, "/b/t-0"));
+        let expected: Vec<u8> = (0..cut).chain(100 + cut..100 + end).collect();
+        let recording = disk.record();
+        let node = Node::start(&disk);
+        assert_eq!(numbers(&node.log()), expected, "cut at {cut}");
+        assert_eq!(node.log().epochs(), [(0, 0), (1, cut.into())]);
+        // After an interrupted start, one of the two logs may be set aside. They are never mixed.
+        for effects in 0..=recording.len() {
+            let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+            let (mut seen, case) = (numbers(&node.log()), format!("cut {cut}, effect {effects}"));
+            assert!(expected.starts_with(&seen) || seen == all_but(12, &[]), "{case}: {seen:?}");
+            seen.extend(node.dirs.aside().iter().flat_map(|log| numbers_aside(&node.disk, log)));
+            assert!(expected.iter().all(|number| seen.contains(number)), "{case}: {seen:?}");
+        }
+    }
+}
+
 #[test]
 fn a_later_start_finishes_a_move_by_hand() {
     let node = Node::filled();
