@@ -50,6 +50,8 @@ pub struct DeadLetterBatch {
     /// The wall clock. With the record's own timestamp, retention might delete the letter at once.
     pub timestamp: i64,
     pub keeps_headers: bool,
+    /// A batch may begin before the log start. Its records there are deleted, so no letter copies them.
+    pub log_start: i64,
     /// Only the first letter may pass this size.
     pub max_bytes: usize,
 }
@@ -89,7 +91,8 @@ impl DeadLetterBatch {
             let mut records = records(&original.header, &original.bytes, UNPACKED_BYTES_MAX)?;
             while let Some(record) = records.next_ref().transpose()? {
                 while let Some((offset, range)) = letters.next_if(|(at, _)| *at <= record.offset) {
-                    let record = Some(&record).filter(|record| record.offset == offset);
+                    let is_copied = record.offset == offset && offset >= self.log_start;
+                    let record = is_copied.then_some(&record);
                     if !self.push(&mut batch, offset, range, record) {
                         return Ok(finish(batch));
                     }

@@ -175,6 +175,7 @@ fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
         partition: 2,
         timestamp: 99,
         keeps_headers: true,
+        log_start: 0,
         max_bytes: 1000,
     };
     let text = |(name, value): &(ottla_protocol::Str, Option<Bytes>)| {
@@ -196,6 +197,9 @@ fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
         (copied.len(), timestamp, key, value),
         (4, 99, Some("k".into()), Some("work".into()))
     );
+    let trimmed = DeadLetterBatch { log_start: 5, ..form.clone() };
+    let trimmed = letters(&trimmed, 3..6, Some(&originals)).into_iter().map(|one| one.value);
+    assert_eq!(trimmed.collect::<Vec<_>>(), [None, None, Some("work".into())]);
     (form.keeps_headers, form.max_bytes) = (false, 1);
     assert_eq!(letters(&form, 3..2000, Some(&originals))[0].headers.len(), 6);
     assert_eq!(letters(&form, 3..2000, None)[0].value, None);

@@ -58,17 +58,18 @@ async fn write<E: Env>(
     let source_bytes_max = queue.partition.log.config().max_message_bytes;
     let name = Str::from(&settings.dead_letter_topic);
     let (partitions, message_bytes_max) = target(driver, &name, source_bytes_max).await?;
+    let originals = match settings.copies_records {
+        true => originals(queue, dead).await?,
+        false => None,
+    };
     let form = DeadLetterBatch {
         group: queue.key.group.to_string(),
         topic: queue.partition.topic().to_string(),
         partition: queue.key.partition,
         timestamp: driver.env.wall_ms(),
         keeps_headers: settings.keeps_headers,
+        log_start: queue.partition.log.offsets().log_start,
         max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
-    };
-    let originals = match settings.copies_records {
-        true => originals(queue, dead).await?,
-        false => None,
     };
     let dead = dead.to_vec();
     let built = driver.env.run_blocking(move || form.build(&dead, originals.as_ref())).await;
