@@ -316,9 +316,7 @@ impl<E: Env> DataDirs<E> {
     /// # Errors
     /// If its directory is offline.
     pub fn delete_replaced(&self, log: &PartitionLog<E>) -> Result<(), LogError> {
-        let id = log.id();
-        let dir = self.at(log.dir_index());
-        dir.delete_partition(id.topic_id, id.partition, RemovalReason::Moved).map(|_| ())
+        self.at(log.dir_index()).delete_log(log, RemovalReason::Moved)
     }
 
     /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions. If it exists,

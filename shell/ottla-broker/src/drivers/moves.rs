@@ -3,11 +3,11 @@
 //! new directory to the controller (KIP-858). Once the metadata says so, the replica takes no appends while the rest
 //! is copied, and the copy replaces it.
 //!
-//! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. After a restart it continues
-//! with the copies that it finds.
+//! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. The cleaner leaves a replica alone
+//! while it is copied.
 //!
-//! The cleaner leaves a replica alone while it is copied. Nothing tells what it did before a restart, so the copy of a
-//! compacted log then begins anew.
+//! After a restart, each copy begins anew. Offsets and epochs do not show whether the original has been compacted since,
+//! or has lost its last records and got others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ struct CopyInProgress<E: Env> {
     copy: Arc<HostedPartition<E>>,
     /// Keeps the cleaner away from the original.
     hold: Option<CleaningHold<E>>,
-    /// The copy has only records that were read under `hold`, or from a log that was never cleaned.
+    /// The copy has only records that were read under `hold`.
     is_of_one_state: bool,
     /// The original's leader epoch; the copy's offsets and last epoch.
     headway: Headway<(i32, Offsets, Option<i32>)>,
@@ -194,16 +194,18 @@ impl<E: Env> MoveDriver<E> {
         if progress.is_of_one_state {
             return true;
         }
-        let Some(hold) = progress.hold.as_ref().filter(|hold| hold.is_firm()) else { return false };
+        if !progress.hold.as_ref().is_some_and(CleaningHold::is_firm) {
+            return false;
+        }
         let (copy, at) = (Arc::clone(&progress.copy.log), original.offsets().log_start);
         let offsets = copy.offsets();
-        if offsets.log_start < offsets.log_end && hold.may_follow_cleaning() {
+        if offsets.log_start < offsets.log_end {
             if !matches!(self.env.run_blocking(move || copy.restart_at(at)).await, Ok(Ok(_))) {
                 return false;
             }
             tracing::info!(
                 partition = %original.id(),
-                "the copy to another data directory begins anew, because the replica may have been compacted meanwhile"
+                "the copy to another data directory begins anew, because the replica may have changed meanwhile"
             );
         }
         progress.is_of_one_state = true;

@@ -3,11 +3,12 @@
 
 use std::cell::Cell;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
-use ottla_log::{DataDirOptions, DataDirs};
+use ottla_log::{AppendOptions, BatchOrigin, DataDirOptions, DataDirs, PartitionLog};
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -245,10 +246,28 @@ fn an_interrupted_move_continues_or_is_cancelled() {
     }
 }
 
-/// Goal: a move ends with all records, also if the copy has dropped some that the original keeps. Method: delete records
-/// from the copy while its node is down.
 #[test]
 fn a_copy_that_lacks_the_first_records_begins_again() {
+    move_with_changed_copy(|copy| assert_eq!(copy.delete_records_before(1).unwrap().log_start, 1));
+}
+
+/// A crash can take a record from the original alone, whose offset another record gets in the same leader epoch.
+#[test]
+fn a_copy_with_a_record_that_its_original_lost_begins_again() {
+    move_with_changed_copy(|copy| {
+        let epoch = copy.epoch_of_last_record().unwrap();
+        copy.truncate_to(1).unwrap();
+        let options =
+            BatchOptions { base_offset: 1, leader_epoch: epoch, ..BatchOptions::default() };
+        let mut lost = BatchBuilder::new(options);
+        lost.push(0, None, Some(b"lost"), &[]);
+        let options = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+        copy.append(lost.build(), &options).unwrap();
+    });
+}
+
+/// Goal: a move ends with the records of the original. Method: change the copy while its node is down.
+fn move_with_changed_copy(change: impl FnOnce(&Arc<PartitionLog<SimEnv>>)) {
     let sim = Sim::new(53);
     sim.block_on(async {
         let mut cluster = Cluster::start_in(&sim, "/a,/b").await;
@@ -272,7 +291,7 @@ fn a_copy_that_lacks_the_first_records_begins_again() {
         let options = ["/a", "/b"]
             .map(|path| DataDirOptions { node_id, ..DataDirOptions::new(Path::new(path)) });
         let dirs = DataDirs::open(&sim.restart(&name(moving)), options.into(), false).unwrap();
-        assert_eq!(dirs.copies()[0].delete_records_before(1).unwrap().log_start, 1);
+        change(&dirs.copies()[0]);
         dirs.close().await;
         drop(dirs);
         cluster.cut_power(moving);

@@ -26,8 +26,25 @@ impl<E: Env> DataDir<E> {
         partition: i32,
         why: RemovalReason,
     ) -> Result<Option<u64>, LogError> {
+        self.delete_found(|| self.any(topic_id, partition), why)
+    }
+
+    /// Deletes exactly this log. If it has ended, a newer log of its partition stays.
+    pub(crate) fn delete_log(
+        &self,
+        log: &PartitionLog<E>,
+        why: RemovalReason,
+    ) -> Result<(), LogError> {
+        self.delete_found(|| self.inner.registry.by_number(log.number()), why).map(drop)
+    }
+
+    fn delete_found(
+        &self,
+        find: impl FnOnce() -> Option<Arc<PartitionLog<E>>>,
+        why: RemovalReason,
+    ) -> Result<Option<u64>, LogError> {
         let mut names = self.inner.names.lock();
-        let Some(found) = self.any(topic_id, partition) else { return Ok(None) };
+        let Some(found) = find() else { return Ok(None) };
         let lsn = found.delete(why)?;
         names.remove(found.id());
         self.inner.registry.remove(found.number());

@@ -34,15 +34,6 @@ impl<E: Env> CleaningHold<E> {
     pub fn is_firm(&self) -> bool {
         !self.log.state.lock().cleaning.is_busy()
     }
-
-    /// Whether the cleaner or a restart may have changed the log before this hold. Earlier reads must then be dropped.
-    pub fn may_follow_cleaning(&self) -> bool {
-        let state = self.log.state.lock();
-        self.restarts > 0
-            || state.cleaning.has_cleaned()
-            || state.config.cleanup_policy.compact
-            || !state.is_configured
-    }
 }
 
 impl<E: Env> Drop for CleaningHold<E> {

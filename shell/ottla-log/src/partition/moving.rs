@@ -59,9 +59,10 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// If the directory is offline, or the copy was deleted because its move was cancelled.
     pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
-        let (log_end, producers) = {
+        let (log_end, producers, doubts) = {
             let theirs = original.state.lock();
-            (theirs.offsets.log_end, (*theirs.derived.producers).clone())
+            let doubts = (theirs.role.presumed_commit, theirs.role.end_within_gap);
+            (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts)
         };
         let mut payload = log_end.to_be_bytes().to_vec();
         producers.encode(&mut payload);
@@ -80,6 +81,7 @@ impl<E: Env> PartitionLog<E> {
             placed => placed?.lsn,
         };
         state.role.copying = copying;
+        (state.role.presumed_commit, state.role.end_within_gap) = doubts;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);
         // The cleaner leaves copies alone.

@@ -204,3 +204,14 @@ fn a_gap_that_replaces_unshared_records_is_found_without_a_current_list() {
     let node = Node::start(&disk);
     assert_eq!((node.lost(), node.log().unshared().pop()), (vec![(9, 12)], Some(6..9)));
 }
+
+#[test]
+fn a_replica_in_doubt_sets_its_tail_aside_after_a_move() {
+    let node = follower(&[]);
+    node.log().presume_committed();
+    put_back::move_by_copy(&node);
+    assert!(node.log().offsets().high_watermark <= 10);
+    node.log().follow(1);
+    node.log().truncate_following(1, 10).unwrap();
+    assert_eq!(aside(&node), [(10, 12)]);
+}

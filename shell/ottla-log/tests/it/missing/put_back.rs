@@ -1,7 +1,7 @@
 //! Goal: a folder that is put back or moved hides no loss, revives no record, and keeps its records from a truncation.
 
 use ottla_env::sim::{DiskFault, Errno};
-use ottla_log::{AppendError, FlushMode};
+use ottla_log::{AppendError, FlushMode, RemovalReason};
 
 use super::*;
 
@@ -263,6 +263,18 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
             assert!(expected.iter().all(|number| seen.contains(number)), "{case}: {seen:?}");
         }
     }
+}
+
+/// A slow disk delays the end of a move, while the replica leaves the node and comes back.
+#[test]
+fn the_late_end_of_a_move_spares_a_newer_log() {
+    let node = Node::filled();
+    let (old, id) = (node.log(), id("t", 1, 0));
+    node.dirs.delete_partition(id.topic_id, 0, RemovalReason::ReplicaRemoved).unwrap();
+    node.dirs.main().create_partition(&id, config()).unwrap();
+    node.write(0..2);
+    node.dirs.delete_replaced(&old).unwrap();
+    assert_eq!(numbers(&node.log()), [0, 1]);
 }
 
 #[test]
