@@ -8,10 +8,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
+use ottla_broker::storage::{self, SavedMetadata};
 use ottla_broker::{Broker, Claim, StartError};
 use ottla_client::Client;
-use ottla_config::Layers;
+use ottla_config::{BrokerConfig, Layers};
 use ottla_env::os::{OsEnv, OsStream};
+use ottla_log::{DataDirOptions, DataDirs, OpenError};
+use ottla_raft::OffsetAndEpoch;
 use ottla_registry::{RegistryOptions, SchemaRegistry};
 
 /// A node that starts.
@@ -43,6 +46,34 @@ pub fn schemas_of(client: Client<OsEnv>, options: RegistryOptions) -> Arc<Schema
 #[inline(never)]
 pub fn shutdown(broker: Broker<OsEnv>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(broker.shutdown())
+}
+
+/// Work on the directories of a stopped node.
+pub type StorageWork<'a, T, F> = Pin<Box<dyn Future<Output = Result<T, F>> + Send + 'a>>;
+
+/// Prepares the directories of a stopped node for Apache Kafka: see [`DataDirs::export`].
+#[inline(never)]
+pub fn export(env: &OsEnv, options: Vec<DataDirOptions>) -> StorageWork<'_, usize, OpenError> {
+    Box::pin(DataDirs::export(env, options))
+}
+
+/// Reads the metadata of a stopped node: see [`storage::save_metadata`].
+#[inline(never)]
+pub fn save_metadata<'a>(
+    env: &'a OsEnv,
+    config: &'a BrokerConfig,
+) -> StorageWork<'a, SavedMetadata, String> {
+    Box::pin(storage::save_metadata(env, config))
+}
+
+/// Begins a quorum from saved metadata: see [`storage::recover_quorum`].
+#[inline(never)]
+pub fn recover_quorum<'a>(
+    env: &'a OsEnv,
+    config: &'a BrokerConfig,
+    saved: &'a SavedMetadata,
+) -> StorageWork<'a, OffsetAndEpoch, String> {
+    Box::pin(storage::recover_quorum(env, config, saved))
 }
 
 /// A login that is being checked.

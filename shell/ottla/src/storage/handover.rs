@@ -5,7 +5,7 @@ use std::path::Path;
 use ottla_config::BrokerConfig;
 use ottla_env::os::{self, OsDisk, OsEnv};
 use ottla_log::data_dir::read_identity;
-use ottla_log::{DataDirOptions, DataDirs, handover};
+use ottla_log::{DataDirOptions, handover};
 use ottla_tools::output;
 
 use crate::logging;
@@ -25,12 +25,14 @@ pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), Str
         producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
         ..super::roll_options(config, path)
     });
-    let done =
-        match DataDirs::export(env, options.collect()).await.map_err(|error| error.to_string())? {
-            0 => "There is nothing to export".to_owned(),
-            1 => "Exported 1 log".to_owned(),
-            logs => format!("Exported {logs} logs"),
-        };
+    let done = match ottla_on_os::export(env, options.collect())
+        .await
+        .map_err(|error| error.to_string())?
+    {
+        0 => "There is nothing to export".to_owned(),
+        1 => "Exported 1 log".to_owned(),
+        logs => format!("Exported {logs} logs"),
+    };
     output::print(&format!("{done}. Apache Kafka can start on this data as node {node_id}.\n"));
     Ok(())
 }

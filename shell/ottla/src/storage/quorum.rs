@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
+use ottla_broker::storage::SavedMetadata;
 use ottla_env::Env;
 use ottla_env::os::{self, OsDisk, OsEnv};
+use ottla_on_os::{recover_quorum, save_metadata};
 use ottla_tools::output;
 
 use super::StorageSources;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use ottla_schema::{CompatibilityLevel, ParsedSchema};
 use serde_json::json;
-use similar::TextDiff;
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::udiff::UnifiedHunkHeader;
 
 use super::SchemaFlags;
 use super::file::{SchemaFileFlags, read_imports};
@@ -38,6 +39,8 @@ pub struct SchemaDiff {
 
 /// After this time the diff is right, but may be longer than it has to be.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
+/// Unchanged lines around a change.
+const CONTEXT_LINES: usize = 3;
 
 /// A schema with its name in the output, and its version. A file counts as version 1.
 type DiffSide = (String, i32, ParsedSchema);
@@ -104,13 +107,10 @@ impl SchemaDiff {
     }
 
     fn report(&self, (old_name, version, old): &DiffSide, (new_name, _, new): &DiffSide) -> Exit {
-        let (before, after) = (old.indented(), new.indented());
-        let diff = TextDiff::configure()
-            .timeout(SEARCH_MAX)
-            .diff_lines(&before, &after)
-            .unified_diff()
-            .header(old_name, new_name)
-            .to_string();
+        let mut diff = hunks(&old.indented(), &new.indented());
+        if !diff.is_empty() {
+            diff.insert_str(0, &format!("--- {old_name}\n+++ {new_name}\n"));
+        }
         let mut text =
             if diff.is_empty() { "the texts are the same\n".to_owned() } else { diff.clone() };
         let [backward, forward] =
@@ -125,4 +125,25 @@ impl SchemaDiff {
             });
         self.common.print(&text, &json!({ "old": old_name, "new": new_name, "diff": diff, "backward": backward, "forward": forward }))
     }
+}
+
+/// The changes in the unified format. `TextDiff` would compile all its algorithms for each of its kinds of line (ADR 31).
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the library takes its deadline from this clock"
+)]
+fn hunks(old: &str, new: &str) -> String {
+    let [old, new] = [old, new].map(|text| text.lines().collect::<Vec<_>>());
+    let mut found = Compact::new(Replace::new(Capture::new()), &old, &new);
+    let deadline = Some(std::time::Instant::now() + SEARCH_MAX);
+    let Ok(()) = myers::diff_deadline(&mut found, &old, 0..old.len(), &new, 0..new.len(), deadline);
+    let mut text = String::new();
+    for hunk in found.into_inner().into_inner().into_grouped_ops(CONTEXT_LINES) {
+        text += &format!("{}\n", UnifiedHunkHeader::new(&hunk));
+        for change in hunk.iter().flat_map(|operation| operation.iter_changes(&old, &new)) {
+            text += &format!("{}{}\n", change.tag(), change.value());
+        }
+    }
+    text
 }
