@@ -15,6 +15,7 @@ pub(super) fn move_by_copy(node: &Node) {
     let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
+    new.set_replicated(old.is_replicated()).unwrap();
     if offsets.log_start > 0 {
         new.restart_at(offsets.log_start).unwrap();
     }
