@@ -72,15 +72,15 @@ impl fmt::Display for RaftStartError {
             Self::Disk(error) => error.fmt(f),
             Self::File { path, what } => write!(
                 f,
-                "{}: {what}. This node may not vote without the file: restore it, or start the node with an empty data \
-                 directory: it then joins the quorum again",
+                "{}: {what}. This node may not vote without the file: restore it. Keep the data directory, \
+                 and see \"Damaged metadata\" in the guide to recovery",
                 path.display()
             ),
             Self::Gap { log_start, snapshot_end } => write!(
                 f,
                 "the metadata log begins at offset {log_start}, but its latest snapshot ends at {snapshot_end}: \
-                 the records in between are missing. Start the node with an empty data directory: it then joins \
-                 the quorum again"
+                 the records in between are missing. Keep the data directory, and see \"Damaged metadata\" \
+                 in the guide to recovery"
             ),
             Self::Stopped => f.write_str("this node was stopped during its start"),
         }
