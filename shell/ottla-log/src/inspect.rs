@@ -74,7 +74,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
         }
     }
-    let mut findings = compare(disk, root, directory, &mut found, &recorded)?;
+    let mut findings = compare(disk, root, directory, &mut found, &recorded, !inventory.is_clean)?;
     let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
     for record in records.filter(|record| findings.with_surplus.contains(&record.number)) {
         let gaps = findings.gaps.get(&record.number).map_or(&[][..], Vec::as_slice);

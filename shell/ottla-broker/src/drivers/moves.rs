@@ -6,8 +6,8 @@
 //! One task does all moves, within `replica.alter.log.dirs.io.max.bytes.per.second`. The cleaner leaves a replica alone
 //! while it is copied.
 //!
-//! After a restart, each copy begins anew. Offsets and epochs do not show whether the original has been compacted since,
-//! or has lost its last records and got others.
+//! After a restart, each copy is compared with its original before it goes on. Offsets and epochs do not show whether the
+//! original has been compacted since, or has lost its last records and got others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ use follow::CopyStep;
 
 /// Pause before the next attempt if no copy can make progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Pause of a move whose original is damaged. Each read of the damage logs an error.
+const DAMAGE_PAUSE_MS: i64 = 60_000;
 /// Copy steps while the replica takes no appends. If they are not enough, the swap is tried again later.
 const SWAP_STEPS: usize = 128;
 
@@ -57,10 +59,24 @@ struct CopyInProgress<E: Env> {
     copy: Arc<HostedPartition<E>>,
     /// Keeps the cleaner away from the original.
     hold: Option<CleaningHold<E>>,
-    /// The copy has only records that were read under `hold`.
-    is_of_one_state: bool,
-    /// The original's leader epoch; the copy's offsets and last epoch.
-    headway: Headway<(i32, Offsets, Option<i32>)>,
+    /// The copy's records from this offset on were not read under `hold`, and may differ from the original's.
+    uncompared: Option<i64>,
+    /// No step begins before this time.
+    resumes_ms: i64,
+    headway: Headway<CopyPosition>,
+}
+
+/// The original's leader epoch; the copy's offsets, its last epoch, and its first uncompared offset.
+type CopyPosition = (i32, Offsets, Option<i32>, Option<i64>);
+
+impl<E: Env> CopyInProgress<E> {
+    /// Stops the cleaner for the original. Returns whether it has made its last change.
+    fn hold_still(&mut self, original: &Arc<log::PartitionLog<E>>) -> bool {
+        if !self.hold.as_ref().is_some_and(|hold| hold.is_of(original)) {
+            (self.hold, self.uncompared) = (Some(original.hold_cleaning()), Some(0));
+        }
+        self.hold.as_ref().is_some_and(CleaningHold::is_firm)
+    }
 }
 
 impl<E: Env> MoveDriver<E> {
@@ -116,7 +132,8 @@ impl<E: Env> MoveDriver<E> {
             known.or_insert_with(|| CopyInProgress {
                 copy: self.registry.host_copy(Arc::clone(copy)),
                 hold: None,
-                is_of_one_state: false,
+                uncompared: None,
+                resumes_ms: i64::MIN,
                 headway: Headway::new(),
             });
         }
@@ -148,28 +165,41 @@ impl<E: Env> MoveDriver<E> {
             progress.headway.excuse();
             return false;
         }
-        if !self.hold_still(&original.log, progress).await {
+        let now_ms = self.registry.node_wide().now_ms();
+        if !progress.hold_still(&original.log) || now_ms < progress.resumes_ms {
             return false;
         }
-        let now_ms = self.registry.node_wide().now_ms();
         let rate = self.config.get().replication.replica_alter_log_dirs_io_max_bytes_per_second;
         if throttle.wait_ms(rate, now_ms).is_some() {
             return false;
         }
         let bytes = usize::try_from(rate / STEPS_A_SECOND).unwrap_or(usize::MAX);
-        let began = self.env.now();
-        match self.follow(original, copy, bytes.clamp(READ_MIN, READ_MAX)).await {
+        let (began, bytes) = (self.env.now(), bytes.clamp(READ_MIN, READ_MAX));
+        let step = match progress.uncompared {
+            Some(from) => self.compare(&original.log, progress, from, bytes).await,
+            None => self.follow(original, copy, bytes).await,
+        };
+        match step {
             CopyStep::Copied(bytes) => {
                 throttle.pass(bytes);
                 let piece = WorkPiece { began, bytes: bytes as u64 };
                 original.log.give_way_with(&copy.log, piece).await;
-                let position =
-                    (original.leader_epoch(), copy.log.offsets(), copy.log.leader_epoch());
+                let position = (
+                    original.leader_epoch(),
+                    copy.log.offsets(),
+                    copy.log.leader_epoch(),
+                    progress.uncompared,
+                );
                 progress
                     .headway
                     .note(&self.env, position, || format!("the move of {}", copy.log.id()))
             }
             CopyStep::Waits => {
+                progress.headway.excuse();
+                false
+            }
+            CopyStep::Damaged => {
+                progress.resumes_ms = now_ms + DAMAGE_PAUSE_MS;
                 progress.headway.excuse();
                 false
             }
@@ -181,35 +211,19 @@ impl<E: Env> MoveDriver<E> {
         }
     }
 
-    /// Stops the cleaner for the original, and drops what the copy has of an earlier state. Returns whether the copy may
-    /// go on.
-    async fn hold_still(
+    /// Compares about `max_bytes` of the copy with its original.
+    async fn compare(
         &self,
         original: &Arc<log::PartitionLog<E>>,
         progress: &mut CopyInProgress<E>,
-    ) -> bool {
-        if !progress.hold.as_ref().is_some_and(|hold| hold.is_of(original)) {
-            (progress.hold, progress.is_of_one_state) = (Some(original.hold_cleaning()), false);
-        }
-        if progress.is_of_one_state {
-            return true;
-        }
-        if !progress.hold.as_ref().is_some_and(CleaningHold::is_firm) {
-            return false;
-        }
-        let (copy, at) = (Arc::clone(&progress.copy.log), original.offsets().log_start);
-        let offsets = copy.offsets();
-        if offsets.log_start < offsets.log_end {
-            if !matches!(self.env.run_blocking(move || copy.restart_at(at)).await, Ok(Ok(_))) {
-                return false;
-            }
-            tracing::info!(
-                partition = %original.id(),
-                "the copy to another data directory begins anew, because the replica may have changed meanwhile"
-            );
-        }
-        progress.is_of_one_state = true;
-        true
+        from: i64,
+        max_bytes: usize,
+    ) -> CopyStep {
+        let (copy, original) = (Arc::clone(&progress.copy.log), Arc::clone(original));
+        let compared = self.env.run_blocking(move || copy.keep_shared(&original, from, max_bytes));
+        let Ok(Ok(next)) = compared.await else { return CopyStep::Waits };
+        progress.uncompared = next;
+        CopyStep::Copied(next.map_or(0, |_| max_bytes))
     }
 
     /// Whether the metadata says that the replica is in its new directory. Levels below 3.7 have no directories.
@@ -236,7 +250,7 @@ impl<E: Env> MoveDriver<E> {
         for _ in 0..steps {
             match self.follow(original, copy, READ_MAX).await {
                 CopyStep::Copied(_) => {}
-                CopyStep::HasAll => break,
+                CopyStep::HasAll | CopyStep::Damaged => break,
                 CopyStep::Waits => self.env.sleep(Duration::from_millis(1)).await,
             }
         }

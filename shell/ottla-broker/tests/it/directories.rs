@@ -253,7 +253,7 @@ fn a_copy_that_lacks_the_first_records_begins_again() {
 
 /// A crash can take a record from the original alone, whose offset another record gets in the same leader epoch.
 #[test]
-fn a_copy_with_a_record_that_its_original_lost_begins_again() {
+fn a_move_brings_no_record_back_that_its_original_has_lost() {
     move_with_changed_copy(|copy| {
         let epoch = copy.epoch_of_last_record().unwrap();
         copy.truncate_to(1).unwrap();

@@ -44,15 +44,17 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
             if !(is_new || is_resumed && lost.is_some()) {
                 continue;
             }
-            let outcome = match lost.filter(|lost| continue_with(&old, &new, lost).is_some()) {
+            let cut = divergence(&old, &new);
+            let outcome = match lost.filter(|lost| continue_with(&old, &new, lost, cut).is_some()) {
                 Some(lost) => {
+                    let has_end = cut.unwrap_or(has.log_end);
                     let mut earlier = from.earlier_gaps(id);
                     let mut lacked = from.earlier_unshared(id);
                     lacked.extend(earlier.iter().cloned());
                     // An interrupted start has recorded the absence of the whole folder.
                     earlier.retain(|loss| loss.offsets != lost);
                     let mut gaps =
-                        without(&[lost], std::slice::from_ref(&(has.log_start..has.log_end)));
+                        without(&[lost], std::slice::from_ref(&(has.log_start..has_end)));
                     let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
                     gaps.extend(
                         open.map(|loss| loss.offsets.clone())
@@ -61,7 +63,7 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
                     to.note_gaps(id, merged(gaps));
                     new.inherit_losses(earlier, 0);
                     new.inherit_unshared(lacked);
-                    let had_all = has.log_end >= had.log_end;
+                    let had_all = has_end >= had.log_end;
                     end_old(from, to, id, had_all.then_some(RemovalReason::Moved))
                 }
                 // The replica has begun empty in another directory than the one that has its records.
@@ -97,16 +99,23 @@ fn end_old<E: Env>(
 }
 
 /// Gives the moved log the bounds of the old one, and the records that only the write-ahead log had. `None` if they do not
-/// fit into memory, or the disk fails.
+/// continue it, do not fit into memory, or the disk fails.
 fn continue_with<E: Env>(
     old: &Arc<PartitionLog<E>>,
     new: &Arc<PartitionLog<E>>,
     lost: &Range<i64>,
+    cut: Option<i64>,
 ) -> Option<()> {
-    if let Some(offset) = divergence(old, new) {
+    if let Some(offset) = cut {
         new.cut_aside(offset).ok()?;
     }
     let had = old.offsets();
+    // The old log's last records are of a leader that the moved log has seen replaced.
+    if new.offsets().log_end < had.log_end
+        && new.epoch_of_last_record() > old.epoch_of_last_record()
+    {
+        return None;
+    }
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     let gap = new.offsets().log_end..had.log_start;
@@ -123,17 +132,17 @@ fn continue_with<E: Env>(
     delete_before(new, lost.start).ok()
 }
 
-/// The first offset at which the two logs have records of different leader epochs. Files follow the write-ahead log, so the
-/// moved folder may have records that a truncation has removed.
+/// The first offset at which a later leader has replaced the record of `new`. The moved folder may have records that a
+/// truncation has removed: it is from a backup, or its files had not yet followed the write-ahead log.
 fn divergence<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Option<i64> {
     let (had, has) = (old.offsets(), new.offsets());
-    let shared = had.log_start.max(has.log_start)..had.log_end.min(has.log_end);
-    let epochs = [old.epochs(), new.epochs()];
+    let shared = has.log_start..had.log_end.min(has.log_end);
+    let epochs = [old.epochs_with_gaps(), new.epochs()];
     let differs_at = |offset: &i64| {
         let [one, other] = epochs.each_ref().map(|all| {
             all[..all.partition_point(|(_, start)| start <= offset)].last().map(|(epoch, _)| *epoch)
         });
-        one.zip(other).is_some_and(|(one, other)| one != other)
+        one.zip(other).is_some_and(|(one, other)| other < one)
     };
     let starts = epochs.iter().flatten().map(|(_, start)| shared.start.max(*start));
     starts.filter(|offset| shared.contains(offset)).filter(differs_at).min()

@@ -21,10 +21,11 @@ pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) 
             let Offsets { log_start, log_end, .. } = partition.offsets();
             let epoch = partition.epoch_of_last_record().filter(|_| log_start < log_end);
             // The other log replaced this one only after it had all of its records. With an earlier epoch, it is from
-            // a disk that was given up.
+            // a disk that was given up; with an earlier start, it has records that were deleted since.
             let took_over = |(_, other): (_, Arc<PartitionLog<E>>)| {
                 other.copying().follows(partition.copying())
                     && other.offsets().log_end >= log_end
+                    && other.offsets().log_start >= log_start
                     && other.epoch_of_last_record() >= epoch
                     && other.missing().is_none()
             };

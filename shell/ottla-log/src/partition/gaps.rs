@@ -44,6 +44,12 @@ impl<E: Env> PartitionLog<E> {
         self.volume.replayed_starts.lock().get(&self.number).copied().unwrap_or(0)
     }
 
+    /// Like [`PartitionLog::epochs`], with those of the files that this start has found missing.
+    pub(crate) fn epochs_with_gaps(&self) -> Vec<(i32, i64)> {
+        let found = self.volume.epochs_with_gaps.lock().get(&self.number).cloned();
+        found.unwrap_or_else(|| self.epochs())
+    }
+
     /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
     pub fn awaits_records(&self) -> bool {
         self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
@@ -168,6 +174,8 @@ impl<E: Env> PartitionLog<E> {
     /// Ends a recovery of a log with gaps. The log starts at its first segment. If its last records are missing, it ends
     /// with an empty batch, so that readers and followers reach its end.
     pub(crate) fn close_gaps(&self) -> Result<(), FlushError> {
+        let epochs = self.epochs();
+        self.volume.epochs_with_gaps.lock().entry(self.number).or_insert(epochs);
         self.roll_behind_gap()?;
         self.flush(None)?;
         let (last, log_end) = {

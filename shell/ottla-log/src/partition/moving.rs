@@ -8,13 +8,16 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_env::Env;
+use ottla_protocol::records::batches;
 
 use super::role::AppendSource;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::CopyState;
 use crate::error::Corruption;
-use crate::fault::LogError;
+use crate::fault::{LogError, ReadError};
+use crate::options::ReadOptions;
 use crate::producers::Producers;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency, WalEntry};
 
@@ -49,6 +52,41 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         if state.role.source == AppendSource::Frozen {
             state.role.source = before.0;
+        }
+    }
+
+    /// Compares about `max_bytes` of a copy with its original, from the offset `from` on. Returns the offset at which to go
+    /// on, or `None` at the end. The copy ends where they differ, and sets the rest aside: either may be the one that is
+    /// right. Blocks.
+    ///
+    /// # Errors
+    /// If a read or the truncation fails. The call may be repeated.
+    pub fn keep_shared(
+        self: &Arc<Self>,
+        original: &Arc<PartitionLog<E>>,
+        from: i64,
+        max_bytes: usize,
+    ) -> Result<Option<i64>, LogError> {
+        let theirs = original.offsets();
+        let from = from.max(theirs.log_start).max(self.offsets().log_start);
+        if from >= self.offsets().log_end {
+            return Ok(None);
+        }
+        let read = |log: &Arc<PartitionLog<E>>| {
+            let upper = log.offsets().log_end;
+            match log.read_blocking(
+                from.min(upper),
+                &ReadOptions { max_bytes, min_one_batch: true, upper },
+            ) {
+                Err(ReadError::Corrupt { .. }) => Ok(Bytes::new()),
+                read => read.map(|slices| slices.into_bytes()).map_err(LogError::Read),
+            }
+        };
+        let (own, other) = (read(self)?, read(original)?);
+        let pairs = batches(&own).map_while(Result::ok).zip(batches(&other).map_while(Result::ok));
+        match pairs.take_while(|(own, other)| own.1 == other.1).last() {
+            Some(((header, _), _)) => Ok(Some(header.next_offset())),
+            None => self.cut_aside(from).map(|_| None),
         }
     }
 

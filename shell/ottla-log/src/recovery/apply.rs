@@ -60,7 +60,8 @@ pub(crate) fn apply<E: Env>(
     let (disk, root, directory) = (volume.env.disk(), volume.path(), volume.directory_id);
     let known = crate::loss::read(disk, root)?;
     *volume.replayed_starts.lock() = survey.log_starts();
-    let mut findings = compare(disk, root, directory, &mut survey, &known)?;
+    let follows_crash = case != RecoveryCase::Clean;
+    let mut findings = compare(disk, root, directory, &mut survey, &known, follows_crash)?;
     let cut = survey.cut_logs();
     let Survey {
         checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
@@ -89,7 +90,6 @@ pub(crate) fn apply<E: Env>(
     replay.stored.end(registry, &mut findings).map_err(|error| error.at(root))?;
     registry.all().iter().try_for_each(|partition| partition.adopt_swaps())?;
     aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
-    let follows_crash = case != RecoveryCase::Clean;
     let mut mending =
         Mending { volume, registry, readers, findings, follows_crash, taken_in: Vec::new() };
     let losses = mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;

@@ -58,6 +58,7 @@ pub(crate) fn compare<D: Disk>(
     directory: Uuid,
     survey: &mut Survey,
     known: &[Loss],
+    follows_crash: bool,
 ) -> Result<Findings, OpenError> {
     let cuts = survey.changes.iter().filter_map(|(number, one)| Some((*number, one.cut_from?)));
     let mut findings = Findings { cuts: cuts.collect(), ..Findings::default() };
@@ -82,6 +83,7 @@ pub(crate) fn compare<D: Disk>(
             folder: root.join(record.id.to_string()),
             changes: changes.unwrap_or(&unchanged),
             has_entries: changes.is_some(),
+            follows_crash,
             files: Vec::new(),
             is_longer: Cell::new(false),
             gaps,
@@ -129,6 +131,7 @@ struct ComparedLog<'a, D> {
     changes: &'a SegmentChanges,
     /// The write-ahead log has entries of the log behind the checkpoint.
     has_entries: bool,
+    follows_crash: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
     /// A file is longer than the checkpoint says.
@@ -269,7 +272,8 @@ impl<D: Disk> ComparedLog<'_, D> {
         }
         let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
         self.is_longer.set(self.is_longer.get() || length > segment.size);
-        Ok(length == segment.size || is_last && length > segment.size)
+        // After an orderly stop, a longer file is the operator's. It may have other batches.
+        Ok(length == segment.size || is_last && length > segment.size && self.follows_crash)
     }
 
     /// `None` if the segment's file is missing.

@@ -8,7 +8,7 @@ use ottla_replica::FetchPoint;
 use ottla_replica::follower::EpochEnd;
 
 use super::MoveDriver;
-use crate::log::{self, AppendError, LogError, Mark, ReadOptions};
+use crate::log::{self, AppendError, LogError, Mark, ReadError, ReadOptions};
 use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse};
 use crate::partition::registry::HostedPartition;
 
@@ -21,6 +21,8 @@ pub(super) enum CopyStep {
     HasAll,
     /// No progress: the leader epoch has changed, or a call failed. Try again later.
     Waits,
+    /// No progress: the next batch of the original is damaged.
+    Damaged,
 }
 
 impl<E: Env> MoveDriver<E> {
@@ -39,10 +41,10 @@ impl<E: Env> MoveDriver<E> {
         }
         let Some(point) = copy.fetch_point(now_ms) else { return CopyStep::Waits };
         let source = Arc::clone(&original.log);
-        let Ok(Some(found)) =
-            self.env.run_blocking(move || answer(&source, point, max_bytes)).await
-        else {
-            return CopyStep::Waits;
+        let found = match self.env.run_blocking(move || answer(&source, point, max_bytes)).await {
+            Ok(Ok(Some(found))) => found,
+            Ok(Err(ReadError::Corrupt { .. })) => return CopyStep::Damaged,
+            _ => return CopyStep::Waits,
         };
         let bytes = match &found {
             PartitionFetchResponse::Records { records, .. } => records.len(),
@@ -147,35 +149,34 @@ fn restart_if_ahead<E: Env>(
     (own.log_start > at || is_stuck).then_some(restart)
 }
 
-/// The response that a leader with this log would give to a fetch from `point`. `None` if the log cannot be read,
-/// or has changed meanwhile.
+/// The response that a leader with this log would give to a fetch from `point`. `None` if the log has changed meanwhile.
 fn answer<E: Env>(
     log: &Arc<log::PartitionLog<E>>,
     point: FetchPoint,
     max_bytes: usize,
-) -> Option<PartitionFetchResponse> {
+) -> Result<Option<PartitionFetchResponse>, ReadError> {
     let view = log.begin_read();
     let by_offset = planted(Plant::CopyKeepsWhatWasCut);
     if point.last_fetched_epoch >= 0 && !by_offset {
         let (epoch, end_offset) = log.end_offset_for_epoch(point.last_fetched_epoch);
         if epoch < point.last_fetched_epoch || end_offset < point.offset {
-            return Some(PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset }));
+            return Ok(Some(PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset })));
         }
     }
     let offsets = view.offsets;
     if by_offset && point.offset > offsets.log_end {
-        return None;
+        return Ok(None);
     }
     if !(offsets.log_start..=offsets.log_end).contains(&point.offset) {
-        return Some(PartitionFetchResponse::OutOfRange);
+        return Ok(Some(PartitionFetchResponse::OutOfRange));
     }
     let upper = offsets.log_end;
     let options = ReadOptions { max_bytes, min_one_batch: true, upper };
-    let slices = log.read_blocking(point.offset, &options).ok()?;
-    log.confirm(&view, point.offset..slices.next_offset, false).ok()??;
-    Some(PartitionFetchResponse::Records {
+    let slices = log.read_blocking(point.offset, &options)?;
+    let confirmed = log.confirm(&view, point.offset..slices.next_offset, false)?;
+    Ok(confirmed.map(|_| PartitionFetchResponse::Records {
         records: slices.into_bytes(),
         high_watermark: offsets.high_watermark,
         log_start: offsets.log_start,
-    })
+    }))
 }

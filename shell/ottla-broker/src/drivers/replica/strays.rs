@@ -36,13 +36,15 @@ impl<E: Env> ReplicaDriver<E> {
     /// Lets the logs in doubt set aside every record that their leader makes them cut off.
     pub(super) fn guard_doubted(&self, topic_id: Uuid, indexes: &[i32]) {
         let proofs = self.proofs.lock();
-        for index in indexes {
-            if let Some(log) = self.data_dirs.partition(topic_id, *index)
-                && proofs.doubts((topic_id, *index), last_epoch(&log))
-            {
-                log.presume_committed();
+        // At the end of a move, two directories have a log of the partition.
+        self.data_dirs.with_copies_frozen(|| {
+            for index in indexes {
+                let logs = self.data_dirs.iter().filter_map(|dir| dir.partition(topic_id, *index));
+                for log in logs.filter(|log| proofs.doubts((topic_id, *index), last_epoch(log))) {
+                    log.presume_committed();
+                }
             }
-        }
+        });
     }
 
     async fn clear_if_stray(

@@ -215,3 +215,24 @@ fn a_replica_in_doubt_sets_its_tail_aside_after_a_move() {
     node.log().truncate_following(1, 10).unwrap();
     assert_eq!(aside(&node), [(10, 12)]);
 }
+
+#[test]
+fn a_copy_keeps_what_its_original_has_and_sets_the_rest_aside() {
+    type Change = fn(&Node);
+    let replace: Change = |node| {
+        node.log().truncate_to(7).unwrap();
+        node.write(107..112);
+    };
+    let shorten: Change = |node| assert!(node.log().truncate_to(10).is_ok());
+    for (change, end) in [((|_| {}) as Change, 12), (replace, 7), (shorten, 10)] {
+        let node = Node::filled();
+        let copy = put_back::copied(&node);
+        change(&node);
+        let mut from = Some(0);
+        while let Some(offset) = from {
+            from = copy.keep_shared(&node.log(), offset, 2500).unwrap();
+        }
+        assert_eq!(copy.offsets().log_end, end);
+        assert_eq!(aside(&node), Vec::from_iter((end < 12).then_some((end, 12))));
+    }
+}

@@ -88,31 +88,68 @@ fn a_restored_folder_that_the_start_rejects_keeps_its_log_start() {
 }
 
 #[test]
-fn a_longer_file_with_other_batches_is_kept_whole() {
+fn a_longer_file_with_other_batches_is_not_cut_within_one() {
     let disk = Node::filled().stop(Stop::InOrder);
     let mut bytes = batch(&[&[1; 2000], &[2; 2000]], 1).to_vec();
     ottla_protocol::records::set_base_offset(&mut bytes, 9);
     disk.replace_file(&segment(9), &bytes).unwrap();
-    assert_eq!(damaged_copy(&Node::start(&disk), 9), bytes);
+    let node = Node::start(&disk);
+    assert_eq!((&numbers(&node.log())[8..], node.lost()), (&[8, 1, 2][..], vec![(11, 12)]));
 }
 
 #[test]
 fn an_older_folder_brings_no_truncated_records_back() {
-    let disk = Node::filled().stop(Stop::InOrder);
-    let backup = disk.after(&LossPlan::kill());
-    let node = Node::start(&disk);
-    node.log().truncate_to(10).unwrap();
-    for number in 20..24 {
-        let log = node.log();
-        let appended =
-            log.append(batch(&[&[number; 1100]], 1), &AppendOptions::client(1, 1)).unwrap();
-        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    for (folder, bytes, end) in
+        [("/a/t-0", 1100, 14), ("/a/t-0", 10, 12), ("/b/t-0", 1100, 14), ("/b/t-0", 10, 11)]
+    {
+        let disk = Node::filled().stop(Stop::InOrder);
+        let backup = disk.after(&LossPlan::kill());
+        let node = Node::start(&disk);
+        node.log().truncate_to(10).unwrap();
+        for _ in 10..end {
+            let record = batch(&[&vec![20; bytes]], 1);
+            let appended = node.log().append(record, &AppendOptions::client(1, 1)).unwrap();
+            node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+        }
+        let disk = node.stop(Stop::InOrder);
+        disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        copy_folder((&backup, "/a/t-0"), (&disk, folder));
+        let (node, case) = (Node::start(&disk), format!("{folder}, {bytes} bytes"));
+        assert_eq!(
+            (numbers(&node.log()), node.lost()),
+            (all_but(10, &[]), vec![(10, end)]),
+            "{case}"
+        );
+        let record = batch(&[&[30]], 1);
+        let appended = node.log().append(record, &AppendOptions::client(1, 1)).unwrap();
+        node.sim
+            .block_on(
+                node.dirs
+                    .iter()
+                    .find(|dir| dir.directory_id() == node.log().directory_id())
+                    .unwrap()
+                    .wait_durable(appended.lsn),
+            )
+            .unwrap();
+        let node = Node::start(&node.stop(Stop::InOrder));
+        assert_eq!(
+            (&numbers(&node.log())[9..], node.lost()),
+            (&[9, 30][..], vec![(10, end)]),
+            "{case}"
+        );
     }
-    let disk = node.stop(Stop::InOrder);
-    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
-    copy_folder((&backup, "/a/t-0"), (&disk, "/a/t-0"));
-    let node = Node::start(&disk);
-    assert_eq!((numbers(&node.log()), node.lost()), (all_but(10, &[]), vec![(10, 14)]));
+}
+
+/// The old log has been moved once, so it looks like the successor of the one that has replaced it.
+#[test]
+fn a_disk_that_was_given_up_brings_no_deleted_records_back() {
+    let node = Node::filled();
+    put_back::move_by_copy(&node);
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    node.write(0..12);
+    put_back::delete_before(&node, 4);
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
 }
 
 #[test]

@@ -9,8 +9,14 @@ pub(super) fn move_by_hand(disk: &SimDisk) {
     disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
 }
 
-/// Moves the log to `/b` with the calls of a follower.
 pub(super) fn move_by_copy(node: &Node) {
+    let (old, new, b) = (node.log(), copied(node), node.dirs.iter().nth(1).unwrap());
+    node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
+    node.dirs.delete_replaced(&old).unwrap();
+}
+
+/// Copies the log to `/b` with the calls of a follower.
+pub(super) fn copied(node: &Node) -> Log {
     let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
     let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
@@ -26,8 +32,7 @@ pub(super) fn move_by_copy(node: &Node) {
             appended => node.sim.block_on(b.wait_durable(appended.unwrap().lsn)).unwrap(),
         }
     }
-    node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
-    node.dirs.delete_replaced(&old).unwrap();
+    new
 }
 
 /// A stopped node that has lost the records 3 to 5.
@@ -182,7 +187,7 @@ pub(super) fn adopt(disk: &SimDisk) -> Node {
     Node::start_with(disk, |one| DataDirOptions { expects_kafka: true, ..one })
 }
 
-fn delete_before(node: &Node, offset: i64) {
+pub(super) fn delete_before(node: &Node, offset: i64) {
     let deleted = node.log().delete_records_before(offset).unwrap();
     node.sim.block_on(node.dirs.main().wait_durable(deleted.lsn)).unwrap();
 }
