@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use ottla_schema::{CompatibilityLevel, ParsedSchema};
 use serde_json::json;
+use similar::DiffOp;
 use similar::algorithms::{Capture, Compact, Replace, myers};
-use similar::udiff::UnifiedHunkHeader;
 
 use super::SchemaFlags;
 use super::file::{SchemaFileFlags, read_imports};
@@ -140,10 +140,33 @@ fn hunks(old: &str, new: &str) -> String {
     let Ok(()) = myers::diff_deadline(&mut found, &old, 0..old.len(), &new, 0..new.len(), deadline);
     let mut text = String::new();
     for hunk in found.into_inner().into_inner().into_grouped_ops(CONTEXT_LINES) {
-        text += &format!("{}\n", UnifiedHunkHeader::new(&hunk));
+        let [removed, added] = [DiffOp::old_range, DiffOp::new_range].map(|lines_of| {
+            let (start, count) = (lines_of(&hunk[0]).start, hunk.iter().flat_map(lines_of).count());
+            match count {
+                0 => format!("{start},0"),
+                1 => format!("{}", start + 1),
+                _ => format!("{},{count}", start + 1),
+            }
+        });
+        text += &format!("@@ -{removed} +{added} @@\n");
         for change in hunk.iter().flat_map(|operation| operation.iter_changes(&old, &new)) {
             text += &format!("{}{}\n", change.tag(), change.value());
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::hunks;
+
+    /// The expected texts are those of `diff -u`.
+    #[test]
+    fn hunks_have_the_unified_format() {
+        let old = "1\n2\n3\n4\n5\n6\n7\n8\n9\n";
+        assert_eq!(hunks(old, old), "");
+        assert_eq!(hunks("", "a\n"), "@@ -0,0 +1 @@\n+a\n");
+        let expected = "@@ -1,4 +1,3 @@\n-1\n 2\n 3\n 4\n@@ -6,4 +5,4 @@\n 6\n 7\n 8\n-9\n+x\n";
+        assert_eq!(hunks(old, "2\n3\n4\n5\n6\n7\n8\nx\n"), expected);
+    }
 }
