@@ -13,7 +13,7 @@ use crate::founding::METADATA_FOLDER;
 mod quorum;
 
 pub use crate::drivers::raft::recovery::SavedMetadata;
-pub use quorum::{recover_quorum, save_metadata};
+pub use quorum::{give_up_metadata, recover_quorum, save_metadata};
 
 /// The voters with which a metadata quorum begins (KIP-853).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -185,6 +185,8 @@ pub enum OpenError {
     Foreign { path: PathBuf, what: String },
     /// Its files contradict each other. Only a loss of acknowledged records explains it.
     Corrupt { path: PathBuf, what: String },
+    /// Segments of its metadata log are missing. A voter must not forget their records.
+    MetadataMissing { path: PathBuf, offsets: std::ops::Range<i64> },
     /// A later release wrote it.
     Version { path: PathBuf, found: u16 },
     /// An error of the disk. The data may be intact.
@@ -213,6 +215,13 @@ impl fmt::Display for OpenError {
                 "{} is corrupt: {what}. Opening it could lose acknowledged records. Restore it from a backup. If other \
                  replicas have all its records, you can instead move it away and restart the node",
                 path.display()
+            ),
+            OpenError::MetadataMissing { path, offsets } => write!(
+                f,
+                "{}: the metadata log lacks the files of the offsets {} to {}. {METADATA_CURE}",
+                path.display(),
+                offsets.start,
+                offsets.end - 1
             ),
             OpenError::Version { path, found } => write!(
                 f,
@@ -260,3 +269,7 @@ impl From<DiskError> for OpenError {
         }
     }
 }
+
+/// Advice for a node whose metadata is damaged. An empty directory is no cure, because the partitions would go with it.
+pub const METADATA_CURE: &str = "Keep the data directory. If other controllers have the metadata, run `ottla storage accept \
+    --metadata`; otherwise see \"Damaged metadata\" in the guide to recovery";

@@ -10,7 +10,7 @@ use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
-use crate::aside::{self, AsideLog, AsideReason, log_files};
+use crate::aside::{self, AsideLog, AsideNote, AsideReason, log_files};
 use crate::checkpoint::PartitionRecord;
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
@@ -22,7 +22,7 @@ use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::ledger::{Ledger, RemovalReason};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::options::TopicIdPartition;
-use crate::owner::FolderOwner;
+use crate::owner::{FolderOwner, LogIdentity};
 use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::{RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
@@ -235,6 +235,43 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
         loss::write(disk, root, &kept)?;
     }
     Ok(accepted)
+}
+
+/// Sets the metadata log aside with its snapshots, so that the next start begins an empty one. Then calls `renew`, while no
+/// node can start. The partitions stay.
+///
+/// # Errors
+/// If the node runs or the directory has no checkpoint, and those of the disk. The call may be repeated.
+pub fn give_up_metadata<E: Env>(
+    env: &E,
+    root: &Path,
+    renew: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<AsideLog, OpenError> {
+    let (disk, folder) = (env.disk(), root.join(METADATA_FOLDER));
+    let _lock = handover::lock(disk, root)?;
+    let directory =
+        read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
+    let found = survey(disk, root, directory)?;
+    if found.checkpoint.is_none() {
+        let what = format!(
+            "Ottla has no checkpoint here; move {METADATA_FOLDER} out of the directory by hand"
+        );
+        return Err(OpenError::Foreign { path: root.to_path_buf(), what });
+    }
+    let number =
+        logs(&found).iter().rfind(|log| log.id.topic_id == Uuid::ONE).map(|log| log.number);
+    loss::confess(disk, root)?;
+    disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
+    let name = dir_name::parse(METADATA_FOLDER).expect("the folder has a partition's name");
+    let mut note = AsideNote::of_folder(disk, &folder, &name)?;
+    note.log.topic_id = Uuid::ONE;
+    note.log.path = aside::unique_path(env, root, (&name.topic, name.partition), DirRole::Stray);
+    note.ended = number.map(|number| LogIdentity { directory, number });
+    aside::shelve(disk, &folder, &note)?;
+    let renewed = disk.create_dir_all(&folder).and_then(|()| renew(&folder));
+    renewed.map_err(DiskError::at("write", &folder))?;
+    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?;
+    Ok(note.log)
 }
 
 /// The set-aside logs of a directory. The node may be running.

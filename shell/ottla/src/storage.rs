@@ -41,6 +41,9 @@ enum StorageCommand {
         /// Only the losses of this topic.
         #[arg(long)]
         topic: Option<String>,
+        /// Set the node's damaged metadata aside instead; its next start copies that of the other controllers.
+        #[arg(long, conflicts_with = "topic")]
+        metadata: bool,
         #[command(flatten)]
         sources: StorageSources,
     },
@@ -97,7 +100,10 @@ async fn carry_out(env: OsEnv, command: StorageCommand) -> Result<Exit, String> 
         StorageCommand::Format(flags) => format::run(&env, &flags).await?,
         StorageCommand::Info(sources) => return Ok(info::run(&sources.load()?)),
         StorageCommand::Check(sources) => return Ok(check::check(&sources.load()?)),
-        StorageCommand::Accept { topic, sources } => {
+        StorageCommand::Accept { metadata: true, sources, .. } => {
+            quorum::give_up(&env, &sources.load()?)?
+        }
+        StorageCommand::Accept { topic, sources, .. } => {
             check::accept(&sources.load()?, topic.as_deref())?
         }
         StorageCommand::Aside(command) => aside::run(&env, &command)?,

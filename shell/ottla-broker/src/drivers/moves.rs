@@ -32,8 +32,8 @@ use follow::CopyStep;
 
 /// Pause before the next attempt if no copy can make progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Pause of a move whose original is damaged. Each read of the damage logs an error.
-const DAMAGE_PAUSE_MS: i64 = 60_000;
+/// Pause of a move that is stuck. Each attempt writes a line to the log.
+const STUCK_PAUSE_MS: i64 = 60_000;
 /// Copy steps while the replica takes no appends. If they are not enough, the swap is tried again later.
 const SWAP_STEPS: usize = 128;
 
@@ -198,8 +198,8 @@ impl<E: Env> MoveDriver<E> {
                 progress.headway.excuse();
                 false
             }
-            CopyStep::Damaged => {
-                progress.resumes_ms = now_ms + DAMAGE_PAUSE_MS;
+            CopyStep::Stuck => {
+                progress.resumes_ms = now_ms + STUCK_PAUSE_MS;
                 progress.headway.excuse();
                 false
             }
@@ -221,7 +221,15 @@ impl<E: Env> MoveDriver<E> {
     ) -> CopyStep {
         let (copy, original) = (Arc::clone(&progress.copy.log), Arc::clone(original));
         let compared = self.env.run_blocking(move || copy.keep_shared(&original, from, max_bytes));
-        let Ok(Ok(next)) = compared.await else { return CopyStep::Waits };
+        let next = match compared.await {
+            Ok(Ok(next)) => next,
+            Ok(Err(error @ LogError::Refused { .. })) => {
+                let partition = progress.copy.log.id();
+                tracing::warn!(%partition, %error, "the copy in the new data directory differs from the replica; retrying");
+                return CopyStep::Stuck;
+            }
+            _ => return CopyStep::Waits,
+        };
         progress.uncompared = next;
         CopyStep::Copied(next.map_or(0, |_| max_bytes))
     }
@@ -250,7 +258,7 @@ impl<E: Env> MoveDriver<E> {
         for _ in 0..steps {
             match self.follow(original, copy, READ_MAX).await {
                 CopyStep::Copied(_) => {}
-                CopyStep::HasAll | CopyStep::Damaged => break,
+                CopyStep::HasAll | CopyStep::Stuck => break,
                 CopyStep::Waits => self.env.sleep(Duration::from_millis(1)).await,
             }
         }

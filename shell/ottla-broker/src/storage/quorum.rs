@@ -1,16 +1,30 @@
-//! The two steps that replace a lost metadata quorum. Both open the data directories as a start does, so they fail while
-//! the node runs.
+//! Replaces lost metadata: that of one node, or in two steps that of the whole quorum. Each step fails while the node runs.
 
 use std::path::Path;
 
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_log::data_dir::read_identity;
+use ottla_log::{AsideLog, OpenError, inspect};
 use ottla_raft::{NodeId, OffsetAndEpoch};
 
 use crate::broker::open_stopped;
 use crate::drivers::raft::first_snapshot;
-use crate::drivers::raft::recovery::SavedMetadata;
+use crate::drivers::raft::recovery::{SavedMetadata, give_up};
+
+/// Sets the damaged metadata of a stopped node aside. Its next start copies that of the other controllers.
+///
+/// # Errors
+/// A text that says what to do instead.
+pub fn give_up_metadata<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideLog, String> {
+    if !config.has_peers() || config.lists_only_itself() {
+        return Err("the settings name no other controller, so this node would begin an empty cluster. Use its backup, \
+                    or `ottla storage recover-quorum` with saved metadata"
+            .to_owned());
+    }
+    let listed: Vec<NodeId> = config.quorum.voters.iter().map(|voter| NodeId(voter.id)).collect();
+    give_up(env, Path::new(&config.data_dir), &listed).map_err(|error| error.to_string())
+}
 
 /// Reads the metadata of a stopped controller or broker.
 ///
@@ -49,6 +63,14 @@ pub async fn recover_quorum<E: Env>(
         return Err("this node cannot begin a quorum. Run the command on each of controller.quorum.voters, or, \
                     without that list, on the first of controller.quorum.bootstrap.servers"
             .to_owned());
+    }
+    let root = Path::new(&config.data_dir);
+    // The saved metadata replaces the log, but the directory must open first.
+    if let Err(OpenError::MetadataMissing { .. }) = inspect::check(env.disk(), root)
+        && read_identity(env.disk(), root)
+            .is_ok_and(|own| own.is_some_and(|own| own.cluster_id == saved.cluster_id))
+    {
+        give_up(env, root, &[]).map_err(|error| error.to_string())?;
     }
     let data_dirs = open_stopped(env, config, Some(&saved.cluster_id)).await?;
     let main = data_dirs.main();

@@ -36,7 +36,7 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
             let (had, has) = (old.offsets(), new.offsets());
             // An earlier start may have taken the folder in, and ended before it got here.
             let is_new = taken_in.contains(&new.number());
-            let is_resumed = had.log_start >= has.log_end
+            let is_resumed = had.log_end >= has.log_end
                 && new.missing().is_none()
                 && old.epoch_of_last_record() == new.epoch_of_last_record();
             let lost =
@@ -116,6 +116,8 @@ fn continue_with<E: Env>(
     {
         return None;
     }
+    // First, because the next start keeps this log if it has all records by then.
+    delete_before(new, lost.start).ok()?;
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
     let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     let gap = new.offsets().log_end..had.log_start;
@@ -135,8 +137,8 @@ fn continue_with<E: Env>(
 /// The first offset at which a later leader has replaced the record of `new`. The moved folder may have records that a
 /// truncation has removed: it is from a backup, or its files had not yet followed the write-ahead log.
 fn divergence<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Option<i64> {
-    let (had, has) = (old.offsets(), new.offsets());
-    let shared = has.log_start..had.log_end.min(has.log_end);
+    let has = new.offsets();
+    let offsets = has.log_start..has.log_end;
     let epochs = [old.epochs_with_gaps(), new.epochs()];
     let differs_at = |offset: &i64| {
         let [one, other] = epochs.each_ref().map(|all| {
@@ -144,8 +146,8 @@ fn divergence<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Option<i6
         });
         one.zip(other).is_some_and(|(one, other)| other < one)
     };
-    let starts = epochs.iter().flatten().map(|(_, start)| shared.start.max(*start));
-    starts.filter(|offset| shared.contains(offset)).filter(differs_at).min()
+    let starts = epochs.iter().flatten().map(|(_, start)| offsets.start.max(*start));
+    starts.filter(|offset| offsets.contains(offset)).filter(differs_at).min()
 }
 
 /// The transactions that are open in the moved log, and have ended in the old one. That log has forgotten how.

@@ -70,8 +70,9 @@ pub(super) fn forget<E: Env>(dir: &DataDir<E>, id: &TopicIdPartition, why: Remov
 pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
     let progress = |log: &PartitionLog<E>| {
         let epoch = log.last_epoch().map(|last| last.epoch);
-        // Of two equal logs, the one with the earlier start has records that were deleted since.
-        (log.missing().is_none(), epoch, log.offsets().log_end, log.offsets().log_start)
+        // A whole log that ends earlier would give offsets twice. Of two equal logs, the one with the earlier start has
+        // records that were deleted since.
+        (epoch, log.offsets().log_end, log.missing().is_none(), log.offsets().log_start)
     };
     for dir in dirs.iter().filter(|_| dirs.len() > 1) {
         for log in dir.partitions() {

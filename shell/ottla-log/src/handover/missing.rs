@@ -57,6 +57,7 @@ pub(super) fn refuse_shorter_metadata<D: Disk>(
         None => !files.is_empty() || is_controller && root.has(ADOPTED)?,
     };
     let what = "segments of the metadata log are missing. Put them back. If they are lost for good, start the node \
-                with an empty directory in place of this one: it copies the metadata from the other controllers";
+                with an empty directory in place of this one: it copies the metadata from the other controllers. \
+                Keep this one if it has the only replica of a partition";
     if is_shorter { Err(refusal(root.path(), what)) } else { Ok(()) }
 }

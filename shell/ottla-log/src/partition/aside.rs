@@ -176,9 +176,18 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// If the disk fails. A full disk is an error only for unshared records.
     pub(super) fn save(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
+        let is_unshared = self.unshared().iter().any(|own| own.end > offsets.start);
+        self.save_as(offsets, is_unshared)
+    }
+
+    /// Like [`PartitionLog::save`]. `is_unshared` says that no other log may have the records.
+    pub(super) fn save_as(
+        self: &Arc<Self>,
+        offsets: Range<i64>,
+        is_unshared: bool,
+    ) -> Result<(), LogError> {
         let last_epoch = self.state.lock().derived.epochs.epoch_for_offset(offsets.end - 1);
         let last_epoch = last_epoch.unwrap_or(-1);
-        let is_unshared = self.unshared().iter().any(|own| own.end > offsets.start);
         if offsets.is_empty()
             || self.volume.shelf.has_tail(
                 (self.id.topic_id, self.id.partition),

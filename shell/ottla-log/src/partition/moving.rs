@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::records::batches;
 
@@ -72,17 +71,24 @@ impl<E: Env> PartitionLog<E> {
         if from >= self.offsets().log_end {
             return Ok(None);
         }
-        let read = |log: &Arc<PartitionLog<E>>| {
+        let read = |log: &Arc<PartitionLog<E>>, max_bytes| {
             let upper = log.offsets().log_end;
             match log.read_blocking(
                 from.min(upper),
                 &ReadOptions { max_bytes, min_one_batch: true, upper },
             ) {
-                Err(ReadError::Corrupt { .. }) => Ok(Bytes::new()),
-                read => read.map(|slices| slices.into_bytes()).map_err(LogError::Read),
+                Err(ReadError::Corrupt { .. }) => Ok(None),
+                read => read.map(|slices| Some(slices.into_bytes())).map_err(LogError::Read),
             }
         };
-        let (own, other) = (read(self)?, read(original)?);
+        let (own, other) = match (read(self, max_bytes)?, read(original, max_bytes)?) {
+            (Some(own), Some(other)) => (own, other),
+            // A move may rescue a replica from a failing disk, so the copy keeps a batch that is damaged in the original.
+            _ => {
+                let own = read(self, 1)?.unwrap_or_default();
+                (own.clone(), read(original, 1)?.unwrap_or(own))
+            }
+        };
         let pairs = batches(&own).map_while(Result::ok).zip(batches(&other).map_while(Result::ok));
         match pairs.take_while(|(own, other)| own.1 == other.1).last() {
             Some(((header, _), _)) => Ok(Some(header.next_offset())),

@@ -49,9 +49,9 @@ impl<E: Env> PartitionLog<E> {
         self.truncate_in(Some(epoch), offset)
     }
 
-    /// Like [`PartitionLog::truncate_to`], but sets the records aside first.
+    /// Like [`PartitionLog::truncate_to`], but sets the records aside first. Fails if the disk has no room for that.
     pub(crate) fn cut_aside(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
-        self.save(offset..self.offsets().log_end)?;
+        self.save_as(offset..self.offsets().log_end, true)?;
         self.truncate_to(offset)
     }
 

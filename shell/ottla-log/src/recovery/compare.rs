@@ -103,9 +103,8 @@ pub(crate) fn compare<D: Disk>(
 }
 
 pub(super) fn metadata_lost(path: PathBuf, gap: &Range<i64>) -> OpenError {
-    let (from, last) = (gap.start, gap.end - 1);
-    let what = format!("the metadata log lacks the files of the offsets {from} to {last}");
-    OpenError::Corrupt { path: path.parent().unwrap_or(&path).to_path_buf(), what }
+    let path = path.parent().unwrap_or(&path).to_path_buf();
+    OpenError::MetadataMissing { path, offsets: gap.clone() }
 }
 
 impl Findings {
@@ -272,8 +271,49 @@ impl<D: Disk> ComparedLog<'_, D> {
         }
         let length = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
         self.is_longer.set(self.is_longer.get() || length > segment.size);
-        // After an orderly stop, a longer file is the operator's. It may have other batches.
-        Ok(length == segment.size || is_last && length > segment.size && self.follows_crash)
+        // After an orderly stop, a longer file is the operator's.
+        let may_go_on = is_last && length > segment.size && self.follows_crash;
+        Ok(length == segment.size
+            || may_go_on && !self.has_other_batches(record, &path, segment.size)?)
+    }
+
+    /// Whether a file that goes on behind `size` is from before a truncation: it has a batch of an earlier leader there, or
+    /// one across that position. A torn write leaves neither.
+    fn has_other_batches(
+        &self,
+        record: &PartitionRecord,
+        path: &Path,
+        size: u64,
+    ) -> Result<bool, DiskError> {
+        let epoch = record
+            .epochs
+            .iter()
+            .rfind(|one| one.start_offset < record.log_end)
+            .map_or(0, |last| last.epoch);
+        let walked = self.disk.open(path, &OpenOptions::read_only()).and_then(|file| {
+            let source = FileView { file: &file, size: file.len()? };
+            match HeaderWalk::new(&source, size).next_batch() {
+                Ok(Some((_, next))) if next.base_offset == record.log_end => {
+                    return Ok(
+                        next.records_count > 0 && (0..epoch).contains(&next.partition_leader_epoch)
+                    );
+                }
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                _ => {}
+            }
+            let mut walk = HeaderWalk::new(&source, 0);
+            while let Some((at, header)) = walk.next_batch()?.filter(|(at, _)| *at < size) {
+                if at + header.size_in_bytes() as u64 > size {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        match walked {
+            // Readers report the damage.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(false),
+            walked => walked.map_err(DiskError::at("read", path)),
+        }
     }
 
     /// `None` if the segment's file is missing.

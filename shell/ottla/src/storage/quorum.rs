@@ -1,9 +1,10 @@
-//! `ottla storage save-metadata` and `ottla storage recover-quorum`.
+//! `ottla storage accept --metadata`, `ottla storage save-metadata` and `ottla storage recover-quorum`.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use ottla_broker::storage::SavedMetadata;
+use ottla_broker::storage::{SavedMetadata, give_up_metadata};
+use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_env::os::{self, OsDisk, OsEnv};
 use ottla_on_os::{recover_quorum, save_metadata};
@@ -71,6 +72,16 @@ pub(super) async fn recover(env: &OsEnv, flags: &MetadataFile) -> Result<(), Str
         base.epoch,
         base.offset,
         saved.topics()
+    ));
+    Ok(())
+}
+
+pub(super) fn give_up(env: &OsEnv, config: &BrokerConfig) -> Result<(), String> {
+    super::handover::owner(config)?;
+    let aside = give_up_metadata(env, config)?;
+    output::print(&format!(
+        "The metadata is set aside in {}. Start the node: it copies the metadata from the other controllers.\n",
+        aside.path.display()
     ));
     Ok(())
 }

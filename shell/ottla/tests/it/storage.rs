@@ -289,3 +289,18 @@ fn saved_metadata_is_the_base_of_a_new_quorum() {
     assert!(ask(&folder, &node, "topic list").contains("kept"));
     ask(&folder, &node, "produce kept");
 }
+
+#[test]
+fn the_only_voter_keeps_its_partitions_without_its_metadata_log() {
+    let folder = configured("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data\n");
+    let node = start(&folder);
+    ask(&folder, &node, "topic create kept");
+    ask(&folder, &node, "produce kept");
+    end(node, "TERM");
+    storage(&folder, "save-metadata saved -c node", 0);
+    std::fs::remove_dir_all(folder.path().join("data/__cluster_metadata-0")).unwrap();
+    assert!(storage(&folder, "check -c node", 1).contains("Keep the data directory"));
+    assert!(storage(&folder, "accept --metadata -c node", 1).contains("no other controller"));
+    storage(&folder, "recover-quorum saved -c node", 0);
+    assert_eq!(ask(&folder, &start(&folder), "consume kept --exit"), "new\n");
+}

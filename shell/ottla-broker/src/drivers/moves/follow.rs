@@ -21,8 +21,8 @@ pub(super) enum CopyStep {
     HasAll,
     /// No progress: the leader epoch has changed, or a call failed. Try again later.
     Waits,
-    /// No progress: the next batch of the original is damaged.
-    Damaged,
+    /// No progress: the next batch of the original is damaged, or there is no room to set records aside.
+    Stuck,
 }
 
 impl<E: Env> MoveDriver<E> {
@@ -43,7 +43,7 @@ impl<E: Env> MoveDriver<E> {
         let source = Arc::clone(&original.log);
         let found = match self.env.run_blocking(move || answer(&source, point, max_bytes)).await {
             Ok(Ok(Some(found))) => found,
-            Ok(Err(ReadError::Corrupt { .. })) => return CopyStep::Damaged,
+            Ok(Err(ReadError::Corrupt { .. })) => return CopyStep::Stuck,
             _ => return CopyStep::Waits,
         };
         let bytes = match &found {

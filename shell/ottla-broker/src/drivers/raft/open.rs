@@ -12,6 +12,7 @@ use std::time::Duration;
 use ottla_config::BrokerConfig;
 use ottla_env::{Disk, Env};
 use ottla_log::error::DiskError;
+use ottla_log::fault::METADATA_CURE;
 use ottla_protocol::records::{BatchError, batches};
 use ottla_raft::{
     ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName, VoterSet,
@@ -65,22 +66,26 @@ impl fmt::Display for RaftStartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(error) => write!(f, "cannot open the metadata log: {error}"),
+            Self::Read(error @ ReadError::Corrupt { .. }) => {
+                write!(f, "cannot read the metadata log: {error}. {METADATA_CURE}")
+            }
             Self::Read(error) => write!(f, "cannot read the metadata log: {error}"),
             Self::Batch { offset, error } => {
-                write!(f, "the metadata log is damaged at offset {offset}: {error}")
+                write!(
+                    f,
+                    "the metadata log is damaged at offset {offset}: {error}. {METADATA_CURE}"
+                )
             }
             Self::Disk(error) => error.fmt(f),
             Self::File { path, what } => write!(
                 f,
-                "{}: {what}. This node may not vote without the file: restore it. Keep the data directory, \
-                 and see \"Damaged metadata\" in the guide to recovery",
+                "{}: {what}. This node may not vote without the file. {METADATA_CURE}",
                 path.display()
             ),
             Self::Gap { log_start, snapshot_end } => write!(
                 f,
                 "the metadata log begins at offset {log_start}, but its latest snapshot ends at {snapshot_end}: \
-                 the records in between are missing. Keep the data directory, and see \"Damaged metadata\" \
-                 in the guide to recovery"
+                 the records in between are missing. {METADATA_CURE}"
             ),
             Self::Stopped => f.write_str("this node was stopped during its start"),
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_env::{Disk, Env};
+use ottla_log::{AsideLog, OpenError, inspect};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::{Controller, EPOCHS_SKIPPED};
 use ottla_metadata::image::{NO_LEADER, RECOVERED};
@@ -179,6 +180,20 @@ impl SavedMetadata {
         records.push(ids.into());
         records
     }
+}
+
+/// Sets the metadata of a stopped node aside. The node has forgotten its votes with it, so it gives none until it has caught
+/// up. `listed` are the voters in its configuration.
+pub(crate) fn give_up<E: Env>(
+    env: &E,
+    root: &Path,
+    listed: &[NodeId],
+) -> Result<AsideLog, OpenError> {
+    let blank = ElectionState { votes_from: ElectionState::BLANK, ..ElectionState::default() };
+    let text = quorum_state::format(&blank, Some(listed).filter(|listed| !listed.is_empty()));
+    inspect::give_up_metadata(env, root, |folder| {
+        env.disk().replace_file(&folder.join(quorum_state::FILE), text.as_bytes())
+    })
 }
 
 /// Replays the batches of `chunk` that the machine does not have.

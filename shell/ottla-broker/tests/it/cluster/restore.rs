@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ottla_broker::storage::{SavedMetadata, recover_quorum, save_metadata};
+use ottla_broker::storage::{SavedMetadata, give_up_metadata, recover_quorum, save_metadata};
 use ottla_config::BrokerConfig;
 use ottla_env::sim::{Call, DiskFault, Errno, SimDisk};
 use ottla_env::{Disk, FileKind};
@@ -492,5 +492,32 @@ impl Cluster {
             epoch >= 1000 && producer_id >= 1000 && offset == 1,
             "{epoch} {producer_id} {offset}"
         );
+    }
+}
+
+/// Goal: the steps of "Damaged metadata" keep the only replica of a partition, on a voter and on a broker.
+#[test]
+fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
+    for (is_founded, at) in [(false, 2), (true, 2), (true, 0), (false, 3)] {
+        let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
+        Cluster { is_founded, ..Cluster::new(97, &roles) }.run(async |cluster| {
+            let nodes = cluster.start_these(&[0, 1, 2, 3], &[]).await;
+            cluster.until_voters(&nodes[1], &[1, 2, 3]).await;
+            cluster.create_on(&nodes[at], TOPIC, &[at as i32 + 1]).await;
+            assert_eq!(cluster.write_as_new_producer(&nodes[at]).await.1, 0);
+            cluster.halt(at);
+            let (env, folder) = (cluster.seats[at].env(), Path::new("/data/__cluster_metadata-0"));
+            env.disk().remove_dir_all(folder).unwrap();
+            let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
+            assert_eq!(cluster.on_machine(at, give_up).await, Ok(()));
+            let back = cluster.start_these(&[at], &[]).await;
+            cluster.until_led(&back[0], 1).await;
+            assert_eq!(cluster.write_as_new_producer(&back[0]).await.1, 1);
+            // A majority needs the voter that is back.
+            cluster.client.sleep(Duration::from_secs(2)).await;
+            cluster.kill(1);
+            cluster.client.sleep(Duration::from_secs(10)).await;
+            cluster.create_on(&back[0], "later", &[at as i32 + 1]).await;
+        });
     }
 }

@@ -99,8 +99,10 @@ fn a_longer_file_with_other_batches_is_not_cut_within_one() {
 
 #[test]
 fn an_older_folder_brings_no_truncated_records_back() {
-    for (folder, bytes, end) in
-        [("/a/t-0", 1100, 14), ("/a/t-0", 10, 12), ("/b/t-0", 1100, 14), ("/b/t-0", 10, 11)]
+    let cases =
+        [("/a/t-0", 1100, 14), ("/a/t-0", 10, 12), ("/b/t-0", 1100, 14), ("/b/t-0", 10, 11)];
+    for (stop, (folder, bytes, end)) in
+        [Stop::InOrder, Stop::Killed].into_iter().flat_map(|stop| cases.map(|case| (stop, case)))
     {
         let disk = Node::filled().stop(Stop::InOrder);
         let backup = disk.after(&LossPlan::kill());
@@ -111,10 +113,10 @@ fn an_older_folder_brings_no_truncated_records_back() {
             let appended = node.log().append(record, &AppendOptions::client(1, 1)).unwrap();
             node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
         }
-        let disk = node.stop(Stop::InOrder);
+        let disk = Node::start(&node.stop(Stop::InOrder)).stop(stop);
         disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
         copy_folder((&backup, "/a/t-0"), (&disk, folder));
-        let (node, case) = (Node::start(&disk), format!("{folder}, {bytes} bytes"));
+        let (node, case) = (Node::start(&disk), format!("{stop:?}, {folder}, {bytes} bytes"));
         assert_eq!(
             (numbers(&node.log()), node.lost()),
             (all_but(10, &[]), vec![(10, end)]),
@@ -137,6 +139,25 @@ fn an_older_folder_brings_no_truncated_records_back() {
             (&[9, 30][..], vec![(10, end)]),
             "{case}"
         );
+    }
+}
+
+#[test]
+fn an_older_folder_in_another_directory_gives_no_offset_twice() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let backup = disk.after(&LossPlan::kill());
+    let node = Node::start(&disk);
+    put_back::delete_before(&node, 4);
+    node.log().truncate_to(10).unwrap();
+    node.log().lead(1).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    copy_folder((&backup, "/a/t-0"), (&disk, "/b/t-0"));
+    let recording = disk.record();
+    assert_eq!(numbers(&Node::start(&disk).log()), (4..10).collect::<Vec<_>>());
+    for effects in 0..=recording.len() {
+        let log = Node::start(&recording.state_at(effects, &LossPlan::kill())).log();
+        assert!(log.offsets().log_start >= 4 && log.offsets().log_end == 10, "effect {effects}");
     }
 }
 
@@ -179,4 +200,18 @@ fn a_backup_may_be_unpacked_over_its_directory() {
     let node = Node::start(&disk);
     node.write(12..14);
     assert_eq!(numbers(&Node::start(&node.stop(Stop::Killed)).log()), all_but(14, &[]));
+}
+
+#[test]
+fn a_copy_keeps_the_batches_that_are_damaged_in_its_original() {
+    let node = Node::filled();
+    put_back::copied(&node);
+    let disk = node.stop(Stop::InOrder);
+    damage(&disk, &segment(3));
+    let node = Node::start(&disk);
+    let (copy, mut from) = (node.dirs.copies().remove(0), Some(0));
+    while let Some(offset) = from {
+        from = copy.keep_shared(&node.log(), offset, 1 << 20).unwrap();
+    }
+    assert_eq!((numbers(&copy), node.dirs.aside()), (all_but(12, &[]), vec![]));
 }

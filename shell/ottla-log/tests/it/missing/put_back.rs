@@ -260,11 +260,11 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
         let node = Node::start(&disk);
         assert_eq!(numbers(&node.log()), expected, "cut at {cut}");
         assert_eq!(node.log().epochs(), [(0, 0), (1, cut.into())]);
-        // After an interrupted start, one of the two logs may be set aside. They are never mixed.
+        // After an interrupted start, the folder may be set aside.
         for effects in 0..=recording.len() {
             let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
             let (mut seen, case) = (numbers(&node.log()), format!("cut {cut}, effect {effects}"));
-            assert!(expected.starts_with(&seen) || seen == all_but(12, &[]), "{case}: {seen:?}");
+            assert!(expected.ends_with(&seen), "{case}: {seen:?}");
             seen.extend(node.dirs.aside().iter().flat_map(|log| numbers_aside(&node.disk, log)));
             assert!(expected.iter().all(|number| seen.contains(number)), "{case}: {seen:?}");
         }
