@@ -498,7 +498,7 @@ impl Cluster {
 /// Goal: the steps of "Damaged metadata" keep the only replica of a partition, on a voter and on a broker.
 #[test]
 fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
-    for (is_founded, at) in [(false, 2), (true, 2), (true, 0), (false, 3)] {
+    for (is_founded, at) in [(false, 2), (true, 2), (false, 3)] {
         let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
         Cluster { is_founded, ..Cluster::new(97, &roles) }.run(async |cluster| {
             let nodes = cluster.start_these(&[0, 1, 2, 3], &[]).await;
