@@ -20,6 +20,13 @@ pub struct ElectionState {
 impl ElectionState {
     /// `votes_from` of a voter that started with an empty directory and has not caught up with the quorum.
     pub const BLANK: i32 = i32::MAX;
+    /// `votes_from` of a controller that has given up its log, and has not caught up with a leader. It has kept its directory
+    /// id, so the quorum cannot tell that it has forgotten anything. It founds no quorum either.
+    pub const GIVEN_UP: i32 = i32::MAX - 1;
+
+    pub fn has_given_up(&self) -> bool {
+        self.votes_from == Self::GIVEN_UP
+    }
 
     pub fn is_blank(&self) -> bool {
         self.votes_from == Self::BLANK

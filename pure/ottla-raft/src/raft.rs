@@ -280,7 +280,9 @@ impl Raft {
     fn may_stand(&self) -> bool {
         let is_open = self.voters.latest_offset().is_some_and(|at| at >= self.committed);
         let was_voter = self.voters.before_latest().is_some_and(|set| set.contains(&self.me));
-        !self.is_blank() && (self.is_voter() || (is_open && was_voter))
+        !self.is_blank()
+            && !self.election.has_given_up()
+            && (self.is_voter() || (is_open && was_voter))
     }
 
     /// Whether the role has a timeout. Observers have none.

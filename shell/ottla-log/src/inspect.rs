@@ -253,14 +253,11 @@ pub fn give_up_metadata<E: Env>(
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let found = survey(disk, root, directory)?;
     if found.checkpoint.is_none() {
-        let what = format!(
-            "Ottla has no checkpoint here; move {METADATA_FOLDER} out of the directory by hand"
-        );
+        let what = "the command needs a directory that Ottla keeps, not one of Apache Kafka or after an export".to_owned();
         return Err(OpenError::Foreign { path: root.to_path_buf(), what });
     }
     let number =
         logs(&found).iter().rfind(|log| log.id.topic_id == Uuid::ONE).map(|log| log.number);
-    loss::confess(disk, root)?;
     disk.create_dir_all(&folder).map_err(DiskError::at("create", &folder))?;
     let name = dir_name::parse(METADATA_FOLDER).expect("the folder has a partition's name");
     let mut note = AsideNote::of_folder(disk, &folder, &name)?;
@@ -309,6 +306,11 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     let _lock = handover::lock(disk, root)?;
     let refuse =
         |what: &str| Err(OpenError::Foreign { path: log.path.clone(), what: what.to_owned() });
+    if log.topic_id == Uuid::ONE {
+        return refuse(
+            "metadata that was given up cannot come back; the node copies it from the controllers",
+        );
+    }
     let found = survey(disk, root, Uuid::ZERO)?;
     if !matches!(
         plan(&found),

@@ -105,7 +105,8 @@ impl Raft {
     /// Called with the leader's high watermark, which covers all records that this voter may have
     /// acknowledged before it lost its disk. Once they are on its disk again, it takes part in elections.
     pub(super) fn end_blank_state(&mut self, high_watermark: i64, out: &mut Vec<RaftAction>) {
-        if self.is_blank() && high_watermark >= 0 && self.log.durable >= high_watermark {
+        let waits = self.is_blank() || self.election.has_given_up();
+        if waits && high_watermark >= 0 && self.log.durable >= high_watermark {
             let votes_from = self.election.epoch.saturating_add(FORGOTTEN_EPOCHS);
             self.set_election(ElectionState { votes_from, ..self.election.clone() }, out);
             out.push(RaftAction::Admitted { is_founder: false });

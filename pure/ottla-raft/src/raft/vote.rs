@@ -88,7 +88,7 @@ impl Raft {
     }
 
     fn can_grant(&self, now_ms: i64, vote: &Vote) -> bool {
-        if self.is_blank() && !self.may_grant_blank(now_ms, vote) {
+        if self.election.has_given_up() || self.is_blank() && !self.may_grant_blank(now_ms, vote) {
             return false;
         }
         let complete = vote.last >= self.end() || planted(Plant::IncompleteLogElected);

@@ -17,13 +17,13 @@ use crate::drivers::raft::recovery::{SavedMetadata, give_up};
 /// # Errors
 /// A text that says what to do instead.
 pub fn give_up_metadata<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideLog, String> {
-    if !config.has_peers() || config.lists_only_itself() {
-        return Err("the settings name no other controller, so this node would begin an empty cluster. Use its backup, \
-                    or `ottla storage recover-quorum` with saved metadata"
+    if !config.has_peers() || config.lists_only_itself() || config.founds_quorum() {
+        return Err("this node may be the only voter, and the command cannot be undone. If another controller has the \
+                    metadata, name it in controller.quorum.voters, or first in controller.quorum.bootstrap.servers. \
+                    Otherwise see \"Damaged metadata\" in the guide to recovery"
             .to_owned());
     }
-    let listed: Vec<NodeId> = config.quorum.voters.iter().map(|voter| NodeId(voter.id)).collect();
-    give_up(env, Path::new(&config.data_dir), &listed).map_err(|error| error.to_string())
+    give_up(env, config).map_err(|error| error.to_string())
 }
 
 /// Reads the metadata of a stopped controller or broker.
@@ -70,7 +70,7 @@ pub async fn recover_quorum<E: Env>(
         && read_identity(env.disk(), root)
             .is_ok_and(|own| own.is_some_and(|own| own.cluster_id == saved.cluster_id))
     {
-        give_up(env, root, &[]).map_err(|error| error.to_string())?;
+        give_up(env, config).map_err(|error| error.to_string())?;
     }
     let data_dirs = open_stopped(env, config, Some(&saved.cluster_id)).await?;
     let main = data_dirs.main();

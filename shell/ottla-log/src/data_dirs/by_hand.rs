@@ -63,8 +63,8 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
                     to.note_gaps(id, merged(gaps));
                     new.inherit_losses(earlier, 0);
                     new.inherit_unshared(lacked);
-                    let had_all = has_end >= had.log_end;
-                    end_old(from, to, id, had_all.then_some(RemovalReason::Moved))
+                    let is_empty = had.log_start == had.log_end && has_end >= had.log_end;
+                    end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
                 }
                 // The replica has begun empty in another directory than the one that has its records.
                 None if had.log_end == 0 && !old.has_losses() => {
@@ -110,6 +110,11 @@ fn continue_with<E: Env>(
         new.cut_aside(offset).ok()?;
     }
     let had = old.offsets();
+    // The move is half done, and the old folder has records that the new one lacks.
+    let lacked_end = new.missing().map_or(new.offsets().log_start, |gap| gap.end);
+    if had.log_start < lacked_end.min(had.log_end) {
+        return None;
+    }
     // The old log's last records are of a leader that the moved log has seen replaced.
     if new.offsets().log_end < had.log_end
         && new.epoch_of_last_record() > old.epoch_of_last_record()

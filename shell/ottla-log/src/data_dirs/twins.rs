@@ -72,7 +72,8 @@ pub(super) fn settle_duplicates<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
         let epoch = log.last_epoch().map(|last| last.epoch);
         // A whole log that ends earlier would give offsets twice. Of two equal logs, the one with the earlier start has
         // records that were deleted since.
-        (epoch, log.offsets().log_end, log.missing().is_none(), log.offsets().log_start)
+        let deleted_to = log.gap_starts().into_iter().fold(log.offsets().log_start, i64::min);
+        (epoch, log.offsets().log_end, deleted_to, log.missing().is_none())
     };
     for dir in dirs.iter().filter(|_| dirs.len() > 1) {
         for log in dir.partitions() {

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::records::batches;
 
@@ -84,9 +85,11 @@ impl<E: Env> PartitionLog<E> {
         let (own, other) = match (read(self, max_bytes)?, read(original, max_bytes)?) {
             (Some(own), Some(other)) => (own, other),
             // A move may rescue a replica from a failing disk, so the copy keeps a batch that is damaged in the original.
+            // In a compacted log, the damaged batch may be a later one.
             _ => {
                 let own = read(self, 1)?.unwrap_or_default();
-                (own.clone(), read(original, 1)?.unwrap_or(own))
+                let same = if original.may_have_holes() { Bytes::new() } else { own.clone() };
+                (own, read(original, 1)?.unwrap_or(same))
             }
         };
         let pairs = batches(&own).map_while(Result::ok).zip(batches(&other).map_while(Result::ok));
@@ -94,6 +97,12 @@ impl<E: Env> PartitionLog<E> {
             Some(((header, _), _)) => Ok(Some(header.next_offset())),
             None => self.cut_aside(from).map(|_| None),
         }
+    }
+
+    /// Whether a cleaner, here or on the leader, may have removed records of this log.
+    fn may_have_holes(&self) -> bool {
+        let state = self.state.lock();
+        state.cleaning.has_cleaned() || state.config.cleanup_policy.compact || !state.is_configured
     }
 
     /// Makes the copy the replica. Returns the position that must become durable before `original` is deleted.

@@ -13,12 +13,13 @@ use ottla_env::{Disk, File, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
 
-use crate::aside::NOTE;
+use crate::aside::{NOTE, read_note};
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
 use crate::epochs::{self, EpochCache};
 use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::index::FileView;
+use crate::kafka_dir::METADATA_FOLDER;
 use crate::loss::{Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::stands_in;
@@ -60,6 +61,11 @@ pub(crate) fn compare<D: Disk>(
     known: &[Loss],
     follows_crash: bool,
 ) -> Result<Findings, OpenError> {
+    // The directory has forgotten that log, so a start would take its segments for leftovers.
+    if read_note(disk, &root.join(METADATA_FOLDER))?.is_some() {
+        let what = "this metadata was given up, and cannot come back; run `ottla storage accept --metadata` again";
+        return Err(OpenError::Foreign { path: root.join(METADATA_FOLDER), what: what.to_owned() });
+    }
     let cuts = survey.changes.iter().filter_map(|(number, one)| Some((*number, one.cut_from?)));
     let mut findings = Findings { cuts: cuts.collect(), ..Findings::default() };
     let mut by_id: BTreeMap<_, Vec<&Loss>> = BTreeMap::new();

@@ -300,7 +300,7 @@ fn the_only_voter_keeps_its_partitions_without_its_metadata_log() {
     storage(&folder, "save-metadata saved -c node", 0);
     std::fs::remove_dir_all(folder.path().join("data/__cluster_metadata-0")).unwrap();
     assert!(storage(&folder, "check -c node", 1).contains("Keep the data directory"));
-    assert!(storage(&folder, "accept --metadata -c node", 1).contains("no other controller"));
+    assert!(storage(&folder, "accept --metadata -c node", 1).contains("may be the only voter"));
     storage(&folder, "recover-quorum saved -c node", 0);
     assert_eq!(ask(&folder, &start(&folder), "consume kept --exit"), "new\n");
 }

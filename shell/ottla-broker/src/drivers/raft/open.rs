@@ -13,6 +13,7 @@ use ottla_config::BrokerConfig;
 use ottla_env::{Disk, Env};
 use ottla_log::error::DiskError;
 use ottla_log::fault::METADATA_CURE;
+use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, batches};
 use ottla_raft::{
     ElectionState, NodeId, QuorumSettings, Raft, RaftStart, ReplicaKey, RoleName, VoterSet,
@@ -137,6 +138,10 @@ pub(super) async fn open<E: Env>(
     }
     let election = match &file {
         Some(text) => parse_election(&folder, text)?,
+        // The command was interrupted before it wrote the file.
+        None if is_empty && data_dir.aside().iter().any(|log| log.topic_id == Uuid::ONE) => {
+            super::recovery::given_up(config)
+        }
         None if is_empty => first_election(&env, data_dir.path(), &folder)?,
         None => ElectionState::default(),
     };

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use ottla_config::BrokerConfig;
 use ottla_env::{Disk, Env};
 use ottla_log::{AsideLog, OpenError, inspect};
 use ottla_metadata::MetadataRecord;
@@ -182,18 +183,20 @@ impl SavedMetadata {
     }
 }
 
-/// Sets the metadata of a stopped node aside. The node has forgotten its votes with it, so it gives none until it has caught
-/// up. `listed` are the voters in its configuration.
-pub(crate) fn give_up<E: Env>(
-    env: &E,
-    root: &Path,
-    listed: &[NodeId],
-) -> Result<AsideLog, OpenError> {
-    let blank = ElectionState { votes_from: ElectionState::BLANK, ..ElectionState::default() };
-    let text = quorum_state::format(&blank, Some(listed).filter(|listed| !listed.is_empty()));
-    inspect::give_up_metadata(env, root, |folder| {
+/// Sets the metadata of a stopped node aside. A controller forgets its votes with it, so it gives none until it has caught up.
+pub(crate) fn give_up<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideLog, OpenError> {
+    let listed: Vec<NodeId> = config.quorum.voters.iter().map(|voter| NodeId(voter.id)).collect();
+    let text =
+        quorum_state::format(&given_up(config), Some(&listed[..]).filter(|ids| !ids.is_empty()));
+    inspect::give_up_metadata(env, Path::new(&config.data_dir), |folder| {
         env.disk().replace_file(&folder.join(quorum_state::FILE), text.as_bytes())
     })
+}
+
+/// The election state of a node that has given up its metadata.
+pub(super) fn given_up(config: &BrokerConfig) -> ElectionState {
+    let votes_from = if config.is_controller() { ElectionState::GIVEN_UP } else { 0 };
+    ElectionState { votes_from, ..ElectionState::default() }
 }
 
 /// Replays the batches of `chunk` that the machine does not have.

@@ -521,3 +521,25 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
         });
     }
 }
+
+/// Goal: a voter that has given up its metadata does not elect one that lacks committed records.
+#[test]
+fn a_voter_that_gave_up_its_metadata_gives_no_vote() {
+    for is_founded in [false, true] {
+        Cluster { is_founded, ..Cluster::combined(98) }.run(async |cluster| {
+            let nodes = cluster.start().await;
+            cluster.until_voters(&nodes[0], &[1, 2, 3]).await;
+            cluster.halt(2);
+            cluster.client.sleep(Duration::from_secs(10)).await;
+            cluster.create_on(&nodes[0], TOPIC, &[1]).await;
+            cluster.halt(0);
+            cluster.halt(1);
+            let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
+            assert_eq!(cluster.on_machine(1, give_up).await, Ok(()));
+            let (_second, mut third) = (cluster.begin(1, &[]), cluster.begin(2, &[]));
+            assert!(cluster.client.timeout(Duration::from_secs(15), &mut third).await.is_err());
+            let first = cluster.start_these(&[0], &[]).await;
+            cluster.until_led(&first[0], 1).await;
+        });
+    }
+}

@@ -203,15 +203,40 @@ fn a_backup_may_be_unpacked_over_its_directory() {
 }
 
 #[test]
-fn a_copy_keeps_the_batches_that_are_damaged_in_its_original() {
-    let node = Node::filled();
-    put_back::copied(&node);
-    let disk = node.stop(Stop::InOrder);
-    damage(&disk, &segment(3));
-    let node = Node::start(&disk);
-    let (copy, mut from) = (node.dirs.copies().remove(0), Some(0));
-    while let Some(offset) = from {
-        from = copy.keep_shared(&node.log(), offset, 1 << 20).unwrap();
+fn a_copy_keeps_the_batches_that_are_damaged_in_its_original_unless_that_is_compacted() {
+    for (config, end) in [(config(), 12), (compacted(), 3)] {
+        let node = Node::filled();
+        put_back::copied(&node);
+        let disk = node.stop(Stop::InOrder);
+        damage(&disk, &segment(3));
+        let node = Node::start(&disk);
+        node.dirs.create_partition(&id("t", 1, 0), config).unwrap();
+        let (copy, mut from) = (node.dirs.copies().remove(0), Some(0));
+        while let Some(offset) = from {
+            from = copy.keep_shared(&node.log(), offset, 1 << 20).unwrap();
+        }
+        assert_eq!(numbers(&copy), all_but(end, &[]));
+        let aside = node.dirs.aside();
+        let aside: Vec<u8> = aside.iter().flat_map(|log| numbers_aside(&disk, log)).collect();
+        assert_eq!(aside, (end..12).collect::<Vec<_>>());
     }
-    assert_eq!((numbers(&copy), node.dirs.aside()), (all_but(12, &[]), vec![]));
+}
+
+#[test]
+fn a_move_by_hand_that_is_half_done_hides_no_record_of_the_old_folder() {
+    for lacking in [&[3][..], &[0, 3], &[0, 3, 6]] {
+        let disk = Node::filled().stop(Stop::InOrder);
+        copy_folder((&disk, "/a/t-0"), (&disk, "/b/t-0"));
+        disk.remove_file(&segment(0)).unwrap();
+        for base in lacking {
+            disk.remove_file(Path::new(&format!("/b/t-0/{base:020}.log"))).unwrap();
+        }
+        let node = Node::start(&disk);
+        assert_eq!(
+            (numbers(&node.log()), node.lost()),
+            ((3..12).collect(), vec![(0, 3)]),
+            "{lacking:?}"
+        );
+        assert_eq!(node.dirs.aside().len(), 1);
+    }
 }
