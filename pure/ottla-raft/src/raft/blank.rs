@@ -130,7 +130,7 @@ impl Raft {
             RaftRole::Follower(follower) => follower.has_fetched,
             _ => false,
         };
-        if is_led || !self.is_voter() {
+        if is_led || !self.is_voter() || self.election.has_given_up() {
             return None;
         }
         let mut logs = VoterLogs::default();

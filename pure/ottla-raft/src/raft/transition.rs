@@ -53,7 +53,8 @@ impl Raft {
 
     /// A single voter need not wait for an election.
     fn lead_if_alone(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
-        if !self.voters.latest().is_only(&self.me) || matches!(self.role, RaftRole::Leader(_)) {
+        let is_alone = self.voters.latest().is_only(&self.me) && self.may_stand();
+        if !is_alone || matches!(self.role, RaftRole::Leader(_)) {
             return;
         }
         if matches!(self.role, RaftRole::Candidate { .. }) {

@@ -308,3 +308,12 @@ fn heal(world: &mut World, seed: u64) {
         assert_eq!(node.disk.history(), world.nodes[&leader].disk.history(), "seed {seed}");
     }
 }
+
+/// The first records of a quorum name only its founder, which may have copied no more than these.
+#[test]
+fn a_founder_that_gave_up_its_log_does_not_elect_itself() {
+    let election = ElectionState { votes_from: ElectionState::GIVEN_UP, ..Default::default() };
+    let voters = vec![(-1, VoterSet::new([voter(NodeId(1))]))];
+    let raft = Raft::new(0, RaftStart { election, voters, ..first_of_three() }, &mut Vec::new());
+    assert_eq!((raft.election().epoch, raft.election().leader), (0, None));
+}

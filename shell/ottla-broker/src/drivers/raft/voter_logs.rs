@@ -21,6 +21,12 @@ pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
     let mut logged: Option<(VoterLogs, ottla_env::MonoTime)> = None;
     let mut had_no_vote = false;
     driver.env.sleep(FIRST_CHECK).await;
+    if driver.core.lock().raft.election().has_given_up() {
+        tracing::warn!(
+            "this node has given up its metadata, and votes only after it has caught up with a leader. If no majority \
+             of the voters has its data, use `ottla storage save-metadata` and `ottla storage recover-quorum`"
+        );
+    }
     loop {
         let has_no_vote = driver.has_other_directory();
         if !std::mem::replace(&mut had_no_vote, has_no_vote) && has_no_vote {
