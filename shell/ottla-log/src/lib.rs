@@ -20,6 +20,7 @@ mod ledger;
 mod owner;
 mod aside;
 mod loss;
+mod arrivals;
 mod trouble;
 pub mod headway;
 mod open_file;

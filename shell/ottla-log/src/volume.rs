@@ -88,6 +88,8 @@ pub(crate) struct Volume<E: Env> {
     /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
     /// that has lost its folder.
     pub(crate) replayed_starts: Mutex<BTreeMap<u64, i64>>,
+    /// The numbers in `ottla.arrivals`.
+    pub(crate) unsettled: Mutex<Vec<u64>>,
     /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
     pub(crate) epochs_with_gaps: Mutex<BTreeMap<u64, Vec<(i32, i64)>>>,
 }
@@ -123,6 +125,7 @@ impl<E: Env> Volume<E> {
             earlier_unshared: Mutex::default(),
             failed_sync: OnceLock::new(),
             replayed_starts: Mutex::default(),
+            unsettled: Mutex::default(),
             epochs_with_gaps: Mutex::default(),
         }
     }

@@ -92,6 +92,11 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.make_stable()
     }
 
+    /// The numbers of the logs that this start, or an interrupted one, has made from folders.
+    pub(crate) fn unsettled(&self) -> Vec<u64> {
+        self.inner.volume.unsettled.lock().clone()
+    }
+
     /// The logs that this start has made from folders that the checkpoint did not know.
     pub(crate) fn taken_in(&self) -> Vec<Arc<PartitionLog<E>>> {
         self.inner

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 
+use crate::arrivals;
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::fault::{LogError, OpenError};
@@ -25,63 +26,69 @@ const COPY_BYTES: usize = 256 << 10;
 /// # Errors
 /// If a disk fails. The node must not start then: the moved log may have records that were deleted.
 pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
-    for to in dirs.iter().filter(|_| dirs.len() > 1) {
+    let arrived: Vec<_> = dirs.iter().filter(|dir| !dir.unsettled().is_empty()).collect();
+    let unfinished = |path, error: LogError| OpenError::Foreign {
+        path,
+        what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
+    };
+    for to in &arrived {
         let taken_in: BTreeSet<u64> = to.taken_in().iter().map(|log| log.number()).collect();
-        for new in to.partitions() {
+        let unsettled: BTreeSet<u64> = to.unsettled().into_iter().collect();
+        for new in to.partitions().iter().filter(|log| unsettled.contains(&log.number())) {
             let id = new.id();
             let others = dirs.iter().filter(|dir| dir.directory_id() != to.directory_id());
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
             let Some((from, old)) = found.next() else { continue };
-            let (had, has) = (old.offsets(), new.offsets());
-            // An earlier start may have taken the folder in, and ended before it got here.
-            let is_new = taken_in.contains(&new.number());
-            let is_resumed = had.log_end >= has.log_end
-                && new.missing().is_none()
-                && old.epoch_of_last_record() == new.epoch_of_last_record();
-            let lost =
-                old.missing().filter(|lost| lost.end <= had.log_start && lost.start < has.log_end);
-            if !(is_new || is_resumed && lost.is_some()) {
-                continue;
-            }
-            let cut = divergence(&old, &new);
-            let outcome = match lost.filter(|lost| continue_with(&old, &new, lost, cut).is_some()) {
-                Some(lost) => {
-                    let has_end = cut.unwrap_or(has.log_end);
-                    let mut earlier = from.earlier_gaps(id);
-                    let mut lacked = from.earlier_unshared(id);
-                    lacked.extend(earlier.iter().cloned());
-                    // An interrupted start has recorded the absence of the whole folder.
-                    earlier.retain(|loss| loss.offsets != lost);
-                    let mut gaps =
-                        without(&[lost], std::slice::from_ref(&(has.log_start..has_end)));
-                    let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
-                    gaps.extend(
-                        open.map(|loss| loss.offsets.clone())
-                            .filter(|gap| gap.start > has.log_start),
-                    );
-                    to.note_gaps(id, merged(gaps));
-                    new.inherit_losses(earlier, 0);
-                    new.inherit_unshared(lacked);
-                    let is_empty = had.log_start == had.log_end && has_end >= had.log_end;
-                    end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
-                }
-                // The replica has begun empty in another directory than the one that has its records.
-                None if had.log_end == 0 && !old.has_losses() => {
-                    delete_before(&new, old.replayed_start())
-                        .and_then(|()| end_old(from, to, id, Some(RemovalReason::Empty)))
-                }
-                None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
-            };
-            outcome.map_err(|error| OpenError::Foreign {
-                path: new.folder(),
-                what: format!(
-                    "cannot finish the move of this folder: {error}. The next start retries it"
-                ),
-            })?;
+            settle((from, &old), (to, new), taken_in.contains(&new.number()))
+                .and_then(|()| from.make_stable())
+                .map_err(|error| unfinished(new.folder(), error))?;
         }
     }
+    for dir in arrived {
+        dir.make_stable().map_err(|error| unfinished(dir.path().to_path_buf(), error))?;
+        arrivals::clear(dir.env().disk(), dir.path())?;
+    }
     Ok(())
+}
+
+/// Ends one of two logs of a partition. `is_first` is false if an interrupted start has taken `new` in.
+fn settle<E: Env>(
+    (from, old): (&DataDir<E>, &Arc<PartitionLog<E>>),
+    (to, new): (&DataDir<E>, &Arc<PartitionLog<E>>),
+    is_first: bool,
+) -> Result<(), LogError> {
+    let (id, had, has) = (new.id(), old.offsets(), new.offsets());
+    // Only the first start knows the leader epochs of the files that have gone.
+    let is_comparable = is_first || old.epoch_of_last_record() == new.epoch_of_last_record();
+    let lost = old
+        .missing()
+        .filter(|lost| is_comparable && lost.end <= had.log_start && lost.start < has.log_end);
+    match lost.and_then(|lost| Some((continue_with(old, new, &lost)?, lost))) {
+        Some((kept_end, lost)) => {
+            let mut earlier = from.earlier_gaps(id);
+            let mut lacked = from.earlier_unshared(id);
+            lacked.extend(earlier.iter().cloned());
+            // An interrupted start has recorded the absence of the whole folder.
+            earlier.retain(|loss| loss.offsets != lost);
+            let mut gaps = without(&[lost], std::slice::from_ref(&(has.log_start..kept_end)));
+            let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
+            gaps.extend(
+                open.map(|loss| loss.offsets.clone()).filter(|gap| gap.start > has.log_start),
+            );
+            to.note_gaps(id, merged(gaps));
+            new.inherit_losses(earlier, 0);
+            new.inherit_unshared(lacked);
+            let is_empty = had.log_start == had.log_end && kept_end >= had.log_end;
+            end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
+        }
+        // The replica has begun empty in another directory than the one that has its records.
+        None if had.log_end == 0 && !old.has_losses() => {
+            delete_before(new, old.replayed_start())?;
+            end_old(from, to, id, Some(RemovalReason::Empty))
+        }
+        None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),
+    }
 }
 
 /// Deletes the old log, or sets it aside if there is no reason. Only that log knows the log start until `to` has stored it.
@@ -98,45 +105,47 @@ fn end_old<E: Env>(
     }
 }
 
-/// Gives the moved log the bounds of the old one, and the records that only the write-ahead log had. `None` if they do not
-/// continue it, do not fit into memory, or the disk fails.
+/// Gives the moved log the bounds and the records of the old one. Returns the end of the records that it keeps from its
+/// folder. `None` if the two do not fit together, the records do not fit into memory, or the disk fails.
 fn continue_with<E: Env>(
     old: &Arc<PartitionLog<E>>,
     new: &Arc<PartitionLog<E>>,
     lost: &Range<i64>,
-    cut: Option<i64>,
-) -> Option<()> {
-    if let Some(offset) = cut {
+) -> Option<i64> {
+    let (had, has) = (old.offsets(), new.offsets());
+    // The move is half done, and the old folder has records that the new one lacks.
+    let is_partial =
+        had.log_start < new.missing().map_or(has.log_start, |gap| gap.end).min(had.log_end);
+    // The old log's last records are of a leader that the moved log has seen replaced.
+    let is_outdated =
+        has.log_end < had.log_end && new.epoch_of_last_record() > old.epoch_of_last_record();
+    if is_partial || is_outdated {
+        return None;
+    }
+    if let Some(offset) = divergence(old, new) {
         new.cut_aside(offset).ok()?;
     }
-    let had = old.offsets();
-    // The move is half done, and the old folder has records that the new one lacks.
-    let lacked_end = new.missing().map_or(new.offsets().log_start, |gap| gap.end);
-    if had.log_start < lacked_end.min(had.log_end) {
-        return None;
+    // A compacted folder does not show which of its segments are missing.
+    let mut next = Some(had.log_start);
+    while let Some(from) = next.filter(|from| *from < had.log_end) {
+        next = new.keep_shared(old, from, COPY_BYTES).ok()?;
     }
-    // The old log's last records are of a leader that the moved log has seen replaced.
-    if new.offsets().log_end < had.log_end
-        && new.epoch_of_last_record() > old.epoch_of_last_record()
-    {
-        return None;
-    }
-    // First, because the next start keeps this log if it has all records by then.
-    delete_before(new, lost.start).ok()?;
+    let (kept_end, ended) = (new.offsets().log_end, ended_since(old, new));
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(i32::MAX, 0) };
-    let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
-    let gap = new.offsets().log_end..had.log_start;
-    let markers = old.stand_in_markers(&gap, ended_since(old, new), -1);
-    if !markers.is_empty() {
-        new.append(markers.into(), &copy).ok()?;
+    if kept_end < had.log_start && !ended.is_empty() {
+        // A stand-in must not abort a transaction whose marker the old log may have.
+        (had.log_start == had.log_end).then_some(())?;
+        new.append(old.stand_in_markers(&(kept_end..had.log_start), ended, -1).into(), &copy)
+            .ok()?;
     }
+    let read = ReadOptions { max_bytes: COPY_BYTES, min_one_batch: true, upper: had.log_end };
     while new.offsets().log_end < had.log_end {
         let slices = old.read_blocking(new.offsets().log_end.max(had.log_start), &read).ok()?;
         let batches =
             if slices.bytes > 0 { slices.into_bytes() } else { old.empty_batch(had.log_end - 1) };
         new.append(batches, &copy).ok()?;
     }
-    delete_before(new, lost.start).ok()
+    delete_before(new, lost.start).ok().map(|()| kept_end)
 }
 
 /// The first offset at which a later leader has replaced the record of `new`. The moved folder may have records that a

@@ -240,3 +240,20 @@ fn a_move_by_hand_that_is_half_done_hides_no_record_of_the_old_folder() {
         assert_eq!(node.dirs.aside().len(), 1);
     }
 }
+
+#[test]
+fn an_interrupted_start_takes_no_part_of_a_folder_for_the_log() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    copy_folder((&disk, "/a/t-0"), (&disk, "/b/t-0"));
+    disk.remove_file(Path::new("/b/t-0/00000000000000000000.log")).unwrap();
+    let recording = disk.record();
+    let _node = Node::start(&disk);
+    for effects in 0..=recording.len() {
+        let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+        assert_eq!(
+            (numbers(&node.log()), node.lost()),
+            (all_but(12, &[]), vec![]),
+            "effect {effects}"
+        );
+    }
+}

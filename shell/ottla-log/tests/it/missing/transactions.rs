@@ -377,3 +377,22 @@ fn a_damaged_segment_commits_no_record_of_a_set_aside_log() {
         }
     }
 }
+
+/// The first segment is moved, the second is lost, and the others stay.
+#[test]
+fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
+    for seed in 0..8 {
+        let history = History::new(seed, Stop::InOrder);
+        let (first, second) = (history.bases[0], history.bases[1]);
+        let without_move = committed(&Node::start(&history.without(&[second])));
+        let disk = history.without(&[first, second]);
+        copy_folder((&history.disk, "/a/t-0"), (&disk, "/b/t-0"));
+        for base in &history.bases[1..] {
+            disk.remove_file(Path::new(&format!("/b/t-0/{base:020}.log"))).unwrap();
+        }
+        let node = Node::start(&disk);
+        let start = node.log().offsets().log_start;
+        let expected: Vec<i64> = without_move.into_iter().filter(|at| *at >= start).collect();
+        assert_eq!(committed(&node), expected, "seed {seed}");
+    }
+}

@@ -1,0 +1,36 @@
+//! `ottla.arrivals`: the logs that a start has made from folders, until it has settled them with the node's other
+//! directories. A checkpoint lists such a log like any other, so a start after an interrupted one could not tell.
+
+use std::path::Path;
+
+use ottla_env::Disk;
+
+use crate::error::{DiskError, SYNC};
+
+const FILE: &str = "ottla.arrivals";
+const BYTES_MAX: u64 = 64 << 20;
+
+/// The numbers of the logs.
+pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<u64>, DiskError> {
+    let path = root.join(FILE);
+    let bytes = disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
+    let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    Ok(text.lines().filter_map(|line| line.parse().ok()).collect())
+}
+
+/// Adds logs, durably.
+pub(crate) fn add<D: Disk>(disk: &D, root: &Path, numbers: &[u64]) -> Result<(), DiskError> {
+    if numbers.is_empty() {
+        return Ok(());
+    }
+    let (path, all) = (root.join(FILE), [&read(disk, root)?, numbers].concat());
+    let text: String = all.iter().map(|number| format!("{number}\n")).collect();
+    disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
+}
+
+/// Removes the file, durably.
+pub(crate) fn clear<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    let path = root.join(FILE);
+    disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
+}
