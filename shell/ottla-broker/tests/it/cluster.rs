@@ -56,6 +56,8 @@ mod takeover;
 
 mod transactions;
 
+mod uncommitted;
+
 mod voters;
 
 /// The ports of the client listener and the controller listener.

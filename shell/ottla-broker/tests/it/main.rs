@@ -31,5 +31,6 @@ mod quorum;
 mod replication;
 mod rights;
 mod start;
+mod swaps;
 mod tls;
 mod transactions;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_coordinator::share_state::wire::ShareStateRequest;
+use ottla_coordinator::{ShareStateKey, StateOperation};
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
 use ottla_metadata::image::ResourceType;
@@ -206,6 +208,27 @@ fn the_latest_offset_is_stored_before_any_record_is_delivered() {
         node.env.sleep(Duration::from_secs(1)).await;
         produce(&node, &[("new", None)]).await;
         assert_eq!(QueueWorker::new(&node, "bob").await.fetch(&[]).await, [(1, 1, 1)]);
+        node.broker.shutdown().await;
+    });
+}
+
+/// KAFKA-19476. Method: a read with a later leader epoch makes the share coordinator reject this leader's writes.
+#[test]
+fn an_acknowledgement_fails_if_it_cannot_be_stored() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST]).await;
+        produce(&node, &[("k", None)]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        assert_eq!(ann.fetch(&[]).await, [(0, 0, 1)]);
+        let key = ShareStateKey { group: GROUP.into(), topic_id: ann.topic_id, partition: 0 };
+        let read =
+            ReadShareGroupStateRequest::asking(&[(key, StateOperation::Read { leader_epoch: 9 })]);
+        let answer = node.connect().await.call(0, &read).await;
+        assert_eq!(answer.results[0].partitions[0].error_code, 0);
+        let posted = ann.post(&[(0, 0, ACCEPT)]).await;
+        let code = ann.answer(posted).await.acknowledge_error_code;
+        assert_eq!(ErrorCode::from_code_or_unknown(code), ErrorCode::NotLeaderOrFollower);
         node.broker.shutdown().await;
     });
 }

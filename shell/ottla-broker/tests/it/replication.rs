@@ -213,7 +213,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The leader of the metadata quorum.
-    async fn controller(&self) -> usize {
+    pub(crate) async fn controller(&self) -> usize {
         let topic = TopicData {
             topic_name: Str::from("__cluster_metadata"),
             partitions: vec![describe_quorum_request::PartitionData::default()],

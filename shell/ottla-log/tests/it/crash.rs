@@ -23,6 +23,7 @@ use crate::cleaner::{consume, table};
 use crate::world::{batch, config, id, small};
 
 mod cleaning;
+mod expiry;
 mod export;
 mod replay;
 

@@ -250,6 +250,23 @@ fn a_failed_sync_is_final_without_a_flush_of_each_write() {
     });
 }
 
+/// Goal: no checkpoint follows a failed sync of a segment, so the next start has the records from the write-ahead log.
+#[test]
+fn a_failed_sync_of_a_segment_prevents_the_checkpoint() {
+    let sim = Sim::new(1);
+    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let options = small(Path::new("/data"));
+    let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+    let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+    sim.block_on(async {
+        assert_eq!(produce(&env, &dir, &partition, 0).await, Answer::Acknowledged);
+        disk.plan(DiskFault::new(Errno::InputOutput).on(&[Call::SyncData]).at("0.log"));
+        dir.close().await;
+    });
+    assert_eq!(disk.struck_calls(), 1);
+    assert!(reopened(&disk, &options) == [value(0)], "the record is lost");
+}
+
 /// Goal: a write of the log reports an error although it was carried out, and more records come before its retry. With
 /// those, the group would not fit its file, and a recovery would find two groups for one position.
 #[test]
