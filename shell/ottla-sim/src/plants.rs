@@ -271,8 +271,8 @@ impl std::fmt::Display for SearchedPlant {
     }
 }
 
-/// Searches for every planted bug, and prints a table. Returns whether all were detected, and whether the same seeds
-/// without a bug are free of violations.
+/// Searches for every planted bug that has no test, and prints a table. Returns whether all were detected, and whether
+/// the same seeds without a bug are free of violations.
 pub fn hunt(hunt: &Hunt) -> bool {
     std::panic::set_hook(Box::new(|_| {}));
     println!(
@@ -281,7 +281,10 @@ pub fn hunt(hunt: &Hunt) -> bool {
     );
     let is_wanted = |plant: &Plant| match &hunt.only {
         Some(only) => only == plant.name(),
-        None => !hunt.short || !is_for_the_long_form(*plant),
+        None => match lane(*plant) {
+            "long" => !hunt.short,
+            lane => !lane.starts_with("test "),
+        },
     };
     let plants: Vec<Plant> = Plant::ALL.iter().copied().filter(is_wanted).collect();
     // A planted bug belongs to its thread.
@@ -310,16 +313,15 @@ pub fn hunt(hunt: &Hunt) -> bool {
     all_found && wrong.is_empty()
 }
 
-/// Bugs with `long` instead of a seed are too rare for the short form.
-fn is_for_the_long_form(plant: Plant) -> bool {
-    KNOWN.lines().filter_map(|line| line.split_once('\t')).any(|row| row == (plant.name(), "long"))
+/// The row of a bug: its seed, `long` if it is too rare for the short form, or `test PACKAGE NAME` if it is too rare for
+/// any search.
+fn lane(plant: Plant) -> &'static str {
+    let mut rows = KNOWN.lines().filter_map(|line| line.split_once('\t'));
+    rows.find(|(name, _)| *name == plant.name()).map_or("", |(_, lane)| lane.trim())
 }
 
 fn range(hunt: &Hunt, plant: Plant) -> (u64, u64) {
-    let known = KNOWN.lines().filter_map(|line| line.split_once('\t'));
-    let seed = known
-        .filter(|(name, _)| *name == plant.name())
-        .find_map(|(_, seed)| seed.trim().parse().ok());
+    let seed = lane(plant).parse::<u64>().ok();
     match (hunt.short, seed) {
         (true, Some(seed)) => (seed, WINDOW),
         _ => (0, hunt.seeds),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions};
 
 use super::{FlushError, PartitionLog};
@@ -53,6 +54,7 @@ impl<E: Env> PartitionLog<E> {
     /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
     pub fn awaits_records(&self) -> bool {
         self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
+            && !planted(Plant::MoveHidesGap)
     }
 
     /// Whether readers skip records that may still come back. They get an error for a file that vanishes while the node runs.
