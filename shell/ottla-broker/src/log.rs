@@ -6,8 +6,8 @@ pub(crate) use ottla_log::validate::RecordError;
 pub(crate) use ottla_log::{
     AppendError, AppendOptions, Appended, AsideReason, BatchOrigin, Cleaning, CleaningError,
     CleaningHold, CleaningLimits, CleaningNeed, ColdRead, ColdRecords, DataDir, DataDirOptions,
-    DataDirs, Failed, FileRange, FileRun, FlushMode, Headway, LogConfig, LogError, LogGap, Loss,
-    Mark, MovedOffset, Offsets, OpenError, PartitionLog, ProgressListener, ReadError, ReadOptions,
-    ReadOutcome, ReadView, RemovalReason, RunStage, Sendable, Slices, TimestampedOffset,
-    TopicIdPartition, WorkPiece,
+    DataDirs, Failed, FileRange, FileRun, FlushMode, Headway, LogConfig, LogDoubt, LogError,
+    LogGap, Loss, Mark, MovedOffset, Offsets, OpenError, PartitionLog, ProgressListener, ReadError,
+    ReadOptions, ReadOutcome, ReadView, RemovalReason, RunStage, Sendable, Slices,
+    TimestampedOffset, TopicIdPartition, WorkPiece,
 };

@@ -65,7 +65,7 @@ pub use options::{
 };
 pub use pacer::WorkPiece;
 pub use partition::{
-    CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, MovedOffset,
+    CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
     PartitionLog, ProgressListener, ReadOutcome, ReadView, Sendable,
 };
 pub use validate::BatchOrigin;

@@ -63,6 +63,7 @@ pub use hold::CleaningHold;
 pub use moving::FormerRole;
 pub(crate) use moving::moved_at;
 pub(crate) use replay::EntryError;
+pub use role::LogDoubt;
 pub(crate) use stand_in::{LostMarker, Outcome, is_stand_in, stands_in};
 pub(crate) use surplus::Surplus;
 pub use view::ReadView;

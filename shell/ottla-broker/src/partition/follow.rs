@@ -87,7 +87,16 @@ impl<E: Env> HostedPartition<E> {
         let before = follower.clone();
         let mut actions = Vec::new();
         let bounds = self.bounds();
-        let answer = self.answer(found, gaps, &bounds);
+        let is_current =
+            (point.leader_epoch, point.offset) == (follower.leader_epoch(), bounds.log_end);
+        let answer = match self.answer(found, gaps, &bounds) {
+            LeaderResponse::Records { log_start, .. }
+                if is_current && !self.log.settle_doubt(log_start) =>
+            {
+                LeaderResponse::Overlapping { log_start }
+            }
+            answer => answer,
+        };
         follower.handle(now_ms, &bounds, FollowerEvent::Answered { point, answer }, &mut actions);
         let mut taken = AppliedFetch::default();
         for action in actions {

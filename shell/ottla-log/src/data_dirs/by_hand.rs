@@ -12,7 +12,7 @@ use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::fault::{LogError, OpenError};
 use crate::ledger::RemovalReason;
-use crate::loss::{LossStage, merged, without};
+use crate::loss::{LossStage, confess, merged, without};
 use crate::options::{AppendOptions, ReadOptions, TopicIdPartition};
 use crate::partition::{LostMarker, Outcome, PartitionLog};
 use crate::producers::ProducerState;
@@ -25,7 +25,10 @@ const COPY_BYTES: usize = 256 << 10;
 ///
 /// # Errors
 /// If a disk fails. The node must not start then: the moved log may have records that were deleted.
-pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
+pub(super) fn settle_hand_moves<E: Env>(
+    dirs: &[DataDir<E>],
+    has_offline_dirs: bool,
+) -> Result<(), OpenError> {
     let arrived: Vec<_> = dirs.iter().filter(|dir| !dir.unsettled().is_empty()).collect();
     let unfinished = |path, error: LogError| OpenError::Foreign {
         path,
@@ -40,12 +43,23 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
             let Some((from, old)) = found.next() else { continue };
-            settle((from, &old), (to, new), taken_in.contains(&new.number()))
+            let is_first = taken_in.contains(&new.number());
+            if !is_first {
+                confess(to.env().disk(), to.path())?;
+                // The log has been the replica since, while the other directory was offline.
+                if new.epoch_of_last_record() > old.epoch_of_last_record()
+                    && old.offsets().log_end > 0
+                {
+                    continue;
+                }
+            }
+            settle((from, &old), (to, new), is_first)
                 .and_then(|()| from.make_stable())
                 .map_err(|error| unfinished(new.folder(), error))?;
         }
     }
-    for dir in arrived {
+    // The old log may be in a directory that this start cannot read.
+    for dir in arrived.into_iter().filter(|_| !has_offline_dirs) {
         dir.make_stable().map_err(|error| unfinished(dir.path().to_path_buf(), error))?;
         arrivals::clear(dir.env().disk(), dir.path())?;
     }

@@ -114,7 +114,8 @@ impl<E: Env> PartitionLog<E> {
     pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
         let (log_end, producers, doubts) = {
             let theirs = original.state.lock();
-            let doubts = (theirs.role.presumed_commit, theirs.role.end_within_gap);
+            let doubts =
+                (theirs.role.presumed_commit, theirs.role.doubt, theirs.role.end_within_gap);
             (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts)
         };
         let mut payload = log_end.to_be_bytes().to_vec();
@@ -134,7 +135,7 @@ impl<E: Env> PartitionLog<E> {
             placed => placed?.lsn,
         };
         state.role.copying = copying;
-        (state.role.presumed_commit, state.role.end_within_gap) = doubts;
+        (state.role.presumed_commit, state.role.doubt, state.role.end_within_gap) = doubts;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);
         // The cleaner leaves copies alone.

@@ -27,9 +27,20 @@ pub(crate) struct LogRole {
     /// A log that has begun with records and without a high watermark, like a folder that was put back, cannot tell which
     /// are committed. Those below this offset may be.
     pub(crate) presumed_commit: i64,
+    /// Until a leader has compared its records with this log.
+    pub(crate) doubt: Option<LogDoubt>,
     /// The log end of a follower that has copied only a part of its leader's gap.
     pub(crate) end_within_gap: Option<i64>,
     pub(crate) copying: CopyState,
+}
+
+/// Why a log may have committed records that its leader never had.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogDoubt {
+    /// An unclean election has passed it over.
+    PassedOver,
+    /// The node has missed a part of the metadata, which may have had such an election.
+    Unknown,
 }
 
 /// The appends that a log accepts.
@@ -52,6 +63,7 @@ impl Default for LogRole {
             replicated: false,
             noted_commit: 0,
             presumed_commit: 0,
+            doubt: None,
             end_within_gap: None,
             copying: CopyState::default(),
         }
@@ -66,7 +78,10 @@ impl<E: Env> PartitionLog<E> {
     /// If the directory is offline.
     pub fn lead(self: &Arc<Self>, epoch: i32) -> Result<(), LogError> {
         self.assign_leader_epoch(epoch)?;
-        self.state.lock().role.source = AppendSource::Leading(epoch);
+        {
+            let role = &mut self.state.lock().role;
+            (role.source, role.doubt) = (AppendSource::Leading(epoch), None);
+        }
         self.serve_gaps();
         Ok(())
     }
@@ -88,9 +103,20 @@ impl<E: Env> PartitionLog<E> {
 
     /// Counts all present records as committed when a follower cuts them off, so that they are set aside. The high
     /// watermark may be older than the last acknowledgement: a follower learns it late, and a crash takes it back.
-    pub fn presume_committed(&self) {
+    pub fn presume_committed(&self, doubt: LogDoubt) {
         let mut state = self.state.lock();
-        state.role.presumed_commit = state.offsets.log_end;
+        (state.role.presumed_commit, state.role.doubt) = (state.offsets.log_end, Some(doubt));
+    }
+
+    /// Notes that a leader with this log start has found no divergence. Returns false if that proves nothing for a log in
+    /// doubt, because the two have no offset in common. The log must then begin anew.
+    pub fn settle_doubt(&self, leaders_start: i64) -> bool {
+        let mut state = self.state.lock();
+        let log_end = state.offsets.log_end;
+        if leaders_start < log_end || log_end == 0 {
+            state.role.doubt = None;
+        }
+        state.role.doubt.is_none()
     }
 
     /// Sets whether followers move the high watermark (`true`) or this node's disk alone.

@@ -161,7 +161,7 @@ impl LogState {
         if let Some(guards) = self.guards.existing() {
             guards.end(header.producer_id);
         }
-        self.derived.apply(header, marker);
+        self.derived.apply(header, marker, self.offsets.log_end);
         self.tail.push(header, location);
         self.offsets.log_end = header.next_offset();
     }
@@ -173,7 +173,7 @@ impl LogState {
         marker: Option<EndMarker>,
         segment: SegmentRecord,
     ) {
-        self.derived.apply(header, marker);
+        self.derived.apply(header, marker, self.offsets.log_end);
         let end = header.next_offset();
         (self.offsets.log_end, self.offsets.flushed_end, self.offsets.durable_end) =
             (end, end, end);
@@ -259,7 +259,7 @@ impl LogState {
         self.tail.clear();
         self.derived.clear();
         self.wal.clear();
-        self.role.presumed_commit = 0;
+        (self.role.presumed_commit, self.role.doubt) = (0, None);
         self.offsets = LogOffsets::empty_at(offset);
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {

@@ -10,7 +10,7 @@ use ottla_metadata::image::{MetadataImage, PartitionRegistration, RECOVERING};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
 
-use crate::log::{AsideReason, RemovalReason};
+use crate::log::{AsideReason, LogDoubt, RemovalReason};
 use crate::partition::replica_context::PartitionKey;
 
 /// The facts about this node's logs that it has read in the metadata.
@@ -22,7 +22,7 @@ pub(super) struct RemovalProofs {
     /// Removed replicas whose logs may still be here, each with the leader epoch at its removal.
     replicas: BTreeMap<PartitionKey, i32>,
     /// The leader epoch of the last unclean election or snapshot, if this node's replica has not been in sync since.
-    doubted_since: BTreeMap<PartitionKey, i32>,
+    doubted_since: BTreeMap<PartitionKey, (i32, LogDoubt)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl RemovalProofs {
                     if now.may_lead(self.node_id) {
                         self.doubted_since.remove(&key);
                     } else if is_unclean_election(record, now) && (is_replica || has_log(key)) {
-                        self.doubted_since.insert(key, now.leader_epoch);
+                        self.doubted_since.insert(key, (now.leader_epoch, LogDoubt::PassedOver));
                     }
                     if record.replicas.is_some() && !is_replica {
                         self.replicas.insert(key, now.leader_epoch);
@@ -78,15 +78,19 @@ impl RemovalProofs {
     pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey) {
         match image.topics.partition(key.0, key.1) {
             Some(now) if now.may_lead(self.node_id) => self.doubted_since.remove(&key),
-            Some(now) => self.doubted_since.insert(key, now.leader_epoch),
+            Some(now) => {
+                let doubt = self.doubted_since.get(&key).map_or(LogDoubt::Unknown, |known| known.1);
+                self.doubted_since.insert(key, (now.leader_epoch, doubt))
+            }
             None => None,
         };
     }
 
     /// Whether a log may have committed records that the leader lacks. `last_epoch` is the leader epoch at its end. A
     /// log that has reached the epoch of the doubt has been compared with a leader since.
-    pub(super) fn doubts(&self, key: PartitionKey, last_epoch: Option<i32>) -> bool {
-        self.doubted_since.get(&key).copied() > last_epoch
+    pub(super) fn doubt(&self, key: PartitionKey, last_epoch: Option<i32>) -> Option<LogDoubt> {
+        let (epoch, doubt) = self.doubted_since.get(&key)?;
+        (Some(*epoch) > last_epoch).then_some(*doubt)
     }
 
     /// `None` if the log is a replica of this node.
@@ -100,7 +104,7 @@ impl RemovalProofs {
         let is_removed = self.replicas.get(&key).is_some_and(|epoch| last_epoch <= Some(*epoch));
         Some(match image.topics.partition(key.0, key.1) {
             Some(state) if state.replicas.contains(&self.node_id) => return None,
-            Some(_) if is_removed && !self.doubts(key, last_epoch) => {
+            Some(_) if is_removed && self.doubt(key, last_epoch).is_none() => {
                 StrayFate::Delete(RemovalReason::ReplicaRemoved)
             }
             Some(_) => StrayFate::SetAside(AsideReason::NotAssigned),

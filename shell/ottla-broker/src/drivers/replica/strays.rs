@@ -40,8 +40,10 @@ impl<E: Env> ReplicaDriver<E> {
         self.data_dirs.with_copies_frozen(|| {
             for index in indexes {
                 let logs = self.data_dirs.iter().filter_map(|dir| dir.partition(topic_id, *index));
-                for log in logs.filter(|log| proofs.doubts((topic_id, *index), last_epoch(log))) {
-                    log.presume_committed();
+                for log in logs {
+                    if let Some(doubt) = proofs.doubt((topic_id, *index), last_epoch(&log)) {
+                        log.presume_committed(doubt);
+                    }
                 }
             }
         });

@@ -3,11 +3,14 @@
 use std::path::Path;
 
 use ottla_env::Disk;
-use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, DeleteRecordsRequest};
 
 use super::most_data::{client_of, index_of, until, write};
 use super::*;
@@ -117,6 +120,31 @@ fn the_last_records_before_a_crash_are_set_aside_after_an_unclean_election() {
         kill(cluster, OLD);
         nodes.push(cluster.start_one(index_of(NEW)).await);
         until(cluster, NEW, NEW, 1).await;
+        nodes.push(cluster.start_one(index_of(OLD)).await);
+        until(cluster, NEW, NEW, 2).await;
+        assert_eq!(set_aside(cluster, &[OLD, NEW]).await, 1);
+    });
+}
+
+/// Goal: the log start of a leader that never had a replica's records is no proof for their removal.
+#[test]
+fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
+    Cluster::new(283, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        create_on(cluster, &[OLD, NEW]).await;
+        kill(cluster, NEW);
+        until(cluster, OLD, OLD, 1).await;
+        assert_eq!(write(cluster, OLD).await, 1);
+        kill(cluster, OLD);
+        nodes.push(cluster.start_one(index_of(NEW)).await);
+        until(cluster, NEW, NEW, 1).await;
+        assert_eq!((write(cluster, NEW).await, write(cluster, NEW).await), (1, 2));
+        let partitions = vec![DeleteRecordsPartition { offset: 2, ..Default::default() }];
+        let topics =
+            vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
+        let answer = client_of(cluster, NEW).await.call(1, &request).await;
+        assert_eq!(answer.topics[0].partitions[0].low_watermark, 2);
         nodes.push(cluster.start_one(index_of(OLD)).await);
         until(cluster, NEW, NEW, 2).await;
         assert_eq!(set_aside(cluster, &[OLD, NEW]).await, 1);

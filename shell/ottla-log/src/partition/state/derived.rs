@@ -86,10 +86,12 @@ impl DerivedState {
         self.earlier.clear();
     }
 
-    /// Adds a batch. `marker` is the content of a transaction marker.
-    pub(super) fn apply(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
+    /// Adds a batch to a log that ends at `log_end`. `marker` is the content of a transaction marker.
+    pub(super) fn apply(&mut self, header: &BatchHeader, marker: Option<EndMarker>, log_end: i64) {
+        // Compaction may have removed the epoch's first batches. With a later start, a deposed leader would keep its own
+        // records in their place.
         if header.partition_leader_epoch >= 0 {
-            self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+            self.epochs.assign(header.partition_leader_epoch, log_end.min(header.base_offset));
         }
         // Most batches have no producer id. They must not create producer state in a partition that has none.
         if header.has_producer_id()

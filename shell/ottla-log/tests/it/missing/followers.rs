@@ -1,6 +1,6 @@
 //! Goal: a follower knows how it differs from its leader, and removes no record that the leader may lack.
 
-use ottla_log::LogGap;
+use ottla_log::{LogDoubt, LogGap};
 
 use super::*;
 
@@ -208,7 +208,7 @@ fn a_gap_that_replaces_unshared_records_is_found_without_a_current_list() {
 #[test]
 fn a_replica_in_doubt_sets_its_tail_aside_after_a_move() {
     let node = follower(&[]);
-    node.log().presume_committed();
+    node.log().presume_committed(LogDoubt::Unknown);
     put_back::move_by_copy(&node);
     assert!(node.log().offsets().high_watermark <= 10);
     node.log().follow(1);
@@ -235,4 +235,36 @@ fn a_copy_keeps_what_its_original_has_and_sets_the_rest_aside() {
         assert_eq!(copy.offsets().log_end, end);
         assert_eq!(aside(&node), Vec::from_iter((end < 12).then_some((end, 12))));
     }
+}
+
+#[test]
+fn a_log_in_doubt_begins_anew_unless_its_leader_has_some_of_its_offsets() {
+    for (doubt, leaders_start, expected) in [
+        (LogDoubt::PassedOver, 11, None),
+        (LogDoubt::PassedOver, 12, Some(vec![(0, 12)])),
+        (LogDoubt::PassedOver, 30, Some(vec![(0, 12)])),
+        (LogDoubt::Unknown, 12, Some(vec![])),
+    ] {
+        let node = follower(&[]);
+        node.log().presume_committed(doubt);
+        let restarted = (!node.log().settle_doubt(leaders_start)).then(|| {
+            node.log().restart_following(0, leaders_start).unwrap();
+            aside(&node)
+        });
+        assert_eq!(restarted, expected, "{doubt:?}, {leaders_start}");
+        assert!(node.log().settle_doubt(40));
+    }
+}
+
+/// A deposed leader may have other records at the offsets 12 to 19, and must be told to cut them off.
+#[test]
+fn a_copy_of_a_compacted_log_lets_an_epoch_begin_with_the_hole_before_it() {
+    let node = follower(&[]);
+    let options = BatchOptions { base_offset: 20, leader_epoch: 1, ..BatchOptions::default() };
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 0) };
+    node.log().follow(1);
+    let lsn = node.log().append(keyed(options, &[(0, Some(&[20]))]), &copy).unwrap().lsn;
+    node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    assert_eq!(node.log().end_offset_for_epoch(0), (0, 12));
+    assert_eq!(Node::start(&node.stop(Stop::Killed)).log().end_offset_for_epoch(0), (0, 12));
 }

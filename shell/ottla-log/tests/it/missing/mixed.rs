@@ -1,5 +1,7 @@
 //! Goal: a start destroys no record of a folder that is damaged, or of another age than its directory.
 
+use ottla_env::sim::{DiskFault, Errno};
+
 use super::*;
 
 /// Flips a bit in the first record of a segment. Returns the damaged bytes.
@@ -256,4 +258,17 @@ fn an_interrupted_start_takes_no_part_of_a_folder_for_the_log() {
             "effect {effects}"
         );
     }
+}
+
+#[test]
+fn a_move_by_hand_ends_once_the_old_directory_can_be_read() {
+    let node = Node::filled();
+    put_back::move_by_copy(&node);
+    let disk = node.stop(Stop::InOrder);
+    disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
+    disk.plan(DiskFault::new(Errno::InputOutput).at("/b/").times(u64::MAX));
+    let node = Node::start(&disk);
+    assert!(node.dirs.has_offline_dirs());
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[]), vec![]));
 }
