@@ -18,19 +18,13 @@ pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<u64>, DiskError
     Ok(text.lines().filter_map(|line| line.parse().ok()).collect())
 }
 
-/// Adds logs, durably.
-pub(crate) fn add<D: Disk>(disk: &D, root: &Path, numbers: &[u64]) -> Result<(), DiskError> {
-    if numbers.is_empty() {
-        return Ok(());
-    }
-    let (path, all) = (root.join(FILE), [&read(disk, root)?, numbers].concat());
-    let text: String = all.iter().map(|number| format!("{number}\n")).collect();
-    disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
-}
-
-/// Removes the file, durably.
-pub(crate) fn clear<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+/// Replaces the numbers, durably. Without any, the file goes.
+pub(crate) fn write<D: Disk>(disk: &D, root: &Path, numbers: &[u64]) -> Result<(), DiskError> {
     let path = root.join(FILE);
-    disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
-    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
+    if numbers.is_empty() {
+        disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+        return disk.sync_dir(root).map_err(DiskError::at(SYNC, root));
+    }
+    let text: String = numbers.iter().map(|number| format!("{number}\n")).collect();
+    disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
 }

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_protocol::records::BatchHeader;
 
 use crate::arrivals;
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
-use crate::fault::{LogError, OpenError};
+use crate::fault::{LogError, OpenError, ReadError};
 use crate::ledger::RemovalReason;
 use crate::loss::{LossStage, confess, merged, without};
 use crate::options::{AppendOptions, ReadOptions, TopicIdPartition};
@@ -29,27 +30,31 @@ pub(super) fn settle_hand_moves<E: Env>(
     dirs: &[DataDir<E>],
     has_offline_dirs: bool,
 ) -> Result<(), OpenError> {
-    let arrived: Vec<_> = dirs.iter().filter(|dir| !dir.unsettled().is_empty()).collect();
     let unfinished = |path, error: LogError| OpenError::Foreign {
         path,
         what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
     };
-    for to in &arrived {
+    for to in dirs.iter().filter(|dir| !dir.unsettled().is_empty()) {
         let taken_in: BTreeSet<u64> = to.taken_in().iter().map(|log| log.number()).collect();
         let unsettled: BTreeSet<u64> = to.unsettled().into_iter().collect();
+        let mut waiting = Vec::new();
         for new in to.partitions().iter().filter(|log| unsettled.contains(&log.number())) {
             let id = new.id();
             let others = dirs.iter().filter(|dir| dir.directory_id() != to.directory_id());
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
-            let Some((from, old)) = found.next() else { continue };
+            let Some((from, old)) = found.next() else {
+                // The old log may be in a directory that this start cannot read.
+                waiting.extend(has_offline_dirs.then_some(new.number()));
+                continue;
+            };
             let is_first = taken_in.contains(&new.number());
             if !is_first {
                 confess(to.env().disk(), to.path())?;
-                // The log has been the replica since, while the other directory was offline.
-                if new.epoch_of_last_record() > old.epoch_of_last_record()
-                    && old.offsets().log_end > 0
-                {
+                // Since it came, the log has been the replica, or its folder has been moved again.
+                let is_ahead = new.epoch_of_last_record() > old.epoch_of_last_record()
+                    && old.offsets().log_end > 0;
+                if is_ahead || new.missing().is_some_and(|gap| gap.end <= new.offsets().log_start) {
                     continue;
                 }
             }
@@ -57,11 +62,8 @@ pub(super) fn settle_hand_moves<E: Env>(
                 .and_then(|()| from.make_stable())
                 .map_err(|error| unfinished(new.folder(), error))?;
         }
-    }
-    // The old log may be in a directory that this start cannot read.
-    for dir in arrived.into_iter().filter(|_| !has_offline_dirs) {
-        dir.make_stable().map_err(|error| unfinished(dir.path().to_path_buf(), error))?;
-        arrivals::clear(dir.env().disk(), dir.path())?;
+        to.make_stable().map_err(|error| unfinished(to.path().to_path_buf(), error))?;
+        arrivals::write(to.env().disk(), to.path(), &waiting)?;
     }
     Ok(())
 }
@@ -73,8 +75,10 @@ fn settle<E: Env>(
     is_first: bool,
 ) -> Result<(), LogError> {
     let (id, had, has) = (new.id(), old.offsets(), new.offsets());
-    // Only the first start knows the leader epochs of the files that have gone.
-    let is_comparable = is_first || old.epoch_of_last_record() == new.epoch_of_last_record();
+    // Only the start that misses the files first knows their leader epochs.
+    let was_missed = from.earlier_gaps(id).iter().any(|gap| gap.offsets.end == had.log_start);
+    let is_comparable =
+        is_first || !was_missed || old.epoch_of_last_record() == new.epoch_of_last_record();
     let lost = old
         .missing()
         .filter(|lost| is_comparable && lost.end <= had.log_start && lost.start < has.log_end);
@@ -136,7 +140,7 @@ fn continue_with<E: Env>(
     if is_partial || is_outdated {
         return None;
     }
-    if let Some(offset) = divergence(old, new) {
+    if let Some(offset) = divergence(old, new).ok()? {
         new.cut_aside(offset).ok()?;
     }
     // A compacted folder does not show which of its segments are missing.
@@ -164,18 +168,29 @@ fn continue_with<E: Env>(
 
 /// The first offset at which a later leader has replaced the record of `new`. The moved folder may have records that a
 /// truncation has removed: it is from a backup, or its files had not yet followed the write-ahead log.
-fn divergence<E: Env>(old: &PartitionLog<E>, new: &PartitionLog<E>) -> Option<i64> {
+fn divergence<E: Env>(
+    old: &PartitionLog<E>,
+    new: &Arc<PartitionLog<E>>,
+) -> Result<Option<i64>, ReadError> {
     let has = new.offsets();
-    let offsets = has.log_start..has.log_end;
-    let epochs = [old.epochs_with_gaps(), new.epochs()];
-    let differs_at = |offset: &i64| {
-        let [one, other] = epochs.each_ref().map(|all| {
-            all[..all.partition_point(|(_, start)| start <= offset)].last().map(|(epoch, _)| *epoch)
-        });
-        one.zip(other).is_some_and(|(one, other)| other < one)
-    };
-    let starts = epochs.iter().flatten().map(|(_, start)| offsets.start.max(*start));
-    starts.filter(|offset| offsets.contains(offset)).filter(differs_at).min()
+    let one = ReadOptions { max_bytes: 1, min_one_batch: true, upper: has.log_end };
+    // Only batches count: in a hole that compaction has left, two logs may let an epoch begin at different offsets.
+    for (epoch, start) in
+        old.epochs_with_gaps().into_iter().filter(|(_, start)| *start < has.log_end)
+    {
+        let start = start.max(has.log_start);
+        let next = match new.read_blocking(start, &one) {
+            // Readers report the damage.
+            Err(ReadError::Corrupt { .. }) => continue,
+            read => BatchHeader::parse(&read?.into_bytes()).ok(),
+        };
+        if next.is_some_and(|next| {
+            next.records_count > 0 && (0..epoch).contains(&next.partition_leader_epoch)
+        }) {
+            return Ok(Some(start));
+        }
+    }
+    Ok(None)
 }
 
 /// The transactions that are open in the moved log, and have ended in the old one. That log has forgotten how.

@@ -28,6 +28,8 @@ pub(super) struct KafkaLog {
     trusted_end: i64,
     /// A snapshot gives the producers below this offset. At most `trusted_end`.
     snapshot_end: i64,
+    /// The offset after the last batch that was read.
+    scanned_end: Option<i64>,
 }
 
 /// How much of a log had reached the disk. `i64::MAX` stands for all of it.
@@ -156,6 +158,7 @@ impl KafkaLog {
     }
 
     fn apply(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), Corruption> {
+        let before = self.scanned_end.replace(header.next_offset());
         if header.base_offset < self.snapshot_end {
             return Ok(());
         }
@@ -163,7 +166,10 @@ impl KafkaLog {
         if header.base_offset < self.trusted_end {
             return Ok(());
         }
-        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        // As in a replica that copies the log, an epoch begins with the hole before it.
+        let start = before
+            .map_or(header.base_offset, |end| end.clamp(self.trusted_end, header.base_offset));
+        self.epochs.assign(header.partition_leader_epoch, start);
         if let Some(ended) = ended.filter(|ended| ended.aborted) {
             self.aborted.append(ended.into());
         }

@@ -94,9 +94,10 @@ pub(crate) fn apply<E: Env>(
         Mending { volume, registry, readers, findings, follows_crash, taken_in: Vec::new() };
     let losses = mending.run(&entries, &known, case == RecoveryCase::ReplayToHole)?;
     let Mending { findings, taken_in, .. } = mending;
-    let mut unsettled = crate::arrivals::read(disk, root)?;
-    crate::arrivals::add(disk, root, &taken_in)?;
-    unsettled.extend(&taken_in);
+    let unsettled = [&crate::arrivals::read(disk, root)?, &taken_in[..]].concat();
+    if !taken_in.is_empty() {
+        crate::arrivals::write(disk, root, &unsettled)?;
+    }
     *volume.unsettled.lock() = unsettled;
     if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {
         replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();

@@ -264,11 +264,13 @@ fn an_interrupted_start_takes_no_part_of_a_folder_for_the_log() {
 fn a_move_by_hand_ends_once_the_old_directory_can_be_read() {
     let node = Node::filled();
     put_back::move_by_copy(&node);
+    node.log().lead(1).unwrap();
     let disk = node.stop(Stop::InOrder);
     disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
     disk.plan(DiskFault::new(Errno::InputOutput).at("/b/").times(u64::MAX));
     let node = Node::start(&disk);
     assert!(node.dirs.has_offline_dirs());
     let node = Node::start(&node.stop(Stop::InOrder));
+    assert!(!node.disk.try_exists(Path::new("/a/ottla.arrivals")).unwrap());
     assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[]), vec![]));
 }

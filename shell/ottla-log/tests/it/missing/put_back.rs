@@ -51,8 +51,9 @@ fn with_keys(keys: impl Iterator<Item = u8>) -> Node {
 }
 
 fn put(node: &Node, key: u8) {
+    let epoch = node.log().leader_epoch().unwrap_or(0);
     let record = keyed(BatchOptions::default(), &[(key, Some(&[key; 300]))]);
-    let appended = node.log().append(record, &AppendOptions::client(0, 1)).unwrap();
+    let appended = node.log().append(record, &AppendOptions::client(epoch, 1)).unwrap();
     node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
 }
 
@@ -120,7 +121,11 @@ fn a_folder_that_is_taken_in_shows_its_missing_segments() {
 
 #[test]
 fn the_holes_of_compaction_are_no_loss() {
-    let node = with_keys((0..40).map(|number| if number % 4 == 0 { number } else { 255 }));
+    let key = |number| if number % 4 == 0 { number } else { 255 };
+    let node = with_keys((0..18).map(key));
+    // This leader epoch begins in the hole from 17 to 19.
+    node.log().lead(1).unwrap();
+    (18..40).for_each(|number| put(&node, key(number)));
     node.sim.advance(Duration::from_secs(3));
     clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
     node.sim.advance(Duration::from_secs(5));
@@ -130,6 +135,7 @@ fn the_holes_of_compaction_are_no_loss() {
     let node = Node::start(&disk);
     assert!(before.len() < 40);
     assert_eq!((numbers(&node.log()), node.lost()), (before, vec![]));
+    assert_eq!(node.log().epochs(), [(0, 0), (1, 17)]);
 }
 
 #[test]
