@@ -28,7 +28,10 @@ pub(crate) enum PartitionFetchResponse {
     },
     /// The logs diverge. Has the leader's newest epoch that is not above the follower's last one, and the end of that
     /// epoch.
-    Diverging(EpochEnd),
+    Diverging {
+        leaders: EpochEnd,
+        log_start: i64,
+    },
     OutOfRange,
     Refused,
 }
@@ -250,7 +253,13 @@ impl<E: Env> HostedPartition<E> {
                     is_empty: records.is_empty(),
                 }
             }
-            PartitionFetchResponse::Diverging(leaders) => {
+            // The log would begin anew after the cut. In one step, its transactions stay whole in one set-aside folder.
+            PartitionFetchResponse::Diverging { leaders, log_start }
+                if leaders.end_offset <= *log_start && self.log.is_passed_over() =>
+            {
+                LeaderResponse::Overlapping { log_start: *log_start }
+            }
+            PartitionFetchResponse::Diverging { leaders, .. } => {
                 let (epoch, end_offset) = self.log.end_offset_for_epoch(leaders.epoch);
                 LeaderResponse::Diverging { leaders: *leaders, own: EpochEnd { epoch, end_offset } }
             }

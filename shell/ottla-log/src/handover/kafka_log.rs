@@ -50,7 +50,7 @@ impl KafkaLog {
         bases: &[i64],
         flushed: FlushedPart,
     ) -> Result<KafkaLog, OpenError> {
-        let mut log = KafkaLog::default();
+        let mut log = KafkaLog { scanned_end: bases.first().copied(), ..KafkaLog::default() };
         let trusted = log.read_small_files(folder, bases, flushed.indexes)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
