@@ -54,7 +54,9 @@ pub(super) fn settle_hand_moves<E: Env>(
                 // Since it came, the log has been the replica, or its folder has been moved again.
                 let is_ahead = new.epoch_of_last_record() > old.epoch_of_last_record()
                     && old.offsets().log_end > 0;
-                if is_ahead || new.missing().is_some_and(|gap| gap.end <= new.offsets().log_start) {
+                let is_gone = new.missing().is_some_and(|gap| gap.end >= new.offsets().log_end)
+                    && new.size_in_bytes() == 0;
+                if is_ahead || is_gone || from.taken_in().iter().any(|log| Arc::ptr_eq(log, &old)) {
                     continue;
                 }
             }

@@ -13,6 +13,7 @@ use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::index::TxnIndex;
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, epoch_checkpoint};
+use crate::partition::stands_in;
 use crate::producers::{Producers, end_marker};
 use crate::segment::names::{FileStage, SegmentFileKind, name};
 
@@ -29,7 +30,9 @@ pub(super) struct KafkaLog {
     /// A snapshot gives the producers below this offset. At most `trusted_end`.
     snapshot_end: i64,
     /// The offset after the last batch that was read.
-    scanned_end: Option<i64>,
+    scanned_end: i64,
+    /// A segment was empty or had a hole, as compaction leaves them. Until then, a hole between two segments is a missing file, which may come back.
+    is_compacted: bool,
 }
 
 /// How much of a log had reached the disk. `i64::MAX` stands for all of it.
@@ -50,7 +53,7 @@ impl KafkaLog {
         bases: &[i64],
         flushed: FlushedPart,
     ) -> Result<KafkaLog, OpenError> {
-        let mut log = KafkaLog { scanned_end: bases.first().copied(), ..KafkaLog::default() };
+        let mut log = KafkaLog::default();
         let trusted = log.read_small_files(folder, bases, flushed.indexes)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
@@ -69,12 +72,16 @@ impl KafkaLog {
                 log.push(found);
                 continue;
             }
+            if !log.is_compacted {
+                log.scanned_end = base_offset;
+            }
             let mut unreadable = Ok(());
             let scanned = segments::scan(folder, base_offset, |header, batch| {
                 if unreadable.is_ok() {
                     unreadable = log.apply(header, batch);
                 }
             })?;
+            log.is_compacted |= log.scanned_end == base_offset;
             let path = folder.path().join(name(base_offset, SegmentFileKind::Log));
             unreadable
                 .map_err(|damage| OpenError::Corrupt { path: path.clone(), what: damage.what })?;
@@ -158,17 +165,19 @@ impl KafkaLog {
     }
 
     fn apply(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), Corruption> {
-        let before = self.scanned_end.replace(header.next_offset());
+        let before = std::mem::replace(&mut self.scanned_end, header.next_offset());
         if header.base_offset < self.snapshot_end {
             return Ok(());
         }
-        let ended = self.producers.apply(header, end_marker(header, batch)?);
+        let marker = end_marker(header, batch)?;
+        let ended = self.producers.apply(header, marker);
         if header.base_offset < self.trusted_end {
             return Ok(());
         }
+        let follows_hole = before < header.base_offset && !stands_in(header, marker);
+        self.is_compacted |= follows_hole;
         // As in a replica that copies the log, an epoch begins with the hole before it.
-        let start = before
-            .map_or(header.base_offset, |end| end.clamp(self.trusted_end, header.base_offset));
+        let start = if follows_hole { before.max(self.trusted_end) } else { header.base_offset };
         self.epochs.assign(header.partition_leader_epoch, start);
         if let Some(ended) = ended.filter(|ended| ended.aborted) {
             self.aborted.append(ended.into());

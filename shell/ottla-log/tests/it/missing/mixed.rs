@@ -274,3 +274,40 @@ fn a_move_by_hand_ends_once_the_old_directory_can_be_read() {
     assert!(!node.disk.try_exists(Path::new("/a/ottla.arrivals")).unwrap());
     assert_eq!((numbers(&node.log()), node.lost()), (all_but(12, &[]), vec![]));
 }
+
+#[test]
+fn a_moved_folder_takes_the_last_segment_of_a_leader_epoch_back() {
+    let node = Node::filled();
+    for number in 12..15 {
+        let appended =
+            node.log().append(batch(&[&[number; 1000]], 1), &AppendOptions::client(1, 1));
+        node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+    }
+    let disk = node.stop(Stop::InOrder);
+    let bytes = disk.read_file(&segment(9), 1 << 20).unwrap();
+    disk.remove_file(&segment(9)).unwrap();
+    put_back::move_by_hand(&disk);
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    disk.replace_file(Path::new("/b/t-0/00000000000000000009.log"), &bytes).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (all_but(15, &[]), vec![]));
+}
+
+#[test]
+fn an_interrupted_start_keeps_a_moved_folder_that_lacks_its_oldest_segment() {
+    let node = Node::filled();
+    put_back::move_by_copy(&node);
+    let disk = node.stop(Stop::InOrder);
+    disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
+    disk.remove_file(&segment(0)).unwrap();
+    let recording = disk.record();
+    let _node = Node::start(&disk);
+    for effects in 0..=recording.len() {
+        let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
+        assert_eq!(
+            (numbers(&node.log()), node.lost()),
+            ((3..12).collect(), vec![(0, 3)]),
+            "effect {effects}"
+        );
+    }
+}
