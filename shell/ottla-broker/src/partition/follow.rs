@@ -28,10 +28,7 @@ pub(crate) enum PartitionFetchResponse {
     },
     /// The logs diverge. Has the leader's newest epoch that is not above the follower's last one, and the end of that
     /// epoch.
-    Diverging {
-        leaders: EpochEnd,
-        log_start: i64,
-    },
+    Diverging(EpochEnd),
     OutOfRange,
     Refused,
 }
@@ -253,15 +250,8 @@ impl<E: Env> HostedPartition<E> {
                     is_empty: records.is_empty(),
                 }
             }
-            PartitionFetchResponse::Diverging { leaders, log_start } => {
+            PartitionFetchResponse::Diverging(leaders) => {
                 let (epoch, end_offset) = self.log.end_offset_for_epoch(leaders.epoch);
-                let cut =
-                    if epoch < 0 { leaders.end_offset } else { leaders.end_offset.min(end_offset) };
-                // The log would begin anew after the cut. In one step, its transactions stay whole in one set-aside
-                // folder. Without room for that, the cut saves at least the records behind it.
-                if cut <= *log_start && self.log.is_passed_over() && self.log.has_room_for_copy() {
-                    return LeaderResponse::Overlapping { log_start: *log_start };
-                }
                 LeaderResponse::Diverging { leaders: *leaders, own: EpochEnd { epoch, end_offset } }
             }
             PartitionFetchResponse::OutOfRange => LeaderResponse::OutOfRange,

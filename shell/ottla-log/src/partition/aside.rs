@@ -171,11 +171,6 @@ impl<E: Env> PartitionLog<E> {
         self.save(offsets)
     }
 
-    /// Whether the disk has room for a copy of the whole log.
-    pub fn has_room_for_copy(&self) -> bool {
-        self.has_room_to_clean(self.size_in_bytes())
-    }
-
     /// Sets a copy of these records aside. It holds no lock, because the copy may take long.
     ///
     /// # Errors

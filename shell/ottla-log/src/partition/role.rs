@@ -108,11 +108,6 @@ impl<E: Env> PartitionLog<E> {
         (state.role.presumed_commit, state.role.doubt) = (state.offsets.log_end, Some(doubt));
     }
 
-    /// Whether an unclean election has passed the log over, and no leader has confirmed its records since.
-    pub fn is_passed_over(&self) -> bool {
-        self.state.lock().role.doubt == Some(LogDoubt::PassedOver)
-    }
-
     /// Notes that a leader with this log start has found no divergence. Returns false if that proves nothing for a log in
     /// doubt, because the two have no offset in common. The log must then begin anew.
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {

@@ -13,7 +13,7 @@ use ottla_protocol::records::BatchHeader;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::remove::RemovedPart;
-use super::role::AppendSource;
+use super::role::{AppendSource, LogDoubt};
 use super::scan::{LogPrefix, PrefixQuestion};
 use super::{LogState, PartitionLog};
 use crate::checkpoint::{CopyState, SegmentRecord};
@@ -125,7 +125,8 @@ impl<E: Env> PartitionLog<E> {
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
         // The leader has deleted the records below `offset`, unless it never had them.
         let from = self.unshared().first().map_or(offset, |first| first.start.min(offset));
-        self.save_committed(epoch, if self.is_passed_over() { 0 } else { from })?;
+        let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
+        self.save_committed(epoch, if is_passed_over { 0 } else { from })?;
         self.restart_in(Some(epoch), offset)
     }
 

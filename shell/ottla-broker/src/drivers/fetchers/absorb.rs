@@ -116,10 +116,7 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
     let diverging = answer.diverging_epoch;
     if diverging.epoch >= 0 {
         let (epoch, end_offset) = (diverging.epoch, diverging.end_offset);
-        return PartitionFetchResponse::Diverging {
-            leaders: EpochEnd { epoch, end_offset },
-            log_start: answer.log_start_offset,
-        };
+        return PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset });
     }
     PartitionFetchResponse::Records {
         records: answer.records.unwrap_or_default(),

@@ -160,10 +160,7 @@ fn answer<E: Env>(
     if point.last_fetched_epoch >= 0 && !by_offset {
         let (epoch, end_offset) = log.end_offset_for_epoch(point.last_fetched_epoch);
         if epoch < point.last_fetched_epoch || end_offset < point.offset {
-            return Ok(Some(PartitionFetchResponse::Diverging {
-                leaders: EpochEnd { epoch, end_offset },
-                log_start: view.offsets.log_start,
-            }));
+            return Ok(Some(PartitionFetchResponse::Diverging(EpochEnd { epoch, end_offset })));
         }
     }
     let offsets = view.offsets;

@@ -126,8 +126,7 @@ fn the_last_records_before_a_crash_are_set_aside_after_an_unclean_election() {
     });
 }
 
-/// Goal: the log start of a leader that never had a replica's records is no proof for their removal. They stay
-/// together in one folder.
+/// Goal: the log start of a leader that never had a replica's records is no proof for their removal.
 #[test]
 fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
     Cluster::new(283, &ROLES).run(async |cluster| {
@@ -135,7 +134,7 @@ fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
         create_on(cluster, &[OLD, NEW]).await;
         kill(cluster, NEW);
         until(cluster, OLD, OLD, 1).await;
-        assert_eq!((write(cluster, OLD).await, write(cluster, OLD).await), (1, 2));
+        assert_eq!(write(cluster, OLD).await, 1);
         kill(cluster, OLD);
         nodes.push(cluster.start_one(index_of(NEW)).await);
         until(cluster, NEW, NEW, 1).await;
