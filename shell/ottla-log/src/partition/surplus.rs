@@ -26,8 +26,8 @@ pub(crate) struct Surplus<'a> {
 }
 
 impl<'a> Surplus<'a> {
-    /// Finds unlisted `files` in the `gaps`, and the records behind the log's end. After a crash, those behind the end are
-    /// the node's own and were never acknowledged.
+    /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind the log's end. After a crash, only
+    /// those in the gaps count: the others are the node's own, and were replaced or never acknowledged.
     pub(crate) fn find(
         mut files: Vec<(i64, u64)>,
         listed: &'a [SegmentRecord],
@@ -39,10 +39,13 @@ impl<'a> Surplus<'a> {
             !follows_crash
                 && files.iter().any(|(base, size)| *base == last.base_offset && *size > last.size)
         });
-        let late = listed.last().map_or(log_end, |last| last.base_offset);
+        // The files that a cleaned segment replaces are there until it has its final name.
+        let from =
+            if listed.iter().any(|one| one.is_swap) { listed.last() } else { listed.first() };
+        let from = from.map_or(log_end, |one| one.base_offset);
         files.retain(|(base, size)| {
             let is_foreign =
-                !follows_crash && *base >= late || gaps.iter().any(|gap| gap.contains(base));
+                !follows_crash && *base >= from || gaps.iter().any(|gap| gap.contains(base));
             let is_listed = listed.binary_search_by_key(base, |one| one.base_offset).is_ok();
             // The empty batch at the end of a gap is no record.
             is_foreign && !is_listed && *size > BATCH_HEADER_SIZE as u64

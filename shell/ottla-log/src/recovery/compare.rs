@@ -219,7 +219,11 @@ impl<D: Disk> ComparedLog<'_, D> {
         let filled = record.segments.iter().rfind(|one| one.size > 0);
         let last_file = self.files.iter().rfind(|file| file.1 == SegmentFileKind::Log);
         let has_later = last_file.map(|file| file.0) > filled.map(|one| one.base_offset);
-        has_later || self.is_longer.get() || !self.gaps.is_empty()
+        let is_listed =
+            |base| record.segments.binary_search_by_key(&base, |one| one.base_offset).is_ok();
+        let has_more =
+            self.files.iter().any(|file| file.1 == SegmentFileKind::Log && !is_listed(file.0));
+        has_later || has_more || self.is_longer.get() || !self.gaps.is_empty()
     }
 
     /// Lists the folder. Returns whether it exists and is the log's.

@@ -138,6 +138,25 @@ fn the_holes_of_compaction_are_no_loss() {
     assert_eq!(node.log().epochs(), [(0, 0), (1, 17)]);
 }
 
+/// A start cannot see that a compacted folder lacks a segment.
+#[test]
+fn a_segment_that_comes_back_into_an_unknown_gap_is_set_aside() {
+    let node = with_keys((0..40).map(|number| if number % 4 == 0 { number } else { 255 }));
+    node.sim.advance(Duration::from_secs(3));
+    clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(5));
+    let disk = node.stop(Stop::InOrder);
+    let bytes = disk.read_file(&segment(8), 1 << 20).unwrap();
+    disk.remove_file(&segment(8)).unwrap();
+    move_by_hand(&disk);
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    let path = PathBuf::from("/b/t-0/00000000000000000008.log");
+    disk.replace_file(&path, &bytes).unwrap();
+    assert_eq!(inspect::check(&disk, Path::new("/b")).unwrap().unknown, [path]);
+    let node = Node::start(&disk);
+    assert_eq!(numbers_aside(&disk, &node.dirs.aside()[0]), [8]);
+}
+
 #[test]
 fn an_accepted_gap_follows_a_move() {
     for is_by_hand in [true, false] {
