@@ -139,7 +139,8 @@ fn unknown_segments<D: Disk>(
     }
     let folder = root.join(record.id.to_string());
     let Surplus { files, longer } =
-        Surplus::find(log_files(disk, &folder)?, &record.segments, record.log_end, gaps, !is_clean);
+        Surplus::find(log_files(disk, &folder)?, &record.segments, record.log_end, gaps, !is_clean)
+            .without_stand_ins(disk, &folder, gaps)?;
     let bases =
         longer.map(|last| last.base_offset).into_iter().chain(files.iter().map(|file| file.0));
     Ok(bases.map(|base_offset| folder.join(name(base_offset, SegmentFileKind::Log))).collect())

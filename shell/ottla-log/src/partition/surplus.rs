@@ -9,7 +9,7 @@ use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BATCH_HEADER_SIZE;
 
-use super::PartitionLog;
+use super::{PartitionLog, is_stand_in};
 use crate::aside::{self, AsideNote, AsideReason, AsideWriter, log_files};
 use crate::checkpoint::SegmentRecord;
 use crate::error::{DiskError, SYNC};
@@ -52,6 +52,25 @@ impl<'a> Surplus<'a> {
         });
         Surplus { files, longer }
     }
+
+    /// Leaves out the stand-ins of gaps that have been filled. They have no records, and the start removes them.
+    pub(crate) fn without_stand_ins<D: Disk>(
+        self,
+        disk: &D,
+        folder: &Path,
+        gaps: &[Range<i64>],
+    ) -> Result<Self, DiskError> {
+        let mut files = Vec::new();
+        for (base_offset, size) in self.files {
+            let segment = SegmentRecord { size, ..SegmentRecord::empty(base_offset, 0) };
+            if gaps.iter().any(|gap| gap.contains(&base_offset))
+                || !is_stand_in(disk, folder, &segment)?
+            {
+                files.push((base_offset, size));
+            }
+        }
+        Ok(Surplus { files, ..self })
+    }
 }
 
 impl<E: Env> PartitionLog<E> {
@@ -70,7 +89,8 @@ impl<E: Env> PartitionLog<E> {
         };
         let disk = self.volume.env.disk();
         let files = log_files(disk, &self.folder())?;
-        let Surplus { files, longer } = Surplus::find(files, &listed, log_end, gaps, follows_crash);
+        let Surplus { files, longer } = Surplus::find(files, &listed, log_end, gaps, follows_crash)
+            .without_stand_ins(disk, &self.folder(), gaps)?;
         if files.is_empty() && longer.is_none() {
             return Ok(());
         }
