@@ -379,12 +379,14 @@ pub fn read_aside<D: Disk>(
     let mut next = if log.reason == AsideReason::Unexplained { 0 } else { log.offsets.start };
     let bases: BTreeSet<i64> =
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
+    // Such files need not be neighbours: the log may have kept the markers between them.
+    let is_scattered = log.reason == AsideReason::UnknownSegments;
     let first_pass = each_batch(disk, &log.path, |header, batch| {
         // The first hole between two files behind a damaged segment is its place. It may have aborted the open transactions.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
         if !hole.is_empty()
             && let Some(resumed) = bases.range(hole.start..=hole.end).next_back()
-            && damaged.iter().any(|base| base < resumed)
+            && (is_scattered || damaged.iter().any(|base| base < resumed))
         {
             // The files of a copied tail may begin within the damaged segment, so each of their holes may be the place.
             damaged.retain(|base| base >= resumed || log.reason == AsideReason::Truncated);

@@ -396,3 +396,22 @@ fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
         assert_eq!(committed(&node), expected, "seed {seed}");
     }
 }
+
+#[test]
+fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
+    for (seed, history) in histories(Stop::InOrder) {
+        let (disk, path) = (history.without(&[]), PathBuf::from("/scattered"));
+        copy_folder((&history.disk, "/a/t-0"), (&disk, "/scattered"));
+        for base in history.bases.iter().skip(1).step_by(2) {
+            disk.remove_file(&path.join(format!("{base:020}.log"))).unwrap();
+        }
+        let node = Node::start(&disk);
+        node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::UnknownSegments).unwrap();
+        let log = ottla_log::AsideLog { path, ..node.dirs.aside().remove(0) };
+        let is_committed = |header: &ottla_protocol::records::BatchHeader, _: &_| {
+            assert!(history.committed.contains(&header.base_offset), "{seed}");
+            true
+        };
+        inspect::read_aside(&disk, &log, is_committed).unwrap();
+    }
+}
