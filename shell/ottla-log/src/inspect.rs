@@ -364,7 +364,8 @@ fn is_outrun<D: Disk>(
 }
 
 /// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit
-/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start.
+/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start. Returns the first offsets
+/// of the transactions that it has left out because a missing file may have aborted them.
 ///
 /// # Errors
 /// If a segment is damaged, and those of the disk.
@@ -372,15 +373,17 @@ pub fn read_aside<D: Disk>(
     disk: &D,
     log: &AsideLog,
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
-) -> Result<(), DiskError> {
-    let (mut producers, mut committed) = (Producers::new(), BTreeSet::new());
+) -> Result<Vec<i64>, DiskError> {
+    use AsideReason::{Unexplained, UnknownFolder, UnknownSegments};
+    let (mut producers, mut committed, mut doubted) =
+        (Producers::new(), BTreeSet::new(), Vec::new());
     let mut damaged = aside::damaged_bases(disk, &log.path)?;
     // Without a note, the start is only that of the first readable segment.
-    let mut next = if log.reason == AsideReason::Unexplained { 0 } else { log.offsets.start };
+    let mut next = if log.reason == Unexplained { 0 } else { log.offsets.start };
     let bases: BTreeSet<i64> =
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
-    // Such files need not be neighbours: the log may have kept the markers between them.
-    let is_scattered = log.reason == AsideReason::UnknownSegments;
+    // No log has checked such files, so the markers between them may be missing.
+    let is_scattered = matches!(log.reason, Unexplained | UnknownFolder | UnknownSegments);
     let first_pass = each_batch(disk, &log.path, |header, batch| {
         // The first hole between two files behind a damaged segment is its place. It may have aborted the open transactions.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
@@ -390,6 +393,7 @@ pub fn read_aside<D: Disk>(
         {
             // The files of a copied tail may begin within the damaged segment, so each of their holes may be the place.
             damaged.retain(|base| base >= resumed || log.reason == AsideReason::Truncated);
+            doubted.extend(producers.iter().filter_map(|(_, state)| state.transaction_start));
             producers = Producers::new();
         }
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());
@@ -402,7 +406,7 @@ pub fn read_aside<D: Disk>(
     });
     // Damage ends both passes at the same batch, and the second one reports it.
     if first_pass.as_ref().is_err_and(|error| !is_damage(&error.source)) {
-        return first_pass;
+        return first_pass.map(|()| doubted);
     }
     each_batch(disk, &log.path, |header, batch| {
         let next = committed.range((header.producer_id, header.base_offset, 0)..).next();
@@ -411,7 +415,8 @@ pub fn read_aside<D: Disk>(
         });
         let is_hidden = header.is_control() || header.is_transactional() && !has_committed;
         is_hidden || visit(header, batch)
-    })
+    })?;
+    Ok(doubted)
 }
 
 fn each_batch<D: Disk>(

@@ -99,7 +99,15 @@ fn read(log: &AsideLog) -> Result<(), String> {
     });
     match outcome.and_then(|()| out.flush()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error.to_string()),
-        _ => visited.map_err(|error| error.to_string()),
+        _ => {
+            for offset in visited.map_err(|error| error.to_string())? {
+                output::complain(&format!(
+                    "left out the transaction from offset {offset} on: the files have a hole behind it, which may have had \
+                     its abort. kafka-dump-log.sh shows its records"
+                ));
+            }
+            Ok(())
+        }
     }
 }
 

@@ -407,11 +407,12 @@ fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
         }
         let node = Node::start(&disk);
         node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::UnknownSegments).unwrap();
-        let log = ottla_log::AsideLog { path, ..node.dirs.aside().remove(0) };
+        let reason = [AsideReason::UnknownSegments, AsideReason::UnknownFolder][seed as usize % 2];
+        let log = ottla_log::AsideLog { path, reason, ..node.dirs.aside().remove(0) };
         let is_committed = |header: &ottla_protocol::records::BatchHeader, _: &_| {
             assert!(history.committed.contains(&header.base_offset), "{seed}");
             true
         };
-        inspect::read_aside(&disk, &log, is_committed).unwrap();
+        assert!(!inspect::read_aside(&disk, &log, is_committed).unwrap().is_empty(), "{seed}");
     }
 }
