@@ -48,9 +48,10 @@ impl<E: Env> ReplicaDriver<E> {
         let node_wide = Arc::clone(registry.node_wide());
         let fetchers =
             Fetchers::new(env.clone(), data_dirs.clone(), config.clone(), node_wide, meters);
+        let directories = data_dirs.iter().map(|dir| dir.directory_id()).collect();
         Arc::new(Self {
             has_roles: AtomicBool::new(false),
-            proofs: Mutex::new(RemovalProofs::new(node.node_id)),
+            proofs: Mutex::new(RemovalProofs::new(node.node_id, directories)),
             invalid_keys: Mutex::default(),
             env,
             data_dirs,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::MetadataRecord;
-use ottla_metadata::image::{MetadataImage, PartitionRegistration, RECOVERING};
+use ottla_metadata::image::{MetadataImage, PartitionRegistration, RECOVERING, directory};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
 
@@ -17,6 +17,8 @@ use crate::partition::replica_context::PartitionKey;
 #[derive(Debug)]
 pub(super) struct RemovalProofs {
     node_id: i32,
+    /// The ids of this node's directories.
+    directories: BTreeSet<Uuid>,
     /// Deleted topics whose logs may still be here.
     topics: BTreeSet<Uuid>,
     /// Removed replicas whose logs may still be here, each with the leader epoch at its removal.
@@ -32,9 +34,9 @@ pub(super) enum StrayFate {
 }
 
 impl RemovalProofs {
-    pub(super) fn new(node_id: i32) -> Self {
+    pub(super) fn new(node_id: i32, directories: BTreeSet<Uuid>) -> Self {
         let (topics, replicas, doubted_since) = Default::default();
-        Self { node_id, topics, replicas, doubted_since }
+        Self { node_id, directories, topics, replicas, doubted_since }
     }
 
     /// Notes a batch of records. `image` includes them.
@@ -60,7 +62,7 @@ impl RemovalProofs {
                     let key = (record.topic_id, record.partition_id);
                     let Some(now) = image.topics.partition(key.0, key.1) else { continue };
                     let is_replica = now.replicas.contains(&self.node_id);
-                    if now.may_lead(self.node_id) {
+                    if self.is_complete(now) {
                         self.doubted_since.remove(&key);
                     } else if is_unclean_election(record, now) && (is_replica || has_log(key)) {
                         self.doubted_since.insert(key, (now.leader_epoch, LogDoubt::PassedOver));
@@ -77,13 +79,19 @@ impl RemovalProofs {
     /// Notes the state that a snapshot has for one of this node's logs.
     pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey) {
         match image.topics.partition(key.0, key.1) {
-            Some(now) if now.may_lead(self.node_id) => self.doubted_since.remove(&key),
+            Some(now) if self.is_complete(now) => self.doubted_since.remove(&key),
             Some(now) => {
                 let doubt = self.doubted_since.get(&key).map_or(LogDoubt::Unknown, |known| known.1);
                 self.doubted_since.insert(key, (now.leader_epoch, doubt))
             }
             None => None,
         };
+    }
+
+    /// Whether this node's log has all committed records. While its disk was not mounted, another log may have caught up.
+    fn is_complete(&self, partition: &PartitionRegistration) -> bool {
+        let is_here = |id: Uuid| directory::is_reserved(id) || self.directories.contains(&id);
+        partition.may_lead(self.node_id) && partition.directory(self.node_id).is_none_or(is_here)
     }
 
     /// Whether a log may have committed records that the leader lacks. `last_epoch` is the leader epoch at its end. A

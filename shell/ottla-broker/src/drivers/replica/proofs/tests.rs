@@ -20,6 +20,8 @@ enum Step {
     /// The log of this broker is later than the metadata, so it becomes the only replica in sync.
     Later(i32),
     Rejoins,
+    /// The node has run with an empty directory, and the replica is there.
+    OtherDisk,
     Removed,
     TopicDeleted,
     /// The node loads a snapshot instead of the records up to here.
@@ -44,6 +46,7 @@ impl Step {
                     PartitionRecord { isr, leader: -1, leader_epoch, ..first_state() }.into(),
                 );
             }
+            Step::OtherDisk => change.directories = Some(vec![Uuid([9; 16]); 3]),
             Step::Rejoins => {
                 (change.isr, change.leader_recovery_state) = (Some(vec![1, 2]), RECOVERED);
             }
@@ -75,13 +78,13 @@ fn first_state() -> PartitionRecord {
 fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
     let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
     let mut machine = Controller::from_snapshot(&[topic.into(), first_state().into()], 9).unwrap();
-    let mut proofs = RemovalProofs::new(2);
+    let mut proofs = RemovalProofs::new(2, [ID].into());
     for step in history {
         if let Some(record) = step.record() {
             machine.replay(&record).unwrap();
             proofs.note(machine.image(), &[record], &|_| true);
         } else {
-            proofs = RemovalProofs::new(2);
+            proofs = RemovalProofs::new(2, [ID].into());
             proofs.note_snapshot(machine.image(), (ID, 0));
         }
     }
@@ -91,7 +94,7 @@ fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
 #[test]
 fn a_log_is_deleted_only_on_proof() {
     use Step::{Clean, Later, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
-    let rows: [(&[Step], i32, Option<StrayFate>); 19] = [
+    let rows: [(&[Step], i32, Option<StrayFate>); 21] = [
         (&[], 5, None),
         (&[Unclean(1)], 5, None),
         (&[Removed], 5, DELETED),
@@ -101,6 +104,8 @@ fn a_log_is_deleted_only_on_proof() {
         (&[Removed, Unclean(1)], 5, KEPT),
         (&[Unclean(1), Removed], 6, DELETED),
         (&[Unclean(1), Rejoins, Removed], 5, DELETED),
+        (&[Unclean(1), Step::OtherDisk, Rejoins, Removed], 5, KEPT),
+        (&[Unclean(1), Step::OtherDisk, Rejoins, Snapshot, Removed], 5, KEPT),
         (&[Unclean(2), UncleanAgain(1), Removed], 6, KEPT),
         (&[Snapshot, Clean(1), Removed], 4, DELETED),
         (&[Unclean(1), Snapshot, Removed], 5, KEPT),
