@@ -58,7 +58,7 @@ pub(crate) use cleaning::RoundStart;
 pub use cold::{ColdRead, ColdRecords};
 pub(crate) use flush::FlushError;
 use flush::RecentFile;
-pub(crate) use folder::{mark_deleted, set_unknown_aside};
+pub(crate) use folder::{mark_deleted, remove_if_empty, set_unknown_aside};
 pub use hold::CleaningHold;
 pub use moving::FormerRole;
 pub(crate) use moving::moved_at;

@@ -279,3 +279,23 @@ pub(crate) fn set_unknown_aside<E: Env>(
     volume.shelf.add(note.log, 0, None);
     env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
 }
+
+/// Removes the folder of no log if it has only a log's files, and none of them has records. The partition may get a folder in
+/// another directory, and Apache Kafka does not start with both.
+pub(crate) fn remove_if_empty<E: Env>(volume: &Volume<E>, folder: &Path) -> Result<(), DiskError> {
+    let (disk, root) = (volume.env.disk(), volume.path());
+    for entry in disk.read_dir(folder).map_err(DiskError::at("list", folder))? {
+        let is_harmless = match names::parse(&entry.name) {
+            Some((_, kind, stage)) => kind != SegmentFileKind::Log || stage == FileStage::Live,
+            None => [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT].contains(&&*entry.name),
+        };
+        if !is_harmless {
+            return Ok(());
+        }
+    }
+    if aside::log_files(disk, folder)?.iter().any(|(_, size)| *size > 0) {
+        return Ok(());
+    }
+    disk.remove_dir_all(folder).map_err(DiskError::at("remove", folder))?;
+    disk.sync_dir(root).map_err(DiskError::at(SYNC, root))
+}

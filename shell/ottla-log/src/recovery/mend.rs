@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_env::{Disk, Entry, Env, FileKind, OpenOptions};
@@ -18,7 +18,7 @@ use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
-use crate::partition::{PartitionLog, is_stand_in, set_unknown_aside};
+use crate::partition::{PartitionLog, is_stand_in, remove_if_empty, set_unknown_aside};
 use crate::recovery::compare::{Findings, metadata_lost};
 use crate::registry::LogRegistry;
 use crate::segment::HeaderWalk;
@@ -58,7 +58,8 @@ impl<E: Env> Mending<'_, E> {
         has_lost_groups: bool,
     ) -> Result<Option<Vec<Loss>>, OpenError> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
-        let unknown = self.unknown_folders(entries)?;
+        let mut empty = Vec::new();
+        let unknown = self.unknown_folders(entries, &mut empty)?;
         let named = loss::read_named(disk, root)?;
         self.keep_copied_gaps(known)?;
         self.find_copied_gaps(&named, known)?;
@@ -86,6 +87,7 @@ impl<E: Env> Mending<'_, E> {
         if !unknown.is_empty() {
             self.shelve_damaged()?;
         }
+        empty.iter().try_for_each(|folder| remove_if_empty(self.volume, folder))?;
         let mut losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();
@@ -220,8 +222,13 @@ impl<E: Env> Mending<'_, E> {
         unshared
     }
 
-    /// Folders with records that no log of the directory accounts for, each with the log that has its name.
-    fn unknown_folders(&self, entries: &[Entry]) -> Result<Vec<UnknownFolder<E>>, DiskError> {
+    /// Folders with records that no log of the directory accounts for, each with the log that has its name. Those without
+    /// records and without a log go to `empty`.
+    fn unknown_folders(
+        &self,
+        entries: &[Entry],
+        empty: &mut Vec<PathBuf>,
+    ) -> Result<Vec<UnknownFolder<E>>, DiskError> {
         let all = self.registry.all();
         let by_name: HashMap<_, _> =
             all.iter().map(|log| ((&*log.id().topic, log.id().partition), log)).collect();
@@ -237,9 +244,14 @@ impl<E: Env> Mending<'_, E> {
                 Some(log) => log.has_folder() || log.has_only_leftovers(self.follows_crash)?,
                 None => {
                     let (disk, of) = (self.volume.env.disk(), (&*name.topic, name.partition));
-                    entry.name == METADATA_FOLDER
+                    if entry.name == METADATA_FOLDER
                         || self.volume.was_deleted(of, FolderOwner::read(disk, &folder)?)
-                        || log_files(disk, &folder)?.iter().all(|(_, size)| *size == 0)
+                    {
+                        continue;
+                    }
+                    let is_empty = log_files(disk, &folder)?.iter().all(|(_, size)| *size == 0);
+                    empty.extend((is_empty && entry.kind == FileKind::Dir).then_some(folder));
+                    is_empty
                 }
             };
             if !is_known {

@@ -311,3 +311,17 @@ fn an_interrupted_start_keeps_a_moved_folder_that_lacks_its_oldest_segment() {
         );
     }
 }
+
+/// Apache Kafka does not start with two folders of a partition.
+#[test]
+fn a_start_removes_an_unknown_folder_only_if_it_has_nothing_to_keep() {
+    for (file, stays) in [("00000000000000000000.index", false), ("notes.txt", true)] {
+        let disk = Node::filled().stop(Stop::InOrder);
+        let folder = Path::new("/b/t-0");
+        disk.create_dir_all(folder).unwrap();
+        disk.replace_file(&folder.join("00000000000000000000.log"), b"").unwrap();
+        disk.replace_file(&folder.join(file), b"12345678").unwrap();
+        let node = Node::start(&disk);
+        assert_eq!((disk.try_exists(folder).unwrap(), numbers(&node.log()).len()), (stays, 12));
+    }
+}
