@@ -364,8 +364,8 @@ fn is_outrun<D: Disk>(
 }
 
 /// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit
-/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start. Returns the first offsets
-/// of the transactions that it has left out because a missing file may have aborted them.
+/// in it. Ends early if `visit` returns false. The first batch may begin before the log's start. Returns the offsets
+/// at which it has left out the records of a transaction, because a missing file may have aborted it.
 ///
 /// # Errors
 /// If a segment is damaged, and those of the disk.
@@ -373,27 +373,18 @@ pub fn read_aside<D: Disk>(
     disk: &D,
     log: &AsideLog,
     mut visit: impl FnMut(&BatchHeader, &Bytes) -> bool,
-) -> Result<Vec<i64>, DiskError> {
-    use AsideReason::{Unexplained, UnknownFolder, UnknownSegments};
+) -> Result<Vec<Range<i64>>, DiskError> {
     let (mut producers, mut committed, mut doubted) =
         (Producers::new(), BTreeSet::new(), Vec::new());
-    let mut damaged = aside::damaged_bases(disk, &log.path)?;
-    // Without a note, the start is only that of the first readable segment.
-    let mut next = if log.reason == Unexplained { 0 } else { log.offsets.start };
     let bases: BTreeSet<i64> =
         aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
-    // No log has checked such files, so the markers between them may be missing.
-    let is_scattered = matches!(log.reason, Unexplained | UnknownFolder | UnknownSegments);
+    let mut next = 0;
     let first_pass = each_batch(disk, &log.path, |header, batch| {
-        // The first hole between two files behind a damaged segment is its place. It may have aborted the open transactions.
+        // Compaction leaves holes between two files too, but a damaged or missing one may have aborted the open transactions.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
-        if !hole.is_empty()
-            && let Some(resumed) = bases.range(hole.start..=hole.end).next_back()
-            && (is_scattered || damaged.iter().any(|base| base < resumed))
-        {
-            // The files of a copied tail may begin within the damaged segment, so each of their holes may be the place.
-            damaged.retain(|base| base >= resumed || log.reason == AsideReason::Truncated);
-            doubted.extend(producers.iter().filter_map(|(_, state)| state.transaction_start));
+        if !hole.is_empty() && bases.range(hole.start..=hole.end).next().is_some() {
+            let open = producers.iter().filter_map(|(_, state)| state.transaction_start);
+            doubted.extend(open.map(|first| first..hole.start));
             producers = Producers::new();
         }
         let ended = producers.apply(header, end_marker(header, batch).ok().flatten());

@@ -246,11 +246,3 @@ pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Resu
         false => disk.replace_file(&copy, &[]).map(|()| 0).map_err(DiskError::at("write", &copy)),
     }
 }
-
-/// The base offsets of a folder's segments that were damaged or had vanished.
-pub(crate) fn damaged_bases<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<i64>, DiskError> {
-    let entries = disk.read_dir(folder).map_err(DiskError::at("list", folder))?;
-    let damaged =
-        entries.iter().filter_map(|entry| names::parse(entry.name.strip_suffix(DAMAGED)?));
-    Ok(damaged.map(|(base_offset, ..)| base_offset).collect())
-}

@@ -100,10 +100,11 @@ fn read(log: &AsideLog) -> Result<(), String> {
     match outcome.and_then(|()| out.flush()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error.to_string()),
         _ => {
-            for offset in visited.map_err(|error| error.to_string())? {
+            for offsets in visited.map_err(|error| error.to_string())? {
+                let (first, last) = (offsets.start, offsets.end - 1);
                 output::complain(&format!(
-                    "left out the transaction from offset {offset} on: the files have a hole behind it, which may have had \
-                     its abort. kafka-dump-log.sh shows its records"
+                    "left out the records of one transaction at the offsets {first} to {last}: a hole follows, which may \
+                     have had its abort. kafka-dump-log.sh shows them"
                 ));
             }
             Ok(())
