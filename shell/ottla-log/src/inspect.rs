@@ -10,7 +10,7 @@ use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
-use crate::aside::{self, AsideLog, AsideNote, AsideReason, log_files};
+use crate::aside::{self, AsideLog, AsideNote, log_files};
 use crate::checkpoint::PartitionRecord;
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
