@@ -278,8 +278,12 @@ impl<E: Env> PartitionLog<E> {
             if !self.has_room_to_clean(slices.bytes as u64) {
                 return Err(DiskError::at("write", folder)(std::io::ErrorKind::StorageFull.into()));
             }
-            from = slices.next_offset;
+            let mut asked = Some(std::mem::replace(&mut from, slices.next_offset));
             for (header, batch) in batches(&slices.into_bytes()).map_while(Result::ok) {
+                // A segment may be missing here, and a reader must see that between two files.
+                if asked.take().is_some_and(|asked| asked < header.base_offset) {
+                    writer.end_segment()?;
+                }
                 writer.push(&header, &batch)?;
             }
         }

@@ -11,7 +11,7 @@ use ottla_protocol::Uuid;
 
 use crate::aside::{log_files, read_note};
 use crate::checkpoint::PartitionRecord;
-use crate::error::DiskError;
+use crate::error::{DiskError, SYNC};
 use crate::fault::{OpenError, ReadError};
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
@@ -87,7 +87,12 @@ impl<E: Env> Mending<'_, E> {
         if !unknown.is_empty() {
             self.shelve_damaged()?;
         }
-        empty.iter().try_for_each(|folder| remove_if_empty(self.volume, folder))?;
+        for error in empty.iter().filter_map(|folder| remove_if_empty(self.volume, folder).err()) {
+            if error.doing == SYNC {
+                return Err(error.into());
+            }
+            tracing::warn!(%error, "cannot remove an empty folder that belongs to no log");
+        }
         let mut losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();

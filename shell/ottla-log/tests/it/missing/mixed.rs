@@ -1,6 +1,6 @@
 //! Goal: a start destroys no record of a folder that is damaged, or of another age than its directory.
 
-use ottla_env::sim::{DiskFault, Errno};
+use ottla_env::sim::{Call, DiskFault, Errno};
 
 use super::*;
 
@@ -324,4 +324,23 @@ fn a_start_removes_an_unknown_folder_only_if_it_has_nothing_to_keep() {
         let node = Node::start(&disk);
         assert_eq!((disk.try_exists(folder).unwrap(), numbers(&node.log()).len()), (stays, 12));
     }
+}
+
+#[test]
+fn an_empty_folder_that_cannot_be_removed_takes_no_directory_offline() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.create_dir_all(Path::new("/b/old-0")).unwrap();
+    disk.plan(DiskFault::new(Errno::InputOutput).on(&[Call::Remove]).at("/b/old-0"));
+    assert!(!Node::start(&disk).dirs.has_offline_dirs() && disk.struck_calls() == 1);
+}
+
+#[test]
+fn a_tail_that_is_set_aside_has_a_new_file_behind_each_missing_segment() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.remove_file(&segment(6)).unwrap();
+    let node = Node::start(&disk);
+    node.log().follow(1);
+    node.log().truncate_following(1, 3).unwrap();
+    let entries = disk.read_dir(&node.dirs.aside()[0].path).unwrap();
+    assert_eq!(entries.iter().filter(|entry| entry.name.ends_with(".log")).count(), 2);
 }
