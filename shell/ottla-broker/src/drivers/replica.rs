@@ -48,10 +48,9 @@ impl<E: Env> ReplicaDriver<E> {
         let node_wide = Arc::clone(registry.node_wide());
         let fetchers =
             Fetchers::new(env.clone(), data_dirs.clone(), config.clone(), node_wide, meters);
-        let directories = data_dirs.iter().map(|dir| dir.directory_id()).collect();
         Arc::new(Self {
             has_roles: AtomicBool::new(false),
-            proofs: Mutex::new(RemovalProofs::new(node.node_id, directories)),
+            proofs: Mutex::new(RemovalProofs::new(node.node_id)),
             invalid_keys: Mutex::default(),
             env,
             data_dirs,
@@ -74,8 +73,9 @@ impl<E: Env> ReplicaDriver<E> {
     /// Notes a batch of committed records that may remove replicas, also before the first image.
     pub(crate) fn witness(&self, image: &MetadataImage, records: &[MetadataRecord]) {
         if self.config.get().is_broker() {
-            let has_log = |(topic_id, index)| self.data_dirs.partition(topic_id, index).is_some();
-            self.proofs.lock().note(image, records, &has_log);
+            let home =
+                |(topic_id, index)| Some(self.data_dirs.partition(topic_id, index)?.directory_id());
+            self.proofs.lock().note(image, records, &home);
         }
     }
 
@@ -83,7 +83,11 @@ impl<E: Env> ReplicaDriver<E> {
     /// have removed them, and it may come from a backup. Call this before [`ReplicaDriver::apply`].
     pub(crate) async fn doubt_snapshot(&self, image: &Arc<MetadataImage>) -> Result<(), LogError> {
         for log in self.data_dirs.partitions() {
-            self.proofs.lock().note_snapshot(image, (log.id().topic_id, log.id().partition));
+            self.proofs.lock().note_snapshot(
+                image,
+                (log.id().topic_id, log.id().partition),
+                log.directory_id(),
+            );
         }
         if !self.has_roles.load(Ordering::SeqCst) {
             return Ok(());

@@ -17,8 +17,9 @@ use crate::partition::replica_context::PartitionKey;
 #[derive(Debug)]
 pub(super) struct RemovalProofs {
     node_id: i32,
-    /// The ids of this node's directories.
-    directories: BTreeSet<Uuid>,
+    /// The last directory that the metadata had for a replica, if its log was in another one then. While a disk was not
+    /// mounted, another log may have taken the place of the one on it.
+    elsewhere: BTreeMap<PartitionKey, Uuid>,
     /// Deleted topics whose logs may still be here.
     topics: BTreeSet<Uuid>,
     /// Removed replicas whose logs may still be here, each with the leader epoch at its removal.
@@ -34,17 +35,17 @@ pub(super) enum StrayFate {
 }
 
 impl RemovalProofs {
-    pub(super) fn new(node_id: i32, directories: BTreeSet<Uuid>) -> Self {
-        let (topics, replicas, doubted_since) = Default::default();
-        Self { node_id, directories, topics, replicas, doubted_since }
+    pub(super) fn new(node_id: i32) -> Self {
+        let (elsewhere, topics, replicas, doubted_since) = Default::default();
+        Self { node_id, elsewhere, topics, replicas, doubted_since }
     }
 
-    /// Notes a batch of records. `image` includes them.
+    /// Notes a batch of records. `image` includes them. `home` gives the directory of a partition's log, if the node has one.
     pub(super) fn note(
         &mut self,
         image: &MetadataImage,
         records: &[MetadataRecord],
-        has_log: &dyn Fn(PartitionKey) -> bool,
+        home: &dyn Fn(PartitionKey) -> Option<Uuid>,
     ) {
         for record in records {
             match record {
@@ -54,17 +55,18 @@ impl RemovalProofs {
                 // The controller replaces a whole partition if a log shows that the metadata has gone back in time.
                 MetadataRecord::Partition(record) if record.leader_epoch > 0 => {
                     let key = (record.topic_id, record.partition_id);
-                    if has_log(key) {
-                        self.note_snapshot(image, key);
+                    if let Some(home) = home(key) {
+                        self.note_snapshot(image, key, home);
                     }
                 }
                 MetadataRecord::PartitionChange(record) => {
                     let key = (record.topic_id, record.partition_id);
                     let Some(now) = image.topics.partition(key.0, key.1) else { continue };
                     let is_replica = now.replicas.contains(&self.node_id);
-                    if self.is_complete(now) {
+                    let home = home(key);
+                    if self.is_here(key, now, home) && now.may_lead(self.node_id) {
                         self.doubted_since.remove(&key);
-                    } else if is_unclean_election(record, now) && (is_replica || has_log(key)) {
+                    } else if is_unclean_election(record, now) && (is_replica || home.is_some()) {
                         self.doubted_since.insert(key, (now.leader_epoch, LogDoubt::PassedOver));
                     }
                     if record.replicas.is_some() && !is_replica {
@@ -77,28 +79,42 @@ impl RemovalProofs {
     }
 
     /// Notes the state that a snapshot has for one of this node's logs.
-    pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey) {
-        match image.topics.partition(key.0, key.1) {
-            Some(now) if self.is_complete(now) => self.doubted_since.remove(&key),
-            Some(now) => {
-                let doubt = self.doubted_since.get(&key).map_or(LogDoubt::Unknown, |known| known.1);
-                self.doubted_since.insert(key, (now.leader_epoch, doubt))
-            }
-            None => None,
-        };
+    pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey, home: Uuid) {
+        let Some(now) = image.topics.partition(key.0, key.1) else { return };
+        if self.is_here(key, now, Some(home)) && now.may_lead(self.node_id) {
+            self.doubted_since.remove(&key);
+        } else {
+            let doubt = self.doubted_since.get(&key).map_or(LogDoubt::Unknown, |known| known.1);
+            self.doubted_since.insert(key, (now.leader_epoch, doubt));
+        }
     }
 
-    /// Whether this node's log has all committed records. While its disk was not mounted, another log may have caught up.
-    fn is_complete(&self, partition: &PartitionRegistration) -> bool {
-        let is_here = |id: Uuid| directory::is_reserved(id) || self.directories.contains(&id);
-        partition.may_lead(self.node_id) && partition.directory(self.node_id).is_none_or(is_here)
+    /// Notes the directory of this node's replica. Returns false if it is another one than `home`, which has the log.
+    fn is_here(
+        &mut self,
+        key: PartitionKey,
+        now: &PartitionRegistration,
+        home: Option<Uuid>,
+    ) -> bool {
+        match now.directory(self.node_id).filter(|id| !directory::is_reserved(*id)) {
+            Some(id) if home.is_some_and(|home| home != id) => self.elsewhere.insert(key, id),
+            Some(_) => self.elsewhere.remove(&key),
+            None => None,
+        };
+        !self.elsewhere.contains_key(&key)
     }
 
     /// Whether a log may have committed records that the leader lacks. `last_epoch` is the leader epoch at its end. A
     /// log that has reached the epoch of the doubt has been compared with a leader since.
-    pub(super) fn doubt(&self, key: PartitionKey, last_epoch: Option<i32>) -> Option<LogDoubt> {
-        let (epoch, doubt) = self.doubted_since.get(&key)?;
-        (Some(*epoch) > last_epoch).then_some(*doubt)
+    pub(super) fn doubt(
+        &self,
+        key: PartitionKey,
+        last_epoch: Option<i32>,
+        home: Uuid,
+    ) -> Option<LogDoubt> {
+        let known = self.doubted_since.get(&key).filter(|(epoch, _)| Some(*epoch) > last_epoch);
+        let is_replaced = self.elsewhere.get(&key).is_some_and(|id| *id != home);
+        known.map(|(_, doubt)| *doubt).or(is_replaced.then_some(LogDoubt::Unknown))
     }
 
     /// `None` if the log is a replica of this node.
@@ -107,12 +123,13 @@ impl RemovalProofs {
         image: &MetadataImage,
         key: PartitionKey,
         last_epoch: Option<i32>,
+        home: Uuid,
     ) -> Option<StrayFate> {
         // A log with a later epoch was a replica again, which this metadata does not know.
         let is_removed = self.replicas.get(&key).is_some_and(|epoch| last_epoch <= Some(*epoch));
         Some(match image.topics.partition(key.0, key.1) {
             Some(state) if state.replicas.contains(&self.node_id) => return None,
-            Some(_) if is_removed && self.doubt(key, last_epoch).is_none() => {
+            Some(_) if is_removed && self.doubt(key, last_epoch, home).is_none() => {
                 StrayFate::Delete(RemovalReason::ReplicaRemoved)
             }
             Some(_) => StrayFate::SetAside(AsideReason::NotAssigned),
@@ -123,6 +140,7 @@ impl RemovalProofs {
 
     /// Call this when a log is deleted or set aside.
     pub(super) fn forget_log(&mut self, key: PartitionKey) {
+        self.elsewhere.remove(&key);
         self.doubted_since.remove(&key);
     }
 

@@ -41,7 +41,9 @@ impl<E: Env> ReplicaDriver<E> {
             for index in indexes {
                 let logs = self.data_dirs.iter().filter_map(|dir| dir.partition(topic_id, *index));
                 for log in logs {
-                    if let Some(doubt) = proofs.doubt((topic_id, *index), last_epoch(&log)) {
+                    if let Some(doubt) =
+                        proofs.doubt((topic_id, *index), last_epoch(&log), log.directory_id())
+                    {
                         log.presume_committed(doubt);
                     }
                 }
@@ -56,7 +58,8 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<(), LogError> {
         let (dirs, id) = (&self.data_dirs, log.id());
         let key = (id.topic_id, id.partition);
-        let Some(fate) = self.proofs.lock().fate(image, key, last_epoch(log)) else {
+        let Some(fate) = self.proofs.lock().fate(image, key, last_epoch(log), log.directory_id())
+        else {
             return Ok(());
         };
         let clear = || match fate {

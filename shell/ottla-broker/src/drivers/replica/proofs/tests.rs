@@ -8,6 +8,7 @@ use ottla_protocol::messages::{PartitionRecord, RemoveTopicRecord, TopicRecord};
 use super::*;
 
 const ID: Uuid = Uuid([7; 16]);
+const HOME: Uuid = Uuid([8; 16]);
 const DELETED: Option<StrayFate> = Some(StrayFate::Delete(RemovalReason::ReplicaRemoved));
 const KEPT: Option<StrayFate> = Some(StrayFate::SetAside(AsideReason::NotAssigned));
 
@@ -22,6 +23,7 @@ enum Step {
     Rejoins,
     /// The node has run with an empty directory, and the replica is there.
     OtherDisk,
+    OwnDisk,
     Removed,
     TopicDeleted,
     /// The node loads a snapshot instead of the records up to here.
@@ -47,6 +49,7 @@ impl Step {
                 );
             }
             Step::OtherDisk => change.directories = Some(vec![Uuid([9; 16]); 3]),
+            Step::OwnDisk => change.directories = Some(vec![HOME; 3]),
             Step::Rejoins => {
                 (change.isr, change.leader_recovery_state) = (Some(vec![1, 2]), RECOVERED);
             }
@@ -78,23 +81,23 @@ fn first_state() -> PartitionRecord {
 fn fate(history: &[Step], last_epoch: i32) -> Option<StrayFate> {
     let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
     let mut machine = Controller::from_snapshot(&[topic.into(), first_state().into()], 9).unwrap();
-    let mut proofs = RemovalProofs::new(2, [ID].into());
+    let mut proofs = RemovalProofs::new(2);
     for step in history {
         if let Some(record) = step.record() {
             machine.replay(&record).unwrap();
-            proofs.note(machine.image(), &[record], &|_| true);
+            proofs.note(machine.image(), &[record], &|_| Some(HOME));
         } else {
-            proofs = RemovalProofs::new(2, [ID].into());
-            proofs.note_snapshot(machine.image(), (ID, 0));
+            proofs = RemovalProofs::new(2);
+            proofs.note_snapshot(machine.image(), (ID, 0), HOME);
         }
     }
-    proofs.fate(machine.image(), (ID, 0), Some(last_epoch))
+    proofs.fate(machine.image(), (ID, 0), Some(last_epoch), HOME)
 }
 
 #[test]
 fn a_log_is_deleted_only_on_proof() {
     use Step::{Clean, Later, Rejoins, Removed, Snapshot, TopicDeleted, Unclean, UncleanAgain};
-    let rows: [(&[Step], i32, Option<StrayFate>); 21] = [
+    let rows: [(&[Step], i32, Option<StrayFate>); 24] = [
         (&[], 5, None),
         (&[Unclean(1)], 5, None),
         (&[Removed], 5, DELETED),
@@ -106,6 +109,9 @@ fn a_log_is_deleted_only_on_proof() {
         (&[Unclean(1), Rejoins, Removed], 5, DELETED),
         (&[Unclean(1), Step::OtherDisk, Rejoins, Removed], 5, KEPT),
         (&[Unclean(1), Step::OtherDisk, Rejoins, Snapshot, Removed], 5, KEPT),
+        (&[Unclean(1), Rejoins, Step::OtherDisk, Removed], 5, KEPT),
+        (&[Step::OtherDisk, Removed], 5, KEPT),
+        (&[Step::OtherDisk, Step::OwnDisk, Removed], 5, DELETED),
         (&[Unclean(2), UncleanAgain(1), Removed], 6, KEPT),
         (&[Snapshot, Clean(1), Removed], 4, DELETED),
         (&[Unclean(1), Snapshot, Removed], 5, KEPT),
