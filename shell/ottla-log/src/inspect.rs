@@ -23,7 +23,7 @@ use crate::ledger::{Ledger, RemovalReason};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::options::TopicIdPartition;
 use crate::owner::{FolderOwner, LogIdentity};
-use crate::partition::{Surplus, stands_in};
+use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::{RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
 use crate::segment::names::{SegmentFileKind, name};
@@ -382,17 +382,12 @@ pub fn read_aside<D: Disk>(
     let first_pass = each_batch(disk, &log.path, |header, batch| {
         // Compaction leaves holes between two files too, but a damaged or missing one may have aborted the open transactions.
         let hole = std::mem::replace(&mut next, header.next_offset())..header.base_offset;
-        let marker = end_marker(header, batch).ok().flatten();
-        // A stand-in has the markers of its gap.
-        if !hole.is_empty()
-            && bases.range(hole.start..=hole.end).next().is_some()
-            && !stands_in(header, marker)
-        {
+        if !hole.is_empty() && bases.range(hole.start..=hole.end).next().is_some() {
             let open = producers.iter().filter_map(|(_, state)| state.transaction_start);
             doubted.extend(open.map(|first| first..hole.start));
             producers = Producers::new();
         }
-        let ended = producers.apply(header, marker);
+        let ended = producers.apply(header, end_marker(header, batch).ok().flatten());
         committed.extend(
             ended
                 .filter(|ended| !ended.aborted)
