@@ -87,12 +87,7 @@ impl<E: Env> Mending<'_, E> {
         if !unknown.is_empty() {
             self.shelve_damaged()?;
         }
-        for error in empty.iter().filter_map(|folder| remove_if_empty(self.volume, folder).err()) {
-            if error.doing == SYNC {
-                return Err(error.into());
-            }
-            tracing::warn!(%error, "cannot remove an empty folder that belongs to no log");
-        }
+        self.remove_empty(&empty)?;
         let mut losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();
@@ -125,6 +120,17 @@ impl<E: Env> Mending<'_, E> {
             }
         }
         Ok(later)
+    }
+
+    /// This only tidies, so a folder that cannot be removed stays.
+    fn remove_empty(&self, empty: &[PathBuf]) -> Result<(), DiskError> {
+        for error in empty.iter().filter_map(|folder| remove_if_empty(self.volume, folder).err()) {
+            if error.doing == SYNC {
+                return Err(error);
+            }
+            tracing::warn!(%error, "cannot remove an empty folder that belongs to no log");
+        }
+        Ok(())
     }
 
     /// Keeps the gaps that leaders have named. Those of deleted logs leave the file at its next write.
