@@ -159,3 +159,15 @@ fn a_follower_of_a_release_keeps_its_unshared_records_and_its_leaders_gap() {
         assert!(losses.ends_with(" 1 2 named\n"), "{losses}");
     }
 }
+
+#[test]
+fn a_move_by_hand_that_a_release_left_unfinished_keeps_its_log_start() {
+    for archive in archives("moved") {
+        let folder = unpack(&archive);
+        let mut server = ottla(&folder);
+        server.args(["server", "--listen", "127.0.0.1:0", "--set", "log.dirs=data,other"]);
+        let node = OpenedNode { folder: &folder, node: Node::start(&mut server) };
+        assert_eq!(node.run(&["consume", "t", "--exit"]), "kept\nkept\n");
+        assert!(!folder.path().join("data/ottla.arrivals").exists());
+    }
+}
