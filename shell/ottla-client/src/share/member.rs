@@ -115,28 +115,31 @@ impl<E: Env> Drop for ShareMembership<E> {
 impl<E: Env> BeatingMember<E> {
     async fn run(self: Arc<Self>) {
         let (env, options) = (self.client.env(), self.client.options());
-        let (mut pause, mut well_at) = (options.retry_backoff, env.now());
+        let mut pause = options.retry_backoff;
+        // The time since the last success would also count a pause of this process.
+        let mut failing_since = None;
         // The topics that the coordinator knows. A heartbeat with topics also makes it repeat the assignment.
         let mut told = None;
         loop {
             let Some(topics) = self.wanted_topics() else {
                 self.leave().await;
                 self.beat_now.notified().await;
-                (told, pause, well_at) = (None, options.retry_backoff, env.now());
+                (told, pause, failing_since) = (None, options.retry_backoff, None);
                 continue;
             };
             let news = (told.take().as_ref() != Some(&topics)).then(|| topics.clone());
             let wait = match self.beat(news).await {
                 Ok(interval) => {
-                    (told, well_at) = (Some(topics), env.now());
+                    (told, failing_since) = (Some(topics), None);
                     // Kafka assigns nothing in its first answers to a new group, and its interval is long.
                     let is_waiting = self.standing.lock().assigned.is_empty();
                     pause = if is_waiting { pause.min(interval) } else { options.retry_backoff };
                     if is_waiting { pause } else { interval }
                 }
                 Err(error) => {
-                    if !self.recover(&error) || env.now().since(well_at) >= options.api_timeout {
-                        well_at = env.now();
+                    let since = *failing_since.get_or_insert_with(|| env.now());
+                    if !self.recover(&error) || env.now().since(since) >= options.api_timeout {
+                        failing_since = None;
                         self.standing.lock().failure = Some(error);
                         self.changed.notify_one();
                     }

@@ -176,6 +176,18 @@ fn a_member_that_stops_polling_leaves_until_its_next_poll() {
 }
 
 #[test]
+fn a_member_that_was_frozen_joins_again_without_an_error() {
+    World::run(9, 1, async |world| {
+        let admin = queue(world, 1, 0).await;
+        let mut consumer = worker(world, ShareAcquireMode::RecordLimit);
+        assert!(consumer.poll(10 * SECOND).await.unwrap().is_empty());
+        world.freeze_clients(100 * SECOND).await;
+        assert!(consumer.poll(10 * SECOND).await.unwrap().is_empty());
+        assert_eq!(admin.describe_share_group(&GROUP).await.unwrap().members.len(), 1);
+    });
+}
+
+#[test]
 fn offsets_change_only_in_an_empty_group() {
     World::run(7, 1, async |world| {
         let admin = queue(world, 1, 3).await;

@@ -110,6 +110,13 @@ impl World {
         });
     }
 
+    /// Stops the tasks of the clients for this time, as SIGSTOP does.
+    pub(crate) async fn freeze_clients(&self, time: Duration) {
+        self.sim.pause(CLIENT);
+        self.env.sleep(time).await;
+        self.sim.resume(CLIENT);
+    }
+
     /// Lets requests of the clients arrive, but no answers, until the nodes are reachable again.
     pub(crate) fn lose_answers(&self) {
         self.names().for_each(|node| self.sim.cut_one_way(node, CLIENT));
