@@ -11,8 +11,6 @@ const FIRST_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// Limit of the partitions in one session.
 const PARTITIONS_MAX: usize = 10_000;
-/// After so long without a fetch, a worker may have lost its place in the group. Members usually have 45 seconds.
-const STALL_MS: i64 = 30_000;
 
 /// The share sessions of one node. A session belongs to the connection that opened it.
 #[derive(Debug, Default)]
@@ -146,12 +144,19 @@ impl ShareSessionTable {
     }
 
     /// The partitions to which the worker has just come: those that its fetch has added, or all after a long pause. The
-    /// group may have been empty before, and its offsets changed. Call it for each fetch, with the monotonic time.
-    pub fn arrivals(&mut self, key: &ShareSessionKey, now_ms: i64) -> Vec<SessionPartition> {
+    /// group may have been empty before, and its offsets changed. Call it for each fetch, with the monotonic time, and the
+    /// shortest session timeout that a member may have.
+    pub fn arrivals(
+        &mut self,
+        key: &ShareSessionKey,
+        now_ms: i64,
+        timeout_ms: i32,
+    ) -> Vec<SessionPartition> {
         let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
         let added = std::mem::take(&mut session.added);
         let pause_ms = now_ms - std::mem::replace(&mut session.asked_ms, now_ms);
-        if pause_ms >= STALL_MS { session.partitions.clone() } else { added }
+        // The worker's last heartbeat may be older than its last fetch.
+        if pause_ms >= i64::from(timeout_ms) / 2 { session.partitions.clone() } else { added }
     }
 
     /// Whether an answer lists a partition that has no records for it: if it is new, has an error, or had one last time.

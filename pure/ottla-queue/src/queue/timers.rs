@@ -21,6 +21,10 @@ impl SharedQueue {
             self.totals.removed +=
                 length(&passed) - finished.map(|span| length(&span.offsets)).sum::<u64>();
             self.move_start(log_start);
+            // The group's lag follows from the stored start. That start must not pass a letter that waits.
+            if self.dead.is_empty() {
+                self.request_write();
+            }
         }
         while let Some(span) = self.first_due(SpanTimer::Lock, now.monotonic_ms) {
             self.totals.timed_out += length(&span.offsets);

@@ -56,9 +56,10 @@ fn a_session_has_a_limit_of_partitions() {
 fn a_worker_arrives_at_new_partitions_and_after_a_long_pause_at_all() {
     let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
     table.open(&ann, 1, &partitions(&[0]), 1).unwrap();
-    assert_eq!(table.arrivals(&ann, 0), partitions(&[0]));
+    assert_eq!(table.arrivals(&ann, 0, 45_000), partitions(&[0]));
     table.resume(&ann, 1, &partitions(&[0, 1]), &[]).unwrap();
-    assert_eq!(table.arrivals(&ann, 1), partitions(&[1]));
-    assert_eq!(table.arrivals(&ann, STALL_MS), []);
-    assert_eq!(table.arrivals(&ann, 2 * STALL_MS), partitions(&[0, 1]));
+    assert_eq!(table.arrivals(&ann, 1, 45_000), partitions(&[1]));
+    assert_eq!(table.arrivals(&ann, 22_500, 45_000), []);
+    assert_eq!(table.arrivals(&ann, 45_000, 45_000), partitions(&[0, 1]));
+    assert_eq!(table.arrivals(&ann, 48_000, 6_000), partitions(&[0, 1]));
 }

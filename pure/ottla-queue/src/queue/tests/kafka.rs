@@ -159,6 +159,14 @@ fn the_start_follows_the_log_start_and_never_falls() {
     assert_eq!((bench.start(), bench.fetch(BOB, 100)), (5, vec![(5, 9, 1)]));
 }
 
+#[test]
+fn a_start_that_the_log_start_has_moved_is_stored() {
+    let mut bench = plain(&[5]);
+    let now = bench.queue.now;
+    bench.queue.advance(now, 5);
+    assert_eq!(bench.queue.begin_write().map(|write| write.start_offset), Some(5));
+}
+
 /// 19972, 19953.
 #[test]
 fn a_record_that_kills_its_workers_reaches_the_limit() {

@@ -83,7 +83,9 @@ pub(super) struct SharedPartitionFetch<E: Env> {
 pub(super) async fn confirm_queues<E: Env>(call: &ShareCall<'_, E>) {
     let node = call.node;
     let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
-    let arrivals = node.queues.with_sessions(|sessions| sessions.arrivals(&call.key, now_ms));
+    let timeout_ms = node.config.get().share.min_session_timeout_ms;
+    let arrivals =
+        node.queues.with_sessions(|sessions| sessions.arrivals(&call.key, now_ms, timeout_ms));
     let loaded = |id| node.queues.loaded(&call.key.group, &call.partition(id).ok()?).ok()?;
     let checks: Vec<_> =
         arrivals.into_iter().filter_map(loaded).map(|queue| queue.confirm()).collect();
