@@ -1,5 +1,5 @@
 //! `ottla.arrivals`: the logs that a start has made from folders, until it has settled them with the node's other
-//! directories. A checkpoint lists such a log like any other, so a start after an interrupted one could not tell.
+//! directories, or with the metadata if those have no such log. A checkpoint lists such a log like any other, so a start after an interrupted one could not tell.
 
 use std::path::Path;
 

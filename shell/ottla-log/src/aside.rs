@@ -122,7 +122,7 @@ struct ShelvedLog {
     log: AsideLog,
     /// Until the write-ahead log is stable up to here, only the folder tells a start that the log is gone.
     needed_lsn: u64,
-    /// For a cut tail, the leader epoch of its last record.
+    /// For a tail that its log has not cut off yet, the leader epoch of its last record.
     epoch: Option<i32>,
 }
 
@@ -152,6 +152,13 @@ impl Shelf {
         self.logs.lock().iter().any(|ShelvedLog { log, epoch: last, .. }| {
             (log.topic_id, log.partition) == of && log.offsets == *offsets && *last == Some(epoch)
         })
+    }
+
+    /// Notes that a log has been cut. Other records may take the offsets and the epoch of its tails.
+    pub(crate) fn note_cut(&self, of: (Uuid, i32)) {
+        let mut logs = self.logs.lock();
+        let own = logs.iter_mut().filter(|one| (one.log.topic_id, one.log.partition) == of);
+        own.for_each(|one| one.epoch = None);
     }
 
     /// The oldest log that the node may remove.

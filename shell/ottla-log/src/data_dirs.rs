@@ -148,7 +148,7 @@ impl<E: Env> DataDirs<E> {
                 Err(error) => return Err(error),
             }
         }
-        by_hand::settle_hand_moves(&dirs, has_offline_dirs)?;
+        by_hand::settle_hand_moves(&dirs)?;
         finish_moves(&dirs, has_offline_dirs);
         settle_duplicates(&dirs)?;
         Ok(DataDirs {

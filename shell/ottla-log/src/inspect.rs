@@ -338,6 +338,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
              its records instead: `ottla storage aside read NAME | ottla produce TOPIC --input jsonl --keep-timestamp`",
         );
     }
+    aside::read_note(disk, &log.path)?.map_or(Ok(()), |note| aside::finish(disk, &note))?;
     // The folder has no records.
     if_there(disk.remove_dir_all(&folder)).map_err(DiskError::at("remove", &folder))?;
     FolderOwner { topic_id: log.topic_id, log: None }.write(disk, &log.path)?;

@@ -52,7 +52,7 @@ pub(crate) fn remove_deleted_folders<E: Env>(
         written.note_folder(volume.path());
         let renamed = FolderOwner::read(disk, &folder).and_then(|found| {
             let is_own = found.is_none_or(|found| found.admits(volume.owner(id.topic_id, *number)));
-            is_own
+            (is_own && !volume.was_put_back(&folder)?)
                 .then(|| mark_deleted(disk, &volume.handles, volume.path(), &folder, id))
                 .transpose()
         });

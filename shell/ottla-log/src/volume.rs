@@ -196,6 +196,12 @@ impl<E: Env> Volume<E> {
         })
     }
 
+    /// Whether a start finds a folder that was set aside under its partition's name again. It still names its old log, but
+    /// the entry that has ended that log proves nothing about its records.
+    pub(crate) fn was_put_back(&self, folder: &Path) -> Result<bool, DiskError> {
+        Ok(self.is_recovering() && crate::aside::read_note(self.env.disk(), folder)?.is_some())
+    }
+
     /// Syncs files, then the folders that name them.
     ///
     /// The writer and the flusher sync the same files, and the kernel reports lost bytes to only one of them. So once a

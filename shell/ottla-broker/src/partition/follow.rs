@@ -216,6 +216,12 @@ impl<E: Env> HostedPartition<E> {
         own: &LogBounds,
     ) -> LeaderResponse {
         if let PartitionFetchResponse::Records { log_start, .. } = found
+            && own.log_end == 0
+            && self.log.is_blank_in_doubt()
+        {
+            return LeaderResponse::Overlapping { log_start: *log_start };
+        }
+        if let PartitionFetchResponse::Records { log_start, .. } = found
             && let Some(end_offset) = self.log.rewind_for(gaps)
         {
             let gap = EpochEnd { epoch: 0, end_offset };
@@ -316,12 +322,23 @@ impl<E: Env> HostedPartition<E> {
                 last_epoch: NO_EPOCH,
             };
         }
+        let last_epoch = self.log.last_epoch().map_or(NO_EPOCH, |last| last.epoch);
+        if last_epoch == NO_EPOCH && self.log.is_blank_in_doubt() {
+            // The leader may have new records below this log's end, so the replica must not count as having them.
+            return LogBounds {
+                log_start: 0,
+                high_watermark: 0,
+                durable_end: 0,
+                log_end: 0,
+                last_epoch,
+            };
+        }
         LogBounds {
             log_start: offsets.log_start,
             high_watermark: offsets.high_watermark,
             durable_end: offsets.durable_end,
             log_end: offsets.log_end,
-            last_epoch: self.log.last_epoch().map_or(NO_EPOCH, |last| last.epoch),
+            last_epoch,
         }
     }
 }

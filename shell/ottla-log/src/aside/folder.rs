@@ -101,11 +101,16 @@ pub(crate) fn list<D: Disk>(
     entries: &[Entry],
 ) -> Result<Vec<AsideNote>, DiskError> {
     let mut notes = Vec::new();
-    for entry in
-        entries.iter().filter(|entry| entry.kind == FileKind::Dir && entry.name.ends_with("-stray"))
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.kind != FileKind::File && entry.name.ends_with("-stray"))
     {
         let Ok(parsed) = dir_name::parse(&entry.name) else { continue };
         let folder = root.join(&entry.name);
+        // A partition's folder may be a link, and its target may be gone.
+        if !disk.try_exists(&folder).map_err(DiskError::at("look at", &folder))? {
+            continue;
+        }
         notes.push(match read_note(disk, &folder)? {
             Some(note) => note,
             None => AsideNote::of_folder(disk, &folder, &parsed)?,

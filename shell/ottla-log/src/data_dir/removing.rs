@@ -8,6 +8,7 @@ use ottla_protocol::Uuid;
 
 use super::DataDir;
 use crate::aside::{AsideLog, AsideReason};
+use crate::error::DiskError;
 use crate::fault::LogError;
 use crate::ledger::RemovalReason;
 use crate::loss::{Loss, LossStage};
@@ -95,6 +96,13 @@ impl<E: Env> DataDir<E> {
     /// The numbers of the logs that this start, or an interrupted one, has made from folders.
     pub(crate) fn unsettled(&self) -> Vec<u64> {
         self.inner.volume.unsettled.lock().clone()
+    }
+
+    /// Replaces [`DataDir::unsettled`], durably.
+    pub(crate) fn keep_unsettled(&self, numbers: Vec<u64>) -> Result<(), DiskError> {
+        crate::arrivals::write(self.env().disk(), self.path(), &numbers)?;
+        *self.inner.volume.unsettled.lock() = numbers;
+        Ok(())
     }
 
     /// The logs that this start has made from folders that the checkpoint did not know.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
 
-use crate::arrivals;
+use super::DataDirs;
 use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::fault::{LogError, OpenError, ReadError};
@@ -26,10 +26,7 @@ const COPY_BYTES: usize = 256 << 10;
 ///
 /// # Errors
 /// If a disk fails. The node must not start then: the moved log may have records that were deleted.
-pub(super) fn settle_hand_moves<E: Env>(
-    dirs: &[DataDir<E>],
-    has_offline_dirs: bool,
-) -> Result<(), OpenError> {
+pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenError> {
     let unfinished = |path, error: LogError| OpenError::Foreign {
         path,
         what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
@@ -44,8 +41,7 @@ pub(super) fn settle_hand_moves<E: Env>(
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
             let Some((from, old)) = found.next() else {
-                // The old log may be in a directory that this start cannot read.
-                waiting.extend(has_offline_dirs.then_some(new.number()));
+                waiting.push(new.number());
                 continue;
             };
             let is_first = taken_in.contains(&new.number());
@@ -65,9 +61,30 @@ pub(super) fn settle_hand_moves<E: Env>(
                 .map_err(|error| unfinished(new.folder(), error))?;
         }
         to.make_stable().map_err(|error| unfinished(to.path().to_path_buf(), error))?;
-        arrivals::write(to.env().disk(), to.path(), &waiting)?;
+        to.keep_unsettled(waiting)?;
     }
     Ok(())
+}
+
+impl<E: Env> DataDirs<E> {
+    /// Whether a person has brought this log's folder since the node last took its roles. A record that removes the replica
+    /// may be older than that.
+    pub fn has_arrived(&self, log: &PartitionLog<E>) -> bool {
+        self.at(log.dir_index()).unsettled().contains(&log.number())
+    }
+
+    /// Forgets the arrival of the logs that are replicas of this node, or gone. Blocks if there are any.
+    pub fn forget_arrivals(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
+        // The old log may be in a directory that this start cannot read.
+        for dir in self.iter().filter(|dir| !self.has_offline_dirs && !dir.unsettled().is_empty()) {
+            let mut waiting = dir.unsettled();
+            waiting
+                .retain(|number| dir.by_number(*number).is_some_and(|log| !is_replica(log.id())));
+            if let Err(error) = dir.keep_unsettled(waiting) {
+                tracing::warn!(%error, "cannot note that folders were taken in; the next start retries it");
+            }
+        }
+    }
 }
 
 /// Ends one of two logs of a partition. `is_first` is false if an interrupted start has taken `new` in.

@@ -155,7 +155,7 @@ impl<E: Env> PartitionLog<E> {
             }
         };
         let is_deleted = volume.was_deleted((&self.id.topic, self.id.partition), found);
-        if is_deleted || is_own || self.id.topic_id == Uuid::ONE {
+        if is_own || self.id.topic_id == Uuid::ONE || is_deleted && !volume.was_put_back(&folder)? {
             return Ok(true);
         }
         Ok(aside::log_files(volume.env.disk(), &folder)?.iter().all(|(_, size)| *size == 0))

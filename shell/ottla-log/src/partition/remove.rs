@@ -42,6 +42,9 @@ impl<E: Env> PartitionLog<E> {
         if !removed.is_empty() {
             self.note_removed(removed, why);
         }
+        if kind != EntryKind::LogStart {
+            self.volume.shelf.note_cut((self.id.topic_id, self.id.partition));
+        }
         if kind == EntryKind::Truncate && self.has_losses() {
             // The same offsets and epochs may come back with other batches, which a copy would not notice.
             state.cleaning.restarts += 1;

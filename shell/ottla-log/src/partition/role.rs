@@ -70,6 +70,11 @@ impl Default for LogRole {
     }
 }
 
+/// Whether a log has neither records nor leader epochs, as after a restart at its leader's log start.
+fn is_blank(state: &LogState) -> bool {
+    state.offsets.log_start == state.offsets.log_end && state.derived.epochs.latest().is_none()
+}
+
 impl<E: Env> PartitionLog<E> {
     /// Makes this node the leader in `epoch`. The epoch begins at the log end, unless the log knows it already.
     /// From here on the log cannot be truncated.
@@ -113,10 +118,17 @@ impl<E: Env> PartitionLog<E> {
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {
         let mut state = self.state.lock();
         let log_end = state.offsets.log_end;
-        if leaders_start < log_end || log_end == 0 {
+        if leaders_start < log_end && !is_blank(&state) || log_end == 0 {
             state.role.doubt = None;
         }
         state.role.doubt.is_none()
+    }
+
+    /// Whether the log is in doubt, and has nothing that a leader could compare. Its log start may be that of a history which
+    /// the leader has replaced.
+    pub fn is_blank_in_doubt(&self) -> bool {
+        let state = self.state.lock();
+        state.role.doubt.is_some() && state.offsets.log_end > 0 && is_blank(&state)
     }
 
     /// Sets whether followers move the high watermark (`true`) or this node's disk alone.

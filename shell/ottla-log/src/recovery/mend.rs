@@ -257,6 +257,7 @@ impl<E: Env> Mending<'_, E> {
                     let (disk, of) = (self.volume.env.disk(), (&*name.topic, name.partition));
                     if entry.name == METADATA_FOLDER
                         || self.volume.was_deleted(of, FolderOwner::read(disk, &folder)?)
+                            && !self.volume.was_put_back(&folder)?
                     {
                         continue;
                     }

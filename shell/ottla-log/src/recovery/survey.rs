@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_env::{Disk, Entry};
 use ottla_protocol::Uuid;
 
-use crate::aside::{self, AsideLog, AsideNote};
+use crate::aside::{self, AsideNote};
 use crate::checkpoint::{Checkpoint, decode_name};
 use crate::error::DiskError;
 use crate::fault::OpenError;
@@ -155,12 +155,26 @@ impl Survey {
         let used = own.iter().map(|(_, log)| log.number).max();
         let listed = self.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
         let created = self.changes.iter().filter_map(|(n, one)| Some((*n, one.created.as_ref()?)));
-        let known = listed.map(|record| (record.number, &record.id)).chain(created);
+        let listed = listed.map(|record| {
+            (record.number, (&record.id, record.segments.iter().any(|one| one.size > 0)))
+        });
+        let known = listed.chain(created.map(|(number, id)| (number, (id, false))));
         let known: BTreeMap<_, _> = known.filter(|_| used.is_some()).collect();
         for (note, log) in own {
-            if !is_in_use(disk, root, (&note.log, log), known.get(&log.number).copied())? {
-                self.ended.insert(log.number);
-            }
+            let changes = self.changes.get(&log.number);
+            let has_ended = match known.get(&log.number) {
+                Some((id, _))
+                    if (id.topic_id, id.partition) != (note.log.topic_id, note.log.partition) =>
+                {
+                    false
+                }
+                Some((id, has_records)) if !changes.is_some_and(|changes| changes.is_deleted) => {
+                    let is_stored = changes.is_some_and(|changes| changes.stored_end.is_some());
+                    has_left(disk, root, (id, log), *has_records || is_stored)?
+                }
+                _ => true,
+            };
+            self.ended.extend(has_ended.then_some(log.number));
         }
         if let Some(Checkpoint { header, partitions }) = &mut self.checkpoint {
             let count = partitions.len();
@@ -174,21 +188,20 @@ impl Survey {
     }
 }
 
-/// Whether the number in a note belongs to a live log, `known`. A directory from a backup is older than the note, and gives
-/// its numbers again.
-fn is_in_use<D: Disk>(
+/// Whether a log's folder has become the one with the note, though no entry says so yet. The note alone is no proof: a backup
+/// and an adoption give numbers again. A log that can do without its folder goes on, and is set aside again if need be.
+fn has_left<D: Disk>(
     disk: &D,
     root: &Path,
-    (aside, log): (&AsideLog, LogIdentity),
-    known: Option<&TopicIdPartition>,
+    (id, log): (&TopicIdPartition, LogIdentity),
+    needs_folder: bool,
 ) -> Result<bool, DiskError> {
-    let Some(id) = known else { return Ok(false) };
-    if (id.topic_id, id.partition) != (aside.topic_id, aside.partition) {
-        return Ok(true);
-    }
     let folder = root.join(id.to_string());
-    let is_named = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.log == Some(log));
-    Ok(is_named && !aside::log_files(disk, &folder)?.is_empty())
+    let own = FolderOwner { topic_id: id.topic_id, log: Some(log) };
+    let is_there = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.admits(own))
+        && !aside::log_files(disk, &folder)?.is_empty();
+    // The operator gives up the metadata log of a stopped node, so no entry follows.
+    Ok(!is_there && (needs_folder || id.topic_id == Uuid::ONE))
 }
 
 impl SegmentChanges {

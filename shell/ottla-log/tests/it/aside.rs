@@ -7,8 +7,8 @@ use std::time::Duration;
 use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use ottla_log::{
-    AppendError, AppendOptions, AsideLog, AsideReason, DataDir, DataDirOptions, PartitionLog,
-    RemovalReason, inspect,
+    AppendError, AppendOptions, AsideLog, AsideReason, BatchOrigin, DataDir, DataDirOptions,
+    PartitionLog, RemovalReason, inspect,
 };
 use ottla_protocol::records::{batches, records};
 
@@ -106,8 +106,10 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
                 );
                 assert_eq!(numbers_aside(&disk, aside), all, "{case}");
                 let later: Vec<u8> = (100..112).collect();
+                // Until its Delete entry is durable, a log that the write-ahead log has whole stays too.
+                let is_kept = live == all && prefix < written;
                 assert!(
-                    later.starts_with(&live) && (prefix < written || live == later),
+                    is_kept || later.starts_with(&live) && (prefix < written || live == later),
                     "{case}: {live:?}"
                 );
             }
@@ -133,6 +135,27 @@ fn a_follower_saves_the_committed_records_that_it_cuts_off() {
     let cut = AsideReason::Truncated;
     assert_eq!(saved, [(cut, (5..13).collect()), (cut, vec![2, 3, 4])]);
     assert_eq!(dir.removals(RemovalReason::LeaderTruncation), 3);
+}
+
+#[test]
+fn other_records_with_the_same_offsets_and_epoch_are_saved_too() {
+    let sim = Sim::new(3);
+    let (dir, _) = DataDir::open(sim.node("n"), options()).unwrap();
+    let log = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+    log.set_replicated(true).unwrap();
+    log.follow(1);
+    for number in [7, 8] {
+        let mut bytes = batch(&[&[number]], 1000).to_vec();
+        ottla_protocol::records::set_leader_epoch(&mut bytes, 1);
+        let copied =
+            AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 1000) };
+        let lsn = log.append(bytes.into(), &copied).unwrap().lsn;
+        sim.block_on(dir.wait_durable(lsn)).unwrap();
+        log.advance_high_watermark(1);
+        log.truncate_following(1, 0).unwrap();
+    }
+    let saved: Vec<_> = dir.aside().iter().map(|one| numbers_aside(&sim.disk("n"), one)).collect();
+    assert_eq!(saved, [[7], [8]]);
 }
 
 #[test]

@@ -63,8 +63,13 @@ impl<E: Env> ReplicaDriver<E> {
             return Ok(());
         };
         let clear = || match fate {
-            StrayFate::Delete(RemovalReason::ReplicaRemoved) if !log.unshared().is_empty() => {
+            StrayFate::Delete(RemovalReason::ReplicaRemoved)
+                if !log.unshared().is_empty() || dirs.has_arrived(log) =>
+            {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)
+            }
+            StrayFate::Delete(_) if dirs.has_arrived(log) => {
+                dirs.set_aside(id.topic_id, id.partition, AsideReason::NotInMetadata)
             }
             StrayFate::Delete(why) => dirs.delete_partition(id.topic_id, id.partition, why),
             StrayFate::SetAside(why) => dirs.set_aside(id.topic_id, id.partition, why),

@@ -49,6 +49,14 @@ async fn move_to_new(cluster: &Cluster) {
     until(cluster, NEW, NEW, 1).await;
 }
 
+/// Returns the log start afterwards.
+async fn delete_before(cluster: &Cluster, leader: i32, offset: i64) -> i64 {
+    let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
+    client_of(cluster, leader).await.call(1, &request).await.topics[0].partitions[0].low_watermark
+}
+
 fn kill(cluster: &Cluster, id: i32) {
     cluster.kill(index_of(id));
     cluster.revive(index_of(id));
@@ -139,14 +147,69 @@ fn records_below_the_log_start_of_an_unclean_leader_are_set_aside() {
         nodes.push(cluster.start_one(index_of(NEW)).await);
         until(cluster, NEW, NEW, 1).await;
         assert_eq!((write(cluster, NEW).await, write(cluster, NEW).await), (1, 2));
-        let partitions = vec![DeleteRecordsPartition { offset: 2, ..Default::default() }];
-        let topics =
-            vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
-        let request = DeleteRecordsRequest { topics, timeout_ms: 5000, ..Default::default() };
-        let answer = client_of(cluster, NEW).await.call(1, &request).await;
-        assert_eq!(answer.topics[0].partitions[0].low_watermark, 2);
+        assert_eq!(delete_before(cluster, NEW, 2).await, 2);
         nodes.push(cluster.start_one(index_of(OLD)).await);
         until(cluster, NEW, NEW, 2).await;
         assert_eq!(set_aside(cluster, &[OLD, NEW]).await, 1);
+    });
+}
+
+/// Goal: the log start of an empty replica deletes no records that an unclean leader has written below it.
+#[test]
+fn an_empty_replica_fetches_the_whole_log_of_an_unclean_leader() {
+    for end in [2, 3] {
+        Cluster::new(284, &ROLES).run(async |cluster| {
+            let mut nodes = cluster.start().await;
+            create_on(cluster, &[OLD, NEW, WITNESS]).await;
+            [NEW, WITNESS].into_iter().for_each(|id| kill(cluster, id));
+            until(cluster, OLD, OLD, 1).await;
+            assert_eq!(write(cluster, OLD).await, 1);
+            assert_eq!(delete_before(cluster, OLD, 2).await, 2);
+            nodes.push(cluster.start_one(index_of(WITNESS)).await);
+            until(cluster, OLD, OLD, 2).await;
+            kill(cluster, WITNESS);
+            until(cluster, OLD, OLD, 1).await;
+            kill(cluster, OLD);
+            nodes.push(cluster.start_one(index_of(NEW)).await);
+            until(cluster, NEW, NEW, 1).await;
+            for offset in 1..end {
+                assert_eq!(write(cluster, NEW).await, offset);
+            }
+            nodes.push(cluster.start_one(index_of(WITNESS)).await);
+            until(cluster, NEW, NEW, 2).await;
+            kill(cluster, NEW);
+            until(cluster, WITNESS, WITNESS, 1).await;
+            assert_eq!(write(cluster, WITNESS).await, end);
+            assert_eq!(delete_before(cluster, WITNESS, 0).await, 0);
+        });
+    }
+}
+
+/// Goal: a start reads the removal of a replica again, and must not apply it to a folder that came later.
+#[test]
+fn an_earlier_removal_deletes_no_folder_that_was_put_back() {
+    Cluster::new(285, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        create_on(cluster, &[OLD]).await;
+        nodes.remove(index_of(OLD)).broker.shutdown().await;
+        kill(cluster, OLD);
+        let (disk, folder) = (cluster.sim.disk("n2"), Path::new("/data/t-0"));
+        let read = |name| disk.read_file(&folder.join(name), 1 << 20).unwrap();
+        let (segment, owner) = ("00000000000000000000.log", "partition.metadata");
+        let (records, text) = (read(segment), String::from_utf8(read(owner)).unwrap());
+        let node = cluster.start_one(index_of(OLD)).await;
+        until(cluster, OLD, OLD, 1).await;
+        move_to_new(cluster).await;
+        assert_eq!(set_aside(cluster, &[NEW]).await, 0);
+        node.broker.shutdown().await;
+        kill(cluster, OLD);
+        let disk = cluster.sim.disk("n2");
+        disk.create_dir_all(folder).unwrap();
+        disk.replace_file(&folder.join(segment), &records).unwrap();
+        // As `ottla storage aside restore` leaves the file.
+        let text = text.split_once("\nottla_log").unwrap().0;
+        disk.replace_file(&folder.join(owner), text.as_bytes()).unwrap();
+        nodes.push(cluster.start_one(index_of(OLD)).await);
+        assert_eq!(set_aside(cluster, &[NEW]).await, 1);
     });
 }

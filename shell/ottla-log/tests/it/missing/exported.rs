@@ -163,6 +163,7 @@ fn a_disk_that_comes_back_revives_no_deleted_record() {
     copy_folder((&old, "/b/t-0"), (&disk, "/a/t-0"));
     let lost = |one| DataDirOptions { lost_directories: vec!["*".into()], ..one };
     let node = Node::start_with(&disk, lost);
+    node.dirs.forget_arrivals(&|_| true);
     node.log().advance_high_watermark(12);
     node.log().delete_records_before(4).unwrap();
     let disk = node.stop(Stop::InOrder);

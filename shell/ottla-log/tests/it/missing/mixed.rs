@@ -55,7 +55,20 @@ fn a_newer_folder_of_a_log_that_was_empty_is_taken_in() {
 /// The restored directory gives the number of the set-aside log again, to the same topic or to another one.
 #[test]
 fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
-    for (stop, incarnation) in [(Stop::InOrder, 1), (Stop::InOrder, 2), (Stop::Killed, 2)] {
+    // Without Stored entries, a killed node has its records only in the write-ahead log.
+    let start = |disk: &SimDisk| {
+        Node::start_with(disk, |options| DataDirOptions {
+            stored_bytes_min: Some(usize::MAX),
+            ..options
+        })
+    };
+    for (stop, incarnation, is_adopted) in [
+        (Stop::InOrder, 1, false),
+        (Stop::InOrder, 1, true),
+        (Stop::InOrder, 2, false),
+        (Stop::Killed, 1, false),
+        (Stop::Killed, 2, false),
+    ] {
         let backup = Node::start(&SimDisk::new(1)).stop(Stop::InOrder);
         let later = Node::start(&backup.after(&LossPlan::kill()));
         later.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
@@ -64,15 +77,35 @@ fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
         let stray = later.dirs.aside().remove(0).path;
         let (later, stray) = (later.stop(Stop::InOrder), stray.to_str().unwrap());
 
-        let (node, new) = (Node::start(&backup), id("t", incarnation, 0));
+        let (node, new) = (start(&backup), id("t", incarnation, 0));
         let log = node.dirs.main().create_partition(&new, config()).unwrap();
         node.sim.block_on(write(node.dirs.main(), &log, 100..105));
         let disk = node.stop(stop);
+        if is_adopted {
+            let kafkas = format!("version: 0\ntopic_id: {}", new.topic_id);
+            disk.replace_file(Path::new("/a/t-0/partition.metadata"), kafkas.as_bytes()).unwrap();
+        }
         copy_folder((&later, stray), (&disk, stray));
         let node = Node::start(&disk);
         let live = numbers(&node.dirs.partition(new.topic_id, 0).unwrap());
         let aside: Vec<_> = node.dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
         assert_eq!((live, aside), ((100..105).collect(), vec![vec![0, 1]]), "{stop:?}");
+    }
+}
+
+#[test]
+fn a_set_aside_folder_that_is_renamed_back_is_set_aside_again() {
+    for stop in [Stop::InOrder, Stop::Killed] {
+        let node = Node::filled();
+        node.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotInMetadata).unwrap();
+        node.sim.block_on(node.dirs.main().commit());
+        node.sim.block_on(node.dirs.main().wait_durable(node.dirs.main().staged())).unwrap();
+        let stray = node.dirs.aside().remove(0).path;
+        let disk = node.stop(stop);
+        disk.rename(&stray, Path::new("/a/t-0")).unwrap();
+        let aside = Node::start(&disk).dirs.aside();
+        let kept: Vec<_> = aside.iter().map(|log| numbers_aside(&disk, log)).collect();
+        assert_eq!(kept, [Vec::from_iter(0..12)], "{stop:?}");
     }
 }
 
