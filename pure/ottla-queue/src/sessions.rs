@@ -143,6 +143,16 @@ impl ShareSessionTable {
         Ok(ShareTurn { holder, partitions, is_final: false })
     }
 
+    /// Counts partitions as added that a fetch names without acknowledgements. A worker that has left its group and joined
+    /// again may have kept them in its session.
+    pub fn add_again(&mut self, key: &ShareSessionKey, named: &[SessionPartition]) {
+        if let Some(session) = self.sessions.get_mut(key) {
+            session.added.extend(named.iter().filter(|one| session.is_owed.contains_key(one)));
+            session.added.sort_unstable();
+            session.added.dedup();
+        }
+    }
+
     /// The partitions to which the worker has just come: those that its fetch has added, or all after a long pause. The
     /// group may have been empty before, and its offsets changed. Call it for each fetch, with the monotonic time, and the
     /// shortest session timeout that a member may have.

@@ -62,4 +62,6 @@ fn a_worker_arrives_at_new_partitions_and_after_a_long_pause_at_all() {
     assert_eq!(table.arrivals(&ann, 22_500, 45_000), []);
     assert_eq!(table.arrivals(&ann, 45_000, 45_000), partitions(&[0, 1]));
     assert_eq!(table.arrivals(&ann, 48_000, 6_000), partitions(&[0, 1]));
+    table.add_again(&ann, &partitions(&[1, 1, 2]));
+    assert_eq!(table.arrivals(&ann, 48_001, 6_000), partitions(&[1]));
 }

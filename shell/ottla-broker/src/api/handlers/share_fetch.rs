@@ -62,7 +62,7 @@ async fn answer<E: Env>(
     if let Some(allowance) = throttle.as_ref().and_then(|throttle| throttle.fetch.as_ref()) {
         wants.limit_bytes((allowance.limit * ANSWER_SECONDS).ceil() as usize);
     }
-    let (added, acks) = split(std::mem::take(&mut request.topics));
+    let (mut added, acks) = split(std::mem::take(&mut request.topics));
     let turn = match admit(&call, &request, connection, &added, !acks.is_empty()) {
         Err(full @ ErrorCode::ShareSessionLimitReached) => {
             // The client asks again at once.
@@ -74,6 +74,10 @@ async fn answer<E: Env>(
         }
         turn => turn?,
     };
+    added.retain(|id| !acks.contains_key(id));
+    if !added.is_empty() {
+        node.queues.with_sessions(|sessions| sessions.add_again(&call.key, &added));
+    }
     let outcomes = call.acknowledge(turn.holder, acks, request.is_renew_ack);
     if turn.is_final {
         node.queues.close(&call.key);
