@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ottla_env::Disk;
 
-use crate::error::{DiskError, SYNC};
+use crate::error::{DiskError, SYNC, if_there};
 
 const FILE: &str = "ottla.arrivals";
 const BYTES_MAX: u64 = 64 << 20;
@@ -22,7 +22,7 @@ pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<u64>, DiskError
 pub(crate) fn write<D: Disk>(disk: &D, root: &Path, numbers: &[u64]) -> Result<(), DiskError> {
     let path = root.join(FILE);
     if numbers.is_empty() {
-        disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
+        if_there(disk.remove_file(&path)).map_err(DiskError::at("remove", &path))?;
         return disk.sync_dir(root).map_err(DiskError::at(SYNC, root));
     }
     let text: String = numbers.iter().map(|number| format!("{number}\n")).collect();

@@ -39,7 +39,7 @@ pub(crate) use adopt::{adopt, read_folder};
 pub(crate) use export::{export, has_kafka_run};
 use folder::DiskFolder;
 pub(crate) use folder::lock;
-pub(crate) use starts::carry_starts;
+pub(crate) use starts::{carry_starts, log_start};
 pub(crate) use strangers::refuse_strangers;
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 

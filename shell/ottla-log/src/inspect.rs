@@ -346,7 +346,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
 }
 
-/// Whether an exported log with these `files` has another topic id, or has deleted all offsets of `log`. An adoption would
+/// Whether an exported log with these `files` has another topic id, or has deleted offsets of `log`. An adoption would
 /// then drop the restored records.
 fn is_outrun<D: Disk>(
     disk: &D,
@@ -361,7 +361,9 @@ fn is_outrun<D: Disk>(
     let gaps = losses.iter().filter(is_own).filter(|loss| loss.is_gap());
     let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
     let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
-    Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start >= log.offsets.end.max(1))
+    let start =
+        start.max(handover::log_start(disk, root, &dir_name::current(&log.topic, log.partition))?);
+    Ok(owner.is_some_and(|owner| owner.topic_id != log.topic_id) || start > log.offsets.start)
 }
 
 /// Calls `visit` for the batches of a set-aside log, except markers and the records of transactions that did not commit

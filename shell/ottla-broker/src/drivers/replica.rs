@@ -115,6 +115,10 @@ impl<E: Env> ReplicaDriver<E> {
             false => return Ok(()),
         };
         self.proofs.lock().forget_removals();
+        self.data_dirs.forget_arrivals(&|id| {
+            let state = image.topics.partition(id.topic_id, id.partition);
+            state.is_some_and(|state| state.replicas.contains(&self.node.node_id))
+        });
         self.fetchers.follow(image, assigned);
         Ok(())
     }
@@ -124,10 +128,6 @@ impl<E: Env> ReplicaDriver<E> {
     async fn take_roles(&self, image: &MetadataImage) -> Result<Vec<Assigned<E>>, LogError> {
         self.note_brokers(image);
         self.clear_strays(image).await?;
-        self.data_dirs.forget_arrivals(&|id| {
-            let state = image.topics.partition(id.topic_id, id.partition);
-            state.is_some_and(|state| state.replicas.contains(&self.node.node_id))
-        });
         let mut assigned = Vec::new();
         for topic in image.topics.iter() {
             assigned.extend(self.assign(image, topic, topic.partitions.keys().copied()).await?);

@@ -142,12 +142,16 @@ impl<E: Env> HostedPartition<E> {
         let mut role = self.replica.role.lock();
         let ReplicaRole::Follower(follower) = &mut *role else { return None };
         let mut actions = Vec::new();
-        let missing = self.log.missing();
-        if missing.is_some() && leader_epoch == follower.leader_epoch() {
-            self.log.forget_missing_below(log_start);
+        let lacks = || (self.log.missing(), self.log.has_unproven_start());
+        let lacked = lacks();
+        if leader_epoch == follower.leader_epoch() {
+            if lacked.0.is_some() {
+                self.log.forget_missing_below(log_start);
+            }
+            self.log.settle_start(log_start);
         }
         // If the leader has deleted the missing records, the log need not be cut. The next fetch uses its new bounds.
-        let event = match self.log.missing() == missing {
+        let event = match lacks() == lacked {
             true => FollowerEvent::Bounds { leader_epoch, log_start, log_end },
             false => FollowerEvent::Unreachable,
         };
@@ -217,7 +221,7 @@ impl<E: Env> HostedPartition<E> {
     ) -> LeaderResponse {
         if let PartitionFetchResponse::Records { log_start, .. } = found
             && own.log_end == 0
-            && self.log.is_blank_in_doubt()
+            && self.log.has_unproven_start()
         {
             return LeaderResponse::Overlapping { log_start: *log_start };
         }
@@ -312,6 +316,16 @@ impl<E: Env> HostedPartition<E> {
 
     fn bounds(&self) -> LogBounds {
         let offsets = self.log.offsets();
+        if offsets.log_start > 0 && self.log.has_unproven_start() {
+            // The leader may have records below this log's start, so the replica must not count as having them.
+            return LogBounds {
+                log_start: 0,
+                high_watermark: 0,
+                durable_end: 0,
+                log_end: 0,
+                last_epoch: NO_EPOCH,
+            };
+        }
         if let Some(missing) = self.log.missing() {
             // The leader counts on every record below the fetch offset, so the log ends at its first gap.
             return LogBounds {
@@ -322,23 +336,12 @@ impl<E: Env> HostedPartition<E> {
                 last_epoch: NO_EPOCH,
             };
         }
-        let last_epoch = self.log.last_epoch().map_or(NO_EPOCH, |last| last.epoch);
-        if last_epoch == NO_EPOCH && self.log.is_blank_in_doubt() {
-            // The leader may have new records below this log's end, so the replica must not count as having them.
-            return LogBounds {
-                log_start: 0,
-                high_watermark: 0,
-                durable_end: 0,
-                log_end: 0,
-                last_epoch,
-            };
-        }
         LogBounds {
             log_start: offsets.log_start,
             high_watermark: offsets.high_watermark,
             durable_end: offsets.durable_end,
             log_end: offsets.log_end,
-            last_epoch,
+            last_epoch: self.log.last_epoch().map_or(NO_EPOCH, |last| last.epoch),
         }
     }
 }

@@ -41,6 +41,7 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
             let mut found =
                 others.filter_map(|dir| Some((dir, dir.partition(id.topic_id, id.partition)?)));
             let Some((from, old)) = found.next() else {
+                new.note_guessed_start();
                 waiting.push(new.number());
                 continue;
             };
@@ -67,21 +68,24 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
 }
 
 impl<E: Env> DataDirs<E> {
-    /// Whether a person has brought this log's folder since the node last took its roles. A record that removes the replica
-    /// may be older than that.
+    /// Whether a person has brought this log's folder, and it has not served as a replica since. A record that removes the
+    /// replica may be older than that.
     pub fn has_arrived(&self, log: &PartitionLog<E>) -> bool {
         self.at(log.dir_index()).unsettled().contains(&log.number())
     }
 
-    /// Forgets the arrival of the logs that are replicas of this node, or gone. Blocks if there are any.
+    /// Forgets the arrival of the logs that are gone, and of replicas whose start is settled. Blocks if there are any.
     pub fn forget_arrivals(&self, is_replica: &dyn Fn(&TopicIdPartition) -> bool) {
+        let waits = |log: Arc<PartitionLog<E>>| !is_replica(log.id()) || log.has_unproven_start();
         // The old log may be in a directory that this start cannot read.
-        for dir in self.iter().filter(|dir| !self.has_offline_dirs && !dir.unsettled().is_empty()) {
+        for dir in self.iter().filter(|_| !self.has_offline_dirs) {
             let mut waiting = dir.unsettled();
-            waiting
-                .retain(|number| dir.by_number(*number).is_some_and(|log| !is_replica(log.id())));
-            if let Err(error) = dir.keep_unsettled(waiting) {
-                tracing::warn!(%error, "cannot note that folders were taken in; the next start retries it");
+            let count = waiting.len();
+            waiting.retain(|number| dir.by_number(*number).is_some_and(waits));
+            if waiting.len() < count
+                && let Err(error) = dir.keep_unsettled(waiting)
+            {
+                tracing::warn!(%error, "cannot note that folders were taken in; the node retries it");
             }
         }
     }

@@ -44,6 +44,10 @@ pub(crate) fn adopt<D: Disk>(
     let is_first = options.dir_index.is_first();
     let folders = folders(&root, &names)?;
     check(&root, &folders, is_first)?;
+    // A person has put these folders on a new disk. Recovery takes them in, and knows that their starts are guessed.
+    if !is_first && !names.iter().any(|name| KAFKAS_FILES.contains(&&**name)) {
+        return Ok(false);
+    }
     let offsets = KafkaOffsets::read(&root)?;
     let (mut builder, mut logs) = (Builder::new(), 0);
     // A start drops a log that has the number of a set-aside one.
@@ -51,7 +55,7 @@ pub(crate) fn adopt<D: Disk>(
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used =
         ended.filter(|log| log.directory == directory).map(|log| log.number).max().unwrap_or(0);
-    let mut found = BTreeMap::new();
+    let (mut found, mut restored) = (BTreeMap::new(), Vec::new());
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
@@ -60,6 +64,7 @@ pub(crate) fn adopt<D: Disk>(
             keep_start(disk, root.join(name).path(), &mut record)?;
             disown(&root.join(name), record.id.topic_id)?;
             logs += 1;
+            restored.extend(root.join(name).has(aside::NOTE)?.then_some(used + logs));
             builder.push(&PartitionRecord { number: used + logs, ..record });
         }
     }
@@ -68,6 +73,7 @@ pub(crate) fn adopt<D: Disk>(
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
     missing::confess_shorter_logs(disk, &root, &offsets, &found)?;
+    crate::arrivals::write(disk, root.path(), &restored)?;
     root.mark(UNDER_WAY)?;
     if is_first && logs > 0 {
         root.mark(ADOPTED)?;

@@ -69,8 +69,14 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
     if let Some(records) = &records {
         refuse_surplus(disk, path, records)?;
         root.mark(UNDER_WAY)?;
+        let arrivals = crate::arrivals::read(disk, path)?;
         for record in records {
-            partition(&root.make(&record.id.to_string())?, record)?;
+            let folder = root.make(&record.id.to_string())?;
+            partition(&folder, record)?;
+            // The adoption gives new numbers, and knows an arrival by this file.
+            if arrivals.contains(&record.number) {
+                folder.mark(crate::aside::NOTE)?;
+            }
         }
         write_offsets(&root, records)?;
         for name in root.names()? {

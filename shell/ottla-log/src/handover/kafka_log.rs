@@ -54,7 +54,7 @@ impl KafkaLog {
         flushed: FlushedPart,
     ) -> Result<KafkaLog, OpenError> {
         let mut log = KafkaLog::default();
-        let trusted = log.read_small_files(folder, bases, flushed.indexes)?;
+        let trusted = log.read_small_files(folder, bases, flushed)?;
         for (index, base_offset) in bases.iter().copied().enumerate() {
             if base_offset < log.log_end {
                 // The missing file is back, and replaces the stand-in of its gap.
@@ -115,15 +115,16 @@ impl KafkaLog {
         &mut self,
         folder: &DiskFolder<'_, D>,
         bases: &[i64],
-        flushed: i64,
+        flushed: FlushedPart,
     ) -> Result<Vec<FoundSegment>, OpenError> {
         let epochs = epoch_checkpoint::parse(&folder.text(LEADER_EPOCH_CHECKPOINT)?);
-        self.epochs = epochs.unwrap_or_default();
+        // A folder that a person has brought may have this file from a backup, and Ottla has written on since.
+        self.epochs = epochs.ok().filter(|_| !flushed.is_guess).unwrap_or_default();
         let mut trusted = Vec::new();
         let ends = bases.iter().copied().skip(1).chain([i64::MAX]);
         for (base_offset, end) in bases.iter().copied().zip(ends) {
             self.trusted_end = base_offset;
-            if end > flushed || self.epochs.latest().is_none() {
+            if end > flushed.indexes || self.epochs.latest().is_none() {
                 break;
             }
             let bytes = folder.read(&name(base_offset, SegmentFileKind::TxnIndex))?;

@@ -80,6 +80,12 @@ fn carry_losses<D: Disk>(
     Ok(())
 }
 
+/// The log start that Kafka's file has for a folder, or 0.
+pub(crate) fn log_start<D: Disk>(disk: &D, root: &Path, folder: &str) -> Result<i64, OpenError> {
+    let starts = read(&DiskFolder::new(disk, root), LOG_START_CHECKPOINT)?;
+    Ok(starts.iter().find(|start| folder_of(start) == folder).map_or(0, |start| start.offset))
+}
+
 /// Whether Kafka's files describe the directory's logs. After a crash, they may name a topic that was deleted and created
 /// anew.
 pub(super) fn has_final_offsets<D: Disk>(root: &DiskFolder<'_, D>) -> Result<bool, DiskError> {

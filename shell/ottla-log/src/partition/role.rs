@@ -29,6 +29,8 @@ pub(crate) struct LogRole {
     pub(crate) presumed_commit: i64,
     /// Until a leader has compared its records with this log.
     pub(crate) doubt: Option<LogDoubt>,
+    /// A person has brought the log's folder, which may lack its oldest files. Until a leader has confirmed its start.
+    pub(crate) is_start_guessed: bool,
     /// The log end of a follower that has copied only a part of its leader's gap.
     pub(crate) end_within_gap: Option<i64>,
     pub(crate) copying: CopyState,
@@ -64,6 +66,7 @@ impl Default for LogRole {
             noted_commit: 0,
             presumed_commit: 0,
             doubt: None,
+            is_start_guessed: false,
             end_within_gap: None,
             copying: CopyState::default(),
         }
@@ -86,6 +89,7 @@ impl<E: Env> PartitionLog<E> {
         {
             let role = &mut self.state.lock().role;
             (role.source, role.doubt) = (AppendSource::Leading(epoch), None);
+            role.is_start_guessed = false;
         }
         self.serve_gaps();
         Ok(())
@@ -124,11 +128,33 @@ impl<E: Env> PartitionLog<E> {
         state.role.doubt.is_none()
     }
 
-    /// Whether the log is in doubt, and has nothing that a leader could compare. Its log start may be that of a history which
-    /// the leader has replaced.
-    pub fn is_blank_in_doubt(&self) -> bool {
+    /// Whether nothing proves that the leader has deleted the records below this log's start. They would go on all replicas
+    /// once this one leads. A log in doubt has such a start unless a leader can compare its first records.
+    pub fn has_unproven_start(&self) -> bool {
+        let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let state = self.state.lock();
-        state.role.doubt.is_some() && state.offsets.log_end > 0 && is_blank(&state)
+        let log_start = state.offsets.log_start;
+        let is_in_doubt =
+            state.role.doubt.is_some() && (is_blank(&state) || gap_start <= log_start);
+        log_start.min(gap_start) > 0 && (state.role.is_start_guessed || is_in_doubt)
+    }
+
+    /// Notes the start of the leader's log, which may confirm that of a folder that was taken in.
+    pub fn settle_start(&self, leaders_start: i64) {
+        let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
+        let mut state = self.state.lock();
+        state.role.is_start_guessed &= leaders_start < state.offsets.log_start.min(gap_start);
+    }
+
+    pub(crate) fn note_guessed_start(&self) {
+        let mut state = self.state.lock();
+        state.role.is_start_guessed = state.offsets.log_start > 0;
+    }
+
+    /// Whether the log has only a log start, of a history that an unclean election has replaced.
+    pub fn is_void(&self) -> bool {
+        let state = self.state.lock();
+        state.role.doubt == Some(LogDoubt::PassedOver) && is_blank(&state)
     }
 
     /// Sets whether followers move the high watermark (`true`) or this node's disk alone.

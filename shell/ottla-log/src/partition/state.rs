@@ -260,6 +260,7 @@ impl LogState {
         self.derived.clear();
         self.wal.clear();
         (self.role.presumed_commit, self.role.doubt) = (0, None);
+        self.role.is_start_guessed = false;
         self.offsets = LogOffsets::empty_at(offset);
         self.cancel_cleaning();
         if let Some(cleaning) = self.cleaning.existing() {

@@ -308,8 +308,11 @@ impl<E: Env> Mending<'_, E> {
             gaps => gaps?,
         };
         record.number = empty.map_or_else(|| self.registry.take_number(), |log| log.number());
+        // The empty log may have deleted other records than those of a folder that was set aside.
+        let is_restored = read_note(disk, &folder)?.is_some();
         if let Some(log) = empty
-            && !self.continue_log(&mut record, log)
+            && (!self.continue_log(&mut record, log)
+                || is_restored && record.log_start > found.start)
         {
             return Ok(false);
         }

@@ -93,7 +93,7 @@ fn read_groups<D: Disk>(disk: &D, survey: &mut Survey, directory: Uuid) -> Resul
     let (Some(checkpoint), Some(epoch)) = (&survey.checkpoint, survey.epoch) else {
         return Ok(());
     };
-    if checkpoint.header.clean && epoch.epoch <= checkpoint.header.epoch {
+    if survey.has_stopped_in_order() {
         return Ok(());
     }
     let session = WalSession { directory, epoch: epoch.epoch };
@@ -127,6 +127,12 @@ fn read_groups<D: Disk>(disk: &D, survey: &mut Survey, directory: Uuid) -> Resul
 }
 
 impl Survey {
+    fn has_stopped_in_order(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|Checkpoint { header, .. }| {
+            header.clean && self.epoch.is_none_or(|epoch| epoch.epoch <= header.epoch)
+        })
+    }
+
     /// Numbers of the logs whose records in the checkpoint a later entry cuts off. Their files may be shorter or gone
     /// already, so a replay cannot append to them on its way to that entry.
     pub(super) fn cut_logs(&self) -> BTreeSet<u64> {
@@ -142,6 +148,8 @@ impl Survey {
         starts.filter(|(_, start)| *start > 0).collect()
     }
 
+    /// A note's number alone ends no log, because a backup and an adoption give numbers again. A log that can do without its
+    /// folder goes on until a Delete entry, and is set aside again if need be.
     fn find_aside<D: Disk>(
         &mut self,
         disk: &D,
@@ -170,7 +178,11 @@ impl Survey {
                 }
                 Some((id, has_records)) if !changes.is_some_and(|changes| changes.is_deleted) => {
                     let is_stored = changes.is_some_and(|changes| changes.stored_end.is_some());
-                    has_left(disk, root, (id, log), *has_records || is_stored)?
+                    // The checkpoint of an orderly stop lists no log that has ended.
+                    let may_lack_entry = !self.has_stopped_in_order();
+                    // The operator gives up the metadata log of a stopped node, so no entry follows.
+                    (id.topic_id == Uuid::ONE || may_lack_entry && (*has_records || is_stored))
+                        && !has_folder(disk, root, id, log)?
                 }
                 _ => true,
             };
@@ -188,20 +200,17 @@ impl Survey {
     }
 }
 
-/// Whether a log's folder has become the one with the note, though no entry says so yet. The note alone is no proof: a backup
-/// and an adoption give numbers again. A log that can do without its folder goes on, and is set aside again if need be.
-fn has_left<D: Disk>(
+/// Whether a log's folder is in its place, with segments.
+fn has_folder<D: Disk>(
     disk: &D,
     root: &Path,
-    (id, log): (&TopicIdPartition, LogIdentity),
-    needs_folder: bool,
+    id: &TopicIdPartition,
+    log: LogIdentity,
 ) -> Result<bool, DiskError> {
     let folder = root.join(id.to_string());
     let own = FolderOwner { topic_id: id.topic_id, log: Some(log) };
-    let is_there = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.admits(own))
-        && !aside::log_files(disk, &folder)?.is_empty();
-    // The operator gives up the metadata log of a stopped node, so no entry follows.
-    Ok(!is_there && (needs_folder || id.topic_id == Uuid::ONE))
+    Ok(FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.admits(own))
+        && !aside::log_files(disk, &folder)?.is_empty())
 }
 
 impl SegmentChanges {

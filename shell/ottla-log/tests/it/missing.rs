@@ -14,6 +14,7 @@ use ottla_log::{
 };
 use ottla_protocol::records::BatchOptions;
 
+mod arrivals;
 mod exported;
 mod followers;
 mod mixed;

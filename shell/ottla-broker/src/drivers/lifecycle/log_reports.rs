@@ -48,10 +48,12 @@ impl<E: Env> LifecycleDriver<E> {
     fn extent(&self, id: PartitionId) -> Option<LogExtent> {
         let log = self.data_dirs.partition(id.topic_id, id.partition)?;
         let offsets = log.offsets();
+        let (log_start, log_end) =
+            if log.is_void() { (0, 0) } else { (offsets.log_start, offsets.log_end) };
         self.data_dirs.online().contains(&log.directory_id()).then(|| LogExtent {
             last_epoch: log.epoch_of_last_record().unwrap_or(-1),
-            log_start: offsets.log_start,
-            log_end: offsets.log_end,
+            log_start,
+            log_end,
             has_gap: log.missing().is_some(),
         })
     }

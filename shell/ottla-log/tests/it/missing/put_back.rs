@@ -193,7 +193,7 @@ fn a_file_that_is_back_revives_no_deleted_record() {
 }
 
 /// A stopped node whose only log, with the records 4 to 11, is set aside.
-fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
+pub(super) fn with_log_aside() -> (SimDisk, ottla_log::AsideLog) {
     let node = Node::filled();
     node.log().delete_records_before(4).unwrap();
     node.dirs.main().set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();

@@ -1,0 +1,87 @@
+//! Goal: nothing that an earlier log has left behind applies to a folder that a person brings, and its start proves nothing.
+
+use ottla_log::LogDoubt;
+
+use super::put_back::{adopt, export, move_by_hand, with_log_aside};
+use super::*;
+
+#[test]
+fn a_restored_log_has_arrived_until_a_leader_has_confirmed_its_start() {
+    for is_exported in [false, true] {
+        let (disk, aside) = with_log_aside();
+        if is_exported {
+            export(&disk);
+        }
+        inspect::restore_aside(&disk, &aside).unwrap();
+        let first = if is_exported { adopt(&disk) } else { Node::start(&disk) };
+        let node = Node::start(&first.stop(Stop::InOrder));
+        for (leaders_start, is_open) in [(3, true), (4, false)] {
+            node.log().settle_start(leaders_start);
+            node.dirs.forget_arrivals(&|_| true);
+            let found = (node.log().has_unproven_start(), node.dirs.has_arrived(&node.log()));
+            assert_eq!(found, (is_open, is_open), "{is_exported}");
+        }
+    }
+}
+
+#[test]
+fn a_folder_on_a_new_disk_has_an_unproven_start() {
+    let old = Node::filled().stop(Stop::InOrder);
+    old.remove_file(&segment(0)).unwrap();
+    let disk = SimDisk::new(2);
+    copy_folder((&old, "/a/t-0"), (&disk, "/b/t-0"));
+    assert!(Node::start(&disk).log().has_unproven_start());
+}
+
+#[test]
+fn a_log_in_doubt_has_an_unproven_start_without_its_first_segment() {
+    for (removed, is_unproven) in [(3, true), (6, false)] {
+        let node = Node::filled();
+        node.log().delete_records_before(3).unwrap();
+        let disk = node.stop(Stop::InOrder);
+        disk.remove_file(&segment(removed)).unwrap();
+        let node = Node::start(&disk);
+        assert!(!node.log().has_unproven_start());
+        node.log().presume_committed(LogDoubt::PassedOver);
+        assert_eq!(node.log().has_unproven_start(), is_unproven);
+    }
+}
+
+#[test]
+fn only_an_unclean_election_makes_the_start_of_an_empty_log_void() {
+    for (doubt, is_void) in [(LogDoubt::PassedOver, true), (LogDoubt::Unknown, false)] {
+        let node = Node::filled();
+        node.log().restart_at(30).unwrap();
+        node.log().presume_committed(doubt);
+        assert_eq!((node.log().is_void(), node.log().has_unproven_start()), (is_void, true));
+    }
+}
+
+#[test]
+fn the_start_of_a_later_log_deletes_no_restored_record() {
+    for is_exported in [false, true] {
+        let (disk, aside) = with_log_aside();
+        let node = Node::start(&disk);
+        let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        log.restart_at(7).unwrap();
+        let mut disk = node.stop(Stop::InOrder);
+        if is_exported {
+            export(&disk);
+        }
+        assert_eq!(inspect::restore_aside(&disk, &aside).is_err(), is_exported);
+        if !is_exported {
+            disk = Node::start(&disk).stop(Stop::InOrder);
+        }
+        let kept = inspect::aside_logs(&disk, Path::new("/a")).unwrap().remove(0);
+        assert_eq!(kept.offsets, 4..12);
+    }
+}
+
+#[test]
+fn a_moved_folder_takes_its_epochs_from_its_batches() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.replace_file(Path::new("/a/t-0/leader-epoch-checkpoint"), b"0\n1\n5 0\n").unwrap();
+    move_by_hand(&disk);
+    let node = Node::start(&disk);
+    assert_eq!((node.log().epoch_of_last_record(), numbers(&node.log()).len()), (Some(0), 12));
+}
