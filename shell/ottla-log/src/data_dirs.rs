@@ -151,6 +151,7 @@ impl<E: Env> DataDirs<E> {
         by_hand::settle_hand_moves(&dirs)?;
         finish_moves(&dirs, has_offline_dirs);
         settle_duplicates(&dirs)?;
+        dirs.iter().flat_map(DataDir::partitions).for_each(|log| log.guess_start_if_blank());
         Ok(DataDirs {
             dirs: dirs.into(),
             is_first_apart,

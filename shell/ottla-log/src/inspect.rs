@@ -297,6 +297,10 @@ pub fn drop_aside<E: Env>(env: &E, log: &AsideLog) -> Result<(), DiskError> {
     if_there(disk.remove_dir_all(&doomed)).map_err(DiskError::at("remove", &doomed))
 }
 
+const TAKEN: &str = "its partition has another topic id, other records or later offsets on this node, so it cannot keep \
+                     its offsets. Copy its records instead: `ottla storage aside read NAME | ottla produce TOPIC --input \
+                     jsonl --keep-timestamp`";
+
 /// Gives a set-aside log the name of its partition again, so that the next start takes it in with its offsets.
 ///
 /// # Errors
@@ -333,10 +337,7 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         || log.topic_id.is_zero()
         || files.iter().any(|(_, size)| *size > 0)
     {
-        return refuse(
-            "its partition has another topic id, other records or later offsets here, so it cannot keep its offsets. Copy \
-             its records instead: `ottla storage aside read NAME | ottla produce TOPIC --input jsonl --keep-timestamp`",
-        );
+        return refuse(TAKEN);
     }
     aside::read_note(disk, &log.path)?.map_or(Ok(()), |note| aside::finish(disk, &note))?;
     // The folder has no records.
@@ -344,6 +345,23 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
     FolderOwner { topic_id: log.topic_id, log: None }.write(disk, &log.path)?;
     disk.rename(&log.path, &folder).map_err(DiskError::at("rename", &log.path))?;
     Ok(disk.sync_dir(root).map_err(DiskError::at(SYNC, root))?)
+}
+
+/// Checks that another directory of the node has no later log of the partition of `log`. A start would take the restored
+/// folder for that log's, and apply its start.
+///
+/// # Errors
+/// If it has one, and those of the disk.
+pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
+    let name = dir_name::current(&log.topic, log.partition);
+    let is_used = |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0;
+    if logs(&survey(disk, root, Uuid::ZERO)?).iter().any(is_used)
+        || log_files(disk, &root.join(&name))?.iter().any(|file| *file != (0, 0))
+        || handover::log_start(disk, root, &name)? > 0
+    {
+        return Err(OpenError::Foreign { path: log.path.clone(), what: TAKEN.to_owned() });
+    }
+    Ok(())
 }
 
 /// Whether an exported log with these `files` has another topic id, or has deleted offsets of `log`. An adoption would

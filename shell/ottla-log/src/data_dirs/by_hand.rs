@@ -57,6 +57,11 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
                     continue;
                 }
             }
+            // Such a log knows nothing about the folder's start.
+            if old.offsets().log_end == 0 {
+                new.note_guessed_start();
+                waiting.extend(new.has_unproven_start().then_some(new.number()));
+            }
             settle((from, &old), (to, new), is_first)
                 .and_then(|()| from.make_stable())
                 .map_err(|error| unfinished(new.folder(), error))?;

@@ -44,10 +44,6 @@ pub(crate) fn adopt<D: Disk>(
     let is_first = options.dir_index.is_first();
     let folders = folders(&root, &names)?;
     check(&root, &folders, is_first)?;
-    // A person has put these folders on a new disk. Recovery takes them in, and knows that their starts are guessed.
-    if !is_first && !names.iter().any(|name| KAFKAS_FILES.contains(&&**name)) {
-        return Ok(false);
-    }
     let offsets = KafkaOffsets::read(&root)?;
     let (mut builder, mut logs) = (Builder::new(), 0);
     // A start drops a log that has the number of a set-aside one.
@@ -55,25 +51,30 @@ pub(crate) fn adopt<D: Disk>(
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
     let used =
         ended.filter(|log| log.directory == directory).map(|log| log.number).max().unwrap_or(0);
-    let (mut found, mut restored) = (BTreeMap::new(), Vec::new());
+    let (mut found, mut arrivals) = (BTreeMap::new(), Vec::new());
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
-        } else if let Some(mut record) = partition(&root, name, &parsed, &offsets)? {
-            found.insert(name, record.log_start..record.log_end);
+            continue;
+        }
+        let guessed = offsets.of_arrival(&root, name)?;
+        if let Some(mut record) =
+            partition(&root, name, &parsed, guessed.as_ref().unwrap_or(&offsets))?
+        {
+            found.insert(name, (used + logs + 1, record.log_start..record.log_end));
             keep_start(disk, root.join(name).path(), &mut record)?;
             disown(&root.join(name), record.id.topic_id)?;
             logs += 1;
-            restored.extend(root.join(name).has(aside::NOTE)?.then_some(used + logs));
+            arrivals.extend(guessed.map(|_| used + logs));
             builder.push(&PartitionRecord { number: used + logs, ..record });
         }
     }
     if is_first {
-        let log_end = found.get(METADATA_FOLDER).map(|offsets| offsets.end);
+        let log_end = found.get(METADATA_FOLDER).map(|(_, offsets)| offsets.end);
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
-    missing::confess_shorter_logs(disk, &root, &offsets, &found)?;
-    crate::arrivals::write(disk, root.path(), &restored)?;
+    arrivals.extend(missing::confess_shorter_logs(disk, &root, &offsets, &found)?);
+    crate::arrivals::write(disk, root.path(), &arrivals)?;
     root.mark(UNDER_WAY)?;
     if is_first && logs > 0 {
         root.mark(ADOPTED)?;
@@ -101,13 +102,7 @@ pub(crate) fn read_folder<D: Disk>(
 ) -> Result<Option<PartitionRecord>, OpenError> {
     let (root, name) =
         (DiskFolder::new(disk, root), dir_name::current(&parsed.topic, parsed.partition));
-    let last = root.join(&name).offsets(SegmentFileKind::Log, FileStage::Live)?.pop().unwrap_or(0);
-    let offsets = KafkaOffsets {
-        recovery_points: BTreeMap::from([(name.clone(), last)]),
-        is_guess: true,
-        ..KafkaOffsets::default()
-    };
-    partition(&root, &name, parsed, &offsets)
+    partition(&root, &name, parsed, &KafkaOffsets::guess(&root, &name)?)
 }
 
 /// Removes the name of the folder's log, because an adoption gives it a new number. A folder that recovery takes in keeps
@@ -276,6 +271,35 @@ pub(super) struct KafkaOffsets {
 }
 
 impl KafkaOffsets {
+    /// For a folder that no file describes: only the end of its last segment may be torn.
+    fn guess<D: Disk>(root: &DiskFolder<'_, D>, name: &str) -> Result<KafkaOffsets, DiskError> {
+        let last = root.join(name).offsets(SegmentFileKind::Log, FileStage::Live)?.pop();
+        Ok(KafkaOffsets {
+            recovery_points: BTreeMap::from([(name.to_owned(), last.unwrap_or(0))]),
+            is_guess: true,
+            ..KafkaOffsets::default()
+        })
+    }
+
+    /// The offsets of a folder that a person has brought or restored. `None` for one of the directory's own.
+    fn of_arrival<D: Disk>(
+        &self,
+        root: &DiskFolder<'_, D>,
+        name: &str,
+    ) -> Result<Option<KafkaOffsets>, DiskError> {
+        // After a crash, the file lacks the newest partitions.
+        let is_unlisted = !self.recovery_points.contains_key(name)
+            && (self.is_clean || !root.has(RECOVERY_POINT_CHECKPOINT)?);
+        if name == METADATA_FOLDER || !is_unlisted && !root.join(name).has(aside::NOTE)? {
+            return Ok(None);
+        }
+        let log_starts = self.log_starts.get(name).map(|start| (name.to_owned(), *start));
+        Ok(Some(KafkaOffsets {
+            log_starts: log_starts.into_iter().collect(),
+            ..KafkaOffsets::guess(root, name)?
+        }))
+    }
+
     pub(super) fn flushed(&self, folder: &str) -> FlushedPart {
         let recovery_point = self.recovery_points.get(folder).copied().unwrap_or(0);
         let end = if self.is_clean { i64::MAX } else { recovery_point };

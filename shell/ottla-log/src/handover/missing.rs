@@ -13,20 +13,22 @@ use crate::loss::confess;
 use crate::segment::names::{FileStage, SegmentFileKind};
 
 /// Makes the node say that it may have lost records if a log is shorter than the export left it. Otherwise the replica
-/// would count as complete. `found` has the offsets of each folder.
+/// would count as complete. `found` has the number and the offsets of each folder. Returns the numbers of the logs that
+/// lack their oldest files.
 pub(super) fn confess_shorter_logs<D: Disk>(
     disk: &D,
     root: &DiskFolder<'_, D>,
     offsets: &KafkaOffsets,
-    found: &BTreeMap<&str, Range<i64>>,
-) -> Result<(), OpenError> {
+    found: &BTreeMap<&str, (u64, Range<i64>)>,
+) -> Result<Vec<u64>, OpenError> {
     // The note of the last run is out of date after Kafka, which also omits most log starts.
     if has_kafka_run(disk, root.path())? {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let mut is_shorter = false;
+    let (mut is_shorter, mut trimmed) = (false, Vec::new());
     for (name, had) in offsets.bounds().filter(|(name, _)| *name != METADATA_FOLDER) {
-        let has = found.get(name).cloned().unwrap_or_default();
+        let (number, has) = found.get(name).cloned().unwrap_or_default();
+        trimmed.extend((has.start > had.start).then_some(number));
         if has.start > had.start || has.end < had.end {
             tracing::warn!(
                 path = %root.join(name).path().display(), ?had, ?has,
@@ -35,7 +37,10 @@ pub(super) fn confess_shorter_logs<D: Disk>(
             is_shorter = true;
         }
     }
-    Ok(if is_shorter { confess(disk, root.path()) } else { Ok(()) }?)
+    if is_shorter {
+        confess(disk, root.path())?;
+    }
+    Ok(trimmed)
 }
 
 /// Refuses a metadata log whose last segments are missing. A voter with it could elect a leader that lacks committed

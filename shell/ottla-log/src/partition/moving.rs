@@ -118,6 +118,7 @@ impl<E: Env> PartitionLog<E> {
                 (theirs.role.presumed_commit, theirs.role.doubt, theirs.role.end_within_gap);
             (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts)
         };
+        let is_start_guessed = original.state.lock().role.is_start_guessed;
         let mut payload = log_end.to_be_bytes().to_vec();
         producers.encode(&mut payload);
         let mut state = self.state.lock();
@@ -136,6 +137,7 @@ impl<E: Env> PartitionLog<E> {
         };
         state.role.copying = copying;
         (state.role.presumed_commit, state.role.doubt, state.role.end_within_gap) = doubts;
+        state.role.is_start_guessed = is_start_guessed;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);
         // The cleaner leaves copies alone.

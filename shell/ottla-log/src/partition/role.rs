@@ -29,7 +29,8 @@ pub(crate) struct LogRole {
     pub(crate) presumed_commit: i64,
     /// Until a leader has compared its records with this log.
     pub(crate) doubt: Option<LogDoubt>,
-    /// A person has brought the log's folder, which may lack its oldest files. Until a leader has confirmed its start.
+    /// A person has brought the log's folder, which may lack its oldest files, or the start has found the log blank. Until a
+    /// leader has confirmed its start.
     pub(crate) is_start_guessed: bool,
     /// The log end of a follower that has copied only a part of its leader's gap.
     pub(crate) end_within_gap: Option<i64>,
@@ -149,6 +150,13 @@ impl<E: Env> PartitionLog<E> {
     pub(crate) fn note_guessed_start(&self) {
         let mut state = self.state.lock();
         state.role.is_start_guessed = state.offsets.log_start > 0;
+    }
+
+    /// A blank log may come from a backup, and no metadata would show that an unclean election has replaced its history.
+    pub(crate) fn guess_start_if_blank(&self) {
+        if is_blank(&self.state.lock()) {
+            self.note_guessed_start();
+        }
     }
 
     /// Whether the log has only a log start, of a history that an unclean election has replaced.

@@ -45,7 +45,14 @@ pub(super) fn run(env: &OsEnv, command: &AsideCommand) -> Result<(), String> {
         AsideCommand::Read(named) => read(&named.find()?)?,
         AsideCommand::Restore(named) => {
             let log = named.find()?;
-            inspect::restore_aside(&OsDisk, &log).map_err(|error| error.to_string())?;
+            let config = named.sources.load()?;
+            let mut others = super::directories(&config)
+                .into_iter()
+                .filter(|root| log.path.parent() != Some(root));
+            others
+                .try_for_each(|root| inspect::check_unrivalled(&OsDisk, root, &log))
+                .and_then(|()| inspect::restore_aside(&OsDisk, &log))
+                .map_err(|error| error.to_string())?;
             output::print(&format!(
                 "The next start takes {}-{} in. It sets the log aside again unless the cluster's metadata has this \
                  replica of topic id {} on this node.\n",

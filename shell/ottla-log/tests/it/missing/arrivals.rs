@@ -25,12 +25,45 @@ fn a_restored_log_has_arrived_until_a_leader_has_confirmed_its_start() {
 }
 
 #[test]
-fn a_folder_on_a_new_disk_has_an_unproven_start() {
+fn a_folder_without_an_old_log_has_an_unproven_start() {
     let old = Node::filled().stop(Stop::InOrder);
     old.remove_file(&segment(0)).unwrap();
-    let disk = SimDisk::new(2);
-    copy_folder((&old, "/a/t-0"), (&disk, "/b/t-0"));
-    assert!(Node::start(&disk).log().has_unproven_start());
+    let beside_empty = Node::start(&SimDisk::new(2));
+    beside_empty.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    for disk in [SimDisk::new(2), beside_empty.stop(Stop::InOrder)] {
+        copy_folder((&old, "/a/t-0"), (&disk, "/b/t-0"));
+        assert!(Node::start(&disk).log().has_unproven_start());
+    }
+}
+
+#[test]
+fn a_blank_log_and_a_trimmed_export_have_unproven_starts() {
+    let node = Node::filled();
+    node.log().restart_at(30).unwrap();
+    assert!(Node::start(&node.stop(Stop::InOrder)).log().has_unproven_start());
+    let node = Node::filled();
+    node.log().delete_records_before(3).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    export(&disk);
+    assert!(!adopt(&disk.after(&LossPlan::kill())).log().has_unproven_start());
+    disk.remove_file(&segment(3)).unwrap();
+    assert!(adopt(&disk).log().has_unproven_start());
+}
+
+#[test]
+fn a_later_log_in_another_directory_rules_a_restore_out() {
+    for (end, is_exported) in [(0, false), (5, false), (0, true), (5, true)] {
+        let (disk, aside) = with_log_aside();
+        let node = Node::start(&disk);
+        let other = node.dirs.iter().nth(1).unwrap();
+        other.create_partition(&id("t", 1, 0), config()).unwrap().restart_at(end).unwrap();
+        let disk = node.stop(Stop::InOrder);
+        if is_exported {
+            export(&disk);
+        }
+        let checked = inspect::check_unrivalled(&disk, Path::new("/b"), &aside);
+        assert_eq!(checked.is_ok(), end == 0, "{is_exported}");
+    }
 }
 
 #[test]
