@@ -91,6 +91,10 @@ impl Raft {
         if self.election.has_given_up() || self.is_blank() && !self.may_grant_blank(now_ms, vote) {
             return false;
         }
+        // A voter that has lost its log may not even know that it is one. A new voter catches up before it is added.
+        if self.log.end == 0 && !self.is_voter() && vote.last.offset > 0 {
+            return false;
+        }
         let complete = vote.last >= self.end() || planted(Plant::IncompleteLogElected);
         match &self.role {
             RaftRole::Leader(_) => false,
