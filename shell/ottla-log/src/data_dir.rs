@@ -115,6 +115,12 @@ impl<E: Env> DataDir<E> {
                 return Err(OpenError::Corrupt { path: root, what: why });
             }
         };
+        if lost_groups > 0 {
+            tracing::warn!(
+                path = %root.display(), lost_groups,
+                "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
+            );
+        }
         let known_epoch = survey.checkpoint.as_ref().map_or(0, |c| c.header.epoch);
         let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
         // Files are named by position. A position above all existing names keeps new names unique.
@@ -498,6 +504,7 @@ fn survey_as_own<D: Disk>(
     directory_id: Uuid,
 ) -> Result<Survey, OpenError> {
     let mut found = survey(disk, &options.path, directory_id)?;
+    crate::data_dirs::refuse_lost_session(disk, &options.path, &found)?;
     let is_new = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::New, .. });
     if is_new && handover::adopt(disk, options, directory_id)? {
         found = survey(disk, &options.path, directory_id)?;

@@ -30,6 +30,7 @@ mod roll_call;
 mod roster;
 mod twins;
 
+pub(crate) use last_run::refuse_lost_session;
 pub use last_run::{IntactRun, RunStage};
 pub use roll_call::metadata_home;
 use roll_call::{FoundDir, RollCall};

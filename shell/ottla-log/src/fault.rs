@@ -212,8 +212,9 @@ impl fmt::Display for OpenError {
             OpenError::Foreign { path, what } => write!(f, "{}: {what}", path.display()),
             OpenError::Corrupt { path, what } => write!(
                 f,
-                "{} is corrupt: {what}. Opening it could lose acknowledged records. Restore it from a backup. If other \
-                 replicas have all its records, you can instead move it away and restart the node",
+                "{} is corrupt: {what}. Opening it could lose acknowledged records. Restore it from a backup; the files in \
+                 wal and ottla.checkpoint only with their whole directory. If other replicas have all its records, you can \
+                 instead move it away and restart the node",
                 path.display()
             ),
             OpenError::MetadataMissing { path, offsets } => write!(

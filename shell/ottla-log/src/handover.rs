@@ -47,7 +47,7 @@ pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 /// ends before it has touched a log, and its error shows the name.
 const FENCE: &str = "run-ottla-storage-export-before-starting-kafka.snapshot";
 /// An adoption or an export has not ended. Kafka's files beside a checkpoint are its leftovers.
-const UNDER_WAY: &str = "ottla.handover";
+pub(crate) const UNDER_WAY: &str = "ottla.handover";
 /// The node came from Kafka: each orderly stop exports its directories, unless there is [`STAY`].
 const ADOPTED: &str = "ottla.adopted";
 const STAY: &str = "ottla.stay";

@@ -8,8 +8,10 @@ use ottla_protocol::Uuid;
 
 use super::note::NoteFile;
 use crate::error::DiskError;
+use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::loss::RUN_FILE;
+use crate::recovery::Survey;
 
 /// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +95,29 @@ impl LastRun {
         let LastRun { broker_epoch, stage, .. } = **first;
         all.iter().all(is_whole).then_some(IntactRun { broker_epoch, stage })
     }
+}
+
+/// Refuses a directory whose node was killed and whose `wal` is gone, as when it is a link to a disk that is not mounted. The
+/// checkpoint of the stop before that run would pass for the last one.
+pub(crate) fn refuse_lost_session<D: Disk>(
+    disk: &D,
+    root: &Path,
+    found: &Survey,
+) -> Result<(), OpenError> {
+    let had_session = found.checkpoint.as_ref().is_some_and(|one| one.header.epoch > 0);
+    if found.epoch.is_some() || !had_session {
+        return Ok(());
+    }
+    // An export removes `wal` first.
+    let marker = root.join(crate::handover::UNDER_WAY);
+    if LastRun::read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
+        || disk.try_exists(&marker).map_err(DiskError::at("look at", &marker))?
+    {
+        return Ok(());
+    }
+    let what = "the node did not stop in order, and wal/epoch is missing. Mount the disk or put the folder back. If it is \
+                lost, remove ottla.run: the node then goes back to its last checkpoint";
+    Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
 }
 
 /// No tool that copies files keeps the time at which a file was made.

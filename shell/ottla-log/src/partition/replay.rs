@@ -50,14 +50,7 @@ impl<E: Env> PartitionLog<E> {
             }
             EntryKind::LogStart if planted(Plant::TrimForgotten) => {}
             EntryKind::Delete if planted(Plant::DeletedTopicReturns) => {}
-            EntryKind::LogStart => {
-                let mut state = self.state.lock();
-                let offset = offset.min(state.offsets.log_end);
-                let removed = state.raise_log_start(offset);
-                self.expire_segments(&mut state, &removed, 0);
-                // A flush before the crash may have written files that the checkpoint does not know.
-                self.mark_dirty(&mut state);
-            }
+            EntryKind::LogStart => self.replay_start(offset),
             EntryKind::Restart => {
                 let mut state = self.state.lock();
                 let removed = state.restart(offset);
@@ -88,6 +81,16 @@ impl<E: Env> PartitionLog<E> {
         }
         self.state.lock().wal.applied_lsn = entry.lsn;
         Ok(entry.payload.len())
+    }
+
+    /// Raises the log start, at most to the log end.
+    pub(crate) fn replay_start(self: &Arc<Self>, offset: i64) {
+        let mut state = self.state.lock();
+        let offset = offset.min(state.offsets.log_end);
+        let removed = state.raise_log_start(offset);
+        self.expire_segments(&mut state, &removed, 0);
+        // A flush before the crash may have written files that the checkpoint does not know.
+        self.mark_dirty(&mut state);
     }
 
     /// Whether the log already has the entry that ends at position `lsn`.

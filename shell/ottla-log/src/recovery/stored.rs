@@ -72,6 +72,8 @@ struct Progress {
     wanted: Option<i64>,
     /// Offsets whose files are missing.
     gaps: Vec<Range<i64>>,
+    /// A log start that lay behind the log's end when its entry was replayed, as within a batch that no entry names.
+    owed_start: Option<i64>,
 }
 
 /// The partitions with stored records, by number.
@@ -81,8 +83,9 @@ pub(super) struct StoredReplay {
 
 impl StoredReplay {
     pub(super) fn new(stored: BTreeMap<u64, StoredRecords>) -> StoredReplay {
-        let begin =
-            |(number, records)| (number, Progress { records, wanted: None, gaps: Vec::new() });
+        let begin = |(number, records)| {
+            (number, Progress { records, wanted: None, gaps: Vec::new(), owed_start: None })
+        };
         StoredReplay { partitions: stored.into_iter().map(begin).collect() }
     }
 
@@ -147,6 +150,7 @@ impl StoredReplay {
                     partition.take_in(progress.records.end, false)?;
                 }
             }
+            progress.owed_start.into_iter().for_each(|offset| partition.replay_start(offset));
             if !progress.gaps.is_empty() {
                 changed.insert(*number, progress.gaps.clone());
                 let kept = |gap: &Range<i64>| gap.start.max(progress.records.start)..gap.end;
@@ -197,6 +201,11 @@ impl Progress {
         let offset = moved_at(entry).unwrap_or(entry.head.offset);
         let removed = if self.records.is_open {
             let log_end = partition.take_in(offset.min(self.records.end), false)?;
+            match entry.head.kind {
+                EntryKind::LogStart if log_end < offset => self.owed_start = Some(offset),
+                EntryKind::Restart => self.owed_start = None,
+                _ => {}
+            }
             // The truncation has removed a batch that reached the offset.
             (entry.head.kind == EntryKind::Truncate && log_end < offset).then_some(offset + 1)
         } else {

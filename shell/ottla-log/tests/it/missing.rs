@@ -17,6 +17,7 @@ use ottla_protocol::records::BatchOptions;
 mod arrivals;
 mod exported;
 mod followers;
+mod killed;
 mod mixed;
 mod put_back;
 mod transactions;
