@@ -75,8 +75,11 @@ impl TransactionTrack {
                 MarkerFate { is_obsolete: !has_records, indexed: None }
             }
             Some(EndMarker { commit: false, .. }) => {
+                // The index forgets a transaction below the log start. Without the marker, its records would look open.
+                let is_forgotten = self.committed.remove(&header.producer_id);
                 match self.open_aborted.remove(&header.producer_id) {
                     Some(open) if open.has_records => kept(Some(open.transaction)),
+                    _ if is_forgotten => kept(None),
                     _ => MarkerFate { is_obsolete: true, indexed: None },
                 }
             }
@@ -113,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_aborted_transaction_ends_although_its_marker_is_missing() {
+    fn an_aborted_transaction_ends_without_its_marker_and_keeps_it_without_its_index_entry() {
         let options = BatchOptions { producer_id: 7, transactional: true, ..Default::default() };
         let mut batch = BatchBuilder::new(options);
         batch.push_at(0, 0, None, None, std::iter::empty());
@@ -128,5 +131,11 @@ mod tests {
         let passed =
             [0, 6].map(|base_offset| track.pass_data(&BatchHeader { base_offset, ..header }));
         assert_eq!(passed, [true, false]);
+        // The index does not know the second transaction.
+        let abort = Some(EndMarker { commit: false, coordinator_epoch: 0 });
+        let mut obsolete = |base_offset| {
+            track.pass_marker(&BatchHeader { base_offset, ..header }, abort).is_obsolete
+        };
+        assert_eq!([obsolete(7), obsolete(8)], [false, true]);
     }
 }
