@@ -259,9 +259,10 @@ impl<E: Env> DataDirs<E> {
         of: &PartitionLog<E>,
         directory: Uuid,
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
-        if of.awaits_records() {
+        // The copy's directory would not know of the arrival.
+        if of.awaits_records() || self.has_arrived(of) && of.has_unproven_start() {
             let message = format!(
-                "{} cannot move to another directory while it lacks records; wait until it has fetched them, put the \
+                "{} cannot move to another directory while it may lack records; wait until it has fetched them, put the \
                  files back, or run `ottla storage accept`",
                 of.id()
             );

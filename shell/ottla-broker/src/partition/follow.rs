@@ -1,8 +1,6 @@
 //! Applies the leader's response to a follower's log. Truncation may take long: the fetcher does it on a blocking
 //! thread, and reports when it is done.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
@@ -269,16 +267,9 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log. A copy from the
-    /// start has the leader's own records, so it is never outdated.
+    /// Whether the leader may have dropped a tombstone or a marker that belongs to a record of this log.
     fn is_outdated(&self, records: &Bytes, high_watermark: i64, own: &LogBounds) -> bool {
-        let copies_whole_log = &self.replica.copies_whole_log;
-        let is_behind = own.log_end < high_watermark;
-        if !is_behind || own.log_start == own.log_end {
-            copies_whole_log.store(is_behind, Ordering::Relaxed);
-            return false;
-        }
-        !copies_whole_log.load(Ordering::Relaxed)
+        self.replica.whole_copy.extends_old_log(own, !records.is_empty(), high_watermark)
             && self.log.may_miss_tombstones()
             && has_holes(records, own.log_end)
     }

@@ -7,6 +7,8 @@ pub(crate) mod commits;
 
 pub(crate) mod replica_context;
 
+mod whole_copy;
+
 mod replica;
 
 pub(crate) mod hosted;

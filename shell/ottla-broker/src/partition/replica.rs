@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::commits::Commits;
 use super::replica_context::{PartitionKey, ReplicaContext};
 use super::watchers::PartitionWatchers;
+use super::whole_copy::WholeCopy;
 use crate::log::{MovedOffset, Offsets, ProgressListener, TopicIdPartition};
 
 /// The role of this node in a partition.
@@ -78,8 +79,7 @@ pub(crate) struct Replica<E: Env> {
     /// Whether this replica is throttled as a leader, and as a follower (KIP-73).
     sends_throttled: AtomicBool,
     fetches_throttled: AtomicBool,
-    /// This process has begun to copy the leader's log from its start, and has not caught up yet.
-    pub(super) copies_whole_log: AtomicBool,
+    pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
     pub(super) watchers: Arc<PartitionWatchers>,
     pub(super) commits: Commits,
@@ -97,7 +97,7 @@ impl<E: Env> Replica<E> {
             has_enough: AtomicBool::new(true),
             sends_throttled: AtomicBool::new(false),
             fetches_throttled: AtomicBool::new(false),
-            copies_whole_log: AtomicBool::new(false),
+            whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),
             watchers: Arc::default(),
             commits: Commits::default(),

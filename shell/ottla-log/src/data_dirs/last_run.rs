@@ -104,8 +104,7 @@ pub(crate) fn refuse_lost_session<D: Disk>(
     root: &Path,
     found: &Survey,
 ) -> Result<(), OpenError> {
-    let had_session = found.checkpoint.as_ref().is_some_and(|one| one.header.epoch > 0);
-    if found.epoch.is_some() || !had_session {
+    if found.epoch.is_some() || !found.checkpoint.as_ref().is_some_and(|one| one.header.clean) {
         return Ok(());
     }
     // An export removes `wal` first.

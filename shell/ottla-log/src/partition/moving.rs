@@ -112,13 +112,13 @@ impl<E: Env> PartitionLog<E> {
     /// # Errors
     /// If the directory is offline, or the copy was deleted because its move was cancelled.
     pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
-        let (log_end, producers, doubts) = {
+        let (log_end, producers, doubts, start) = {
             let theirs = original.state.lock();
             let doubts =
                 (theirs.role.presumed_commit, theirs.role.doubt, theirs.role.end_within_gap);
-            (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts)
+            let start = (theirs.role.is_start_guessed, theirs.role.may_lead);
+            (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts, start)
         };
-        let is_start_guessed = original.state.lock().role.is_start_guessed;
         let mut payload = log_end.to_be_bytes().to_vec();
         producers.encode(&mut payload);
         let mut state = self.state.lock();
@@ -137,7 +137,7 @@ impl<E: Env> PartitionLog<E> {
         };
         state.role.copying = copying;
         (state.role.presumed_commit, state.role.doubt, state.role.end_within_gap) = doubts;
-        state.role.is_start_guessed = is_start_guessed;
+        (state.role.is_start_guessed, state.role.may_lead) = start;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);
         // The cleaner leaves copies alone.

@@ -32,6 +32,8 @@ pub(crate) struct LogRole {
     /// A person has brought the log's folder, which may lack its oldest files, or the start has found the log blank. Until a
     /// leader has confirmed its start.
     pub(crate) is_start_guessed: bool,
+    /// The replica is in sync or eligible. It must keep its log end, so its start counts as proven.
+    pub(crate) may_lead: bool,
     /// The log end of a follower that has copied only a part of its leader's gap.
     pub(crate) end_within_gap: Option<i64>,
     pub(crate) copying: CopyState,
@@ -68,6 +70,7 @@ impl Default for LogRole {
             presumed_commit: 0,
             doubt: None,
             is_start_guessed: false,
+            may_lead: false,
             end_within_gap: None,
             copying: CopyState::default(),
         }
@@ -123,7 +126,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {
         let mut state = self.state.lock();
         let log_end = state.offsets.log_end;
-        if leaders_start < log_end && !is_blank(&state) || log_end == 0 {
+        if leaders_start < log_end && (state.role.may_lead || !is_blank(&state)) || log_end == 0 {
             state.role.doubt = None;
         }
         state.role.doubt.is_none()
@@ -137,7 +140,9 @@ impl<E: Env> PartitionLog<E> {
         let log_start = state.offsets.log_start;
         let is_in_doubt =
             state.role.doubt.is_some() && (is_blank(&state) || gap_start <= log_start);
-        log_start.min(gap_start) > 0 && (state.role.is_start_guessed || is_in_doubt)
+        log_start.min(gap_start) > 0
+            && !state.role.may_lead
+            && (state.role.is_start_guessed || is_in_doubt)
     }
 
     /// Notes the start of the leader's log, which may confirm that of a folder that was taken in.
@@ -145,6 +150,13 @@ impl<E: Env> PartitionLog<E> {
         let gap_start = self.missing().map_or(i64::MAX, |gap| gap.start);
         let mut state = self.state.lock();
         state.role.is_start_guessed &= leaders_start < state.offsets.log_start.min(gap_start);
+    }
+
+    /// Notes whether the metadata has this replica in sync or eligible.
+    pub fn note_may_lead(&self, may_lead: bool) {
+        let role = &mut self.state.lock().role;
+        role.may_lead = may_lead;
+        role.is_start_guessed &= !may_lead;
     }
 
     pub(crate) fn note_guessed_start(&self) {

@@ -32,7 +32,9 @@ fn a_folder_without_an_old_log_has_an_unproven_start() {
     beside_empty.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
     for disk in [SimDisk::new(2), beside_empty.stop(Stop::InOrder)] {
         copy_folder((&old, "/a/t-0"), (&disk, "/b/t-0"));
-        assert!(Node::start(&disk).log().has_unproven_start());
+        let node = Node::start(&disk);
+        assert!(node.log().has_unproven_start());
+        assert!(node.dirs.begin_copy(&node.log(), node.dirs.main().directory_id()).is_err());
     }
 }
 
@@ -87,6 +89,9 @@ fn only_an_unclean_election_makes_the_start_of_an_empty_log_void() {
         node.log().restart_at(30).unwrap();
         node.log().presume_committed(doubt);
         assert_eq!((node.log().is_void(), node.log().has_unproven_start()), (is_void, true));
+        // A replica that may be elected must not begin anew below its end.
+        node.log().note_may_lead(true);
+        assert!(!node.log().has_unproven_start() && node.log().settle_doubt(0));
     }
 }
 
