@@ -26,6 +26,9 @@ pub(crate) struct FollowerProgress {
     pub(crate) caught_up_ms: i64,
     /// Whether its broker may be in an ISR with this epoch.
     pub(crate) is_eligible: bool,
+    /// Its log has no record that the leader has deleted, and does not start behind its fetch offset. Once it leads, its start
+    /// counts for all replicas.
+    pub(crate) has_fitting_start: bool,
     /// The controller removed it from the ISR, and it has not fetched since. Its broker may still run, without the disk
     /// of this replica.
     pub(crate) is_removed: bool,
@@ -45,6 +48,7 @@ impl FollowerProgress {
             log_start: UNKNOWN,
             caught_up_ms: if in_isr { now_ms } else { i64::MIN / 2 },
             is_eligible: in_isr,
+            has_fitting_start: true,
             is_removed: false,
             fetched_ms: i64::MIN / 2,
             leader_end_at_fetch: i64::MAX,

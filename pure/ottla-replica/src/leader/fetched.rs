@@ -15,6 +15,8 @@ pub struct FollowerFetch {
     /// All records below this offset are on the follower's stable storage.
     pub offset: i64,
     pub log_start: i64,
+    /// The leader has deleted the records below this offset.
+    pub deleted_to: i64,
     /// End of the leader's log when it was read for this fetch.
     pub log_end: i64,
 }
@@ -62,6 +64,9 @@ impl Leader {
         let follower = found.expect("`judge` found the replica");
         follower.broker_epoch = fetch.broker_epoch;
         (follower.is_eligible, follower.is_removed) = (fetch.is_eligible, false);
+        // A follower that does not say where its log starts gets the benefit of the doubt.
+        follower.has_fitting_start =
+            fetch.log_start < 0 || (fetch.deleted_to..=fetch.offset).contains(&fetch.log_start);
         follower.note(fetch.offset, fetch.log_start, fetch.log_end, now_ms);
         self.expand(now_ms, fetch.replica, out);
     }

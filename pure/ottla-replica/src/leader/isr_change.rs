@@ -29,7 +29,10 @@ impl Leader {
         self.followers.iter().find(|follower| follower.id == id).is_some_and(|follower| {
             let has_committed = follower.end >= self.replicated_end.max(self.epoch_start)
                 || planted(Plant::JoinsBehind);
-            follower.is_eligible && follower.end != UNKNOWN && has_committed
+            follower.is_eligible
+                && follower.has_fitting_start
+                && follower.end != UNKNOWN
+                && has_committed
         })
     }
 

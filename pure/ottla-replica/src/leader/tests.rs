@@ -27,6 +27,7 @@ fn fetch(replica: i32, offset: i64, log_end: i64) -> LeaderEvent<'static> {
         is_eligible: true,
         offset,
         log_start: 0,
+        deleted_to: 0,
         log_end,
     })
 }
@@ -92,6 +93,7 @@ fn fetches_from_other_nodes_and_old_registrations_are_ignored() {
         is_eligible: true,
         offset: 10,
         log_start: 0,
+        deleted_to: 0,
         log_end: 10,
     };
     assert_eq!(step(&mut leader, 1, LeaderEvent::Fetched(old)), []);
@@ -144,6 +146,7 @@ fn a_repeated_proposal_names_the_registration_that_had_caught_up() {
         is_eligible: true,
         offset: 0,
         log_start: 0,
+        deleted_to: 0,
         log_end: 10,
     };
     step(&mut leader, 3, LeaderEvent::Fetched(emptied));
@@ -163,6 +166,7 @@ fn a_follower_joins_once_it_has_all_committed_records() {
         is_eligible: false,
         offset: 10,
         log_start: 0,
+        deleted_to: 0,
         log_end: 10,
     };
     assert_eq!(step(&mut leader, 1, LeaderEvent::Fetched(ineligible)), []);
@@ -173,6 +177,17 @@ fn a_follower_joins_once_it_has_all_committed_records() {
     step(&mut leader, 1, LeaderEvent::Durable { durable_end: 20, log_end: 20 });
     assert_eq!(step(&mut leader, 1, fetch(2, 20, 20)), [LeaderAction::RaiseHighWatermark(10)]);
     assert_eq!(leader.isr().maximal().as_slice(), [1, 2, 3]);
+}
+
+#[test]
+fn a_follower_joins_only_with_a_log_start_that_it_could_lead_with() {
+    for (log_start, joins) in [(3, false), (4, true), (10, true), (11, false), (-1, true)] {
+        let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 1);
+        let LeaderEvent::Fetched(plain) = fetch(3, 10, 10) else { unreachable!() };
+        let fetched = FollowerFetch { log_start, deleted_to: 4, ..plain };
+        let asked = step(&mut leader, 1, LeaderEvent::Fetched(fetched));
+        assert_eq!(asked.len(), usize::from(joins), "{log_start}");
+    }
 }
 
 #[test]

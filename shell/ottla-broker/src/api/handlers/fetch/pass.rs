@@ -332,6 +332,7 @@ fn look<E: Env>(
             is_eligible: state_of(node, id, broker_epoch) == FollowerState::Active,
             offset: interest.fetch_offset,
             log_start: interest.log_start_offset,
+            deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.log_start),
             log_end: offsets.log_end,
         });
         // This fetch may have moved the high watermark.
