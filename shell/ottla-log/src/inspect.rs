@@ -61,6 +61,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
+    crate::data_dirs::refuse_lost_session(disk, root, &found)?;
     let mut inventory = Inventory { aside: aside_logs(disk, root)?, ..Inventory::default() };
     match plan(&found) {
         RecoveryPlan::Refuse { why, .. } => {
@@ -317,10 +318,14 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
         );
     }
     let found = survey(disk, root, Uuid::ZERO)?;
-    if !matches!(
-        plan(&found),
-        RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
-    ) {
+    // The end of an interrupted export or adoption would remove the folder's note.
+    let marker = root.join(handover::UNDER_WAY);
+    if disk.try_exists(&marker).map_err(DiskError::at("look at", &marker))?
+        || !matches!(
+            plan(&found),
+            RecoveryPlan::Go { case: RecoveryCase::Clean | RecoveryCase::New, .. }
+        )
+    {
         return refuse("the node did not stop in order; start it, stop it, and try again");
     }
     let folder = root.join(dir_name::current(&log.topic, log.partition));
@@ -354,9 +359,22 @@ pub fn restore_aside<D: Disk>(disk: &D, log: &AsideLog) -> Result<(), OpenError>
 /// If it has one, and those of the disk.
 pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Result<(), OpenError> {
     let name = dir_name::current(&log.topic, log.partition);
-    let is_used = |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0;
-    if logs(&survey(disk, root, Uuid::ZERO)?).iter().any(is_used)
-        || log_files(disk, &root.join(&name))?.iter().any(|file| *file != (0, 0))
+    let losses = loss::read(disk, root)?;
+    // After an interrupted move by hand, the old log waits for these very records.
+    let is_awaited = |one: &SurveyedLog<'_>| {
+        let covers = |gap: &Range<i64>| gap.start <= log.offsets.start && gap.end >= one.log_end;
+        one.bytes == 0
+            && losses
+                .iter()
+                .any(|loss| loss.id == *one.id && loss.is_gap() && covers(&loss.offsets))
+    };
+    let is_used =
+        |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0 && !is_awaited(one);
+    let found = survey(disk, root, Uuid::ZERO)?;
+    if logs(&found).iter().any(is_used)
+        || log_files(disk, &root.join(&name))?
+            .iter()
+            .any(|(base_offset, size)| *size > 0 || *base_offset > 0 && found.checkpoint.is_none())
         || handover::log_start(disk, root, &name)? > 0
     {
         return Err(OpenError::Foreign { path: log.path.clone(), what: TAKEN.to_owned() });

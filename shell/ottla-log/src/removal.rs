@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ottla_env::{Disk, Env, FileKind};
 
-use crate::aside::doomed_path;
+use crate::aside::{AsideLog, doomed_path};
 use crate::error::{DiskError, if_there};
 use crate::freeing::FreeingStep;
 use crate::kafka_dir::dir_name::{DirRole, parse};
@@ -86,15 +86,28 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     if !is_expired && !needs_space {
         return;
     }
-    let doomed = doomed_path(env, &log);
-    if let Err(error) = if_there(env.disk().rename(&log.path, &doomed)) {
-        tracing::debug!(path = %log.path.display(), %error, "cannot remove a set-aside log; the flusher retries it");
-        return;
-    }
+    let doomed = match doom(env, &log) {
+        Ok(doomed) => doomed,
+        Err(error) => {
+            tracing::debug!(path = %log.path.display(), %error, "cannot remove a set-aside log; the flusher retries it");
+            return;
+        }
+    };
     shelf.forget(&log.path);
     let why = if is_expired { RemovalReason::AsideExpired } else { RemovalReason::AsideForSpace };
     volume.ledger.note(&log.path.display(), log.offsets, why, now_ms);
-    remove_later(volume, vec![doomed]);
+    remove_later(volume, doomed.into_iter().collect());
+}
+
+/// Marks the folder of a set-aside log as deleted, and returns its new path. Of a link only the link goes: its target may be
+/// the folder of a live log.
+fn doom<E: Env>(env: &E, log: &AsideLog) -> io::Result<Option<PathBuf>> {
+    let entries = env.disk().read_dir(log.path.parent().unwrap_or(&log.path))?;
+    if entries.iter().any(|entry| entry.kind != FileKind::Dir && log.path.ends_with(&entry.name)) {
+        return env.disk().remove_file(&log.path).map(|()| None);
+    }
+    let doomed = doomed_path(env, log);
+    if_there(env.disk().rename(&log.path, &doomed)).map(|()| Some(doomed))
 }
 
 fn remove_later<E: Env>(volume: &Arc<Volume<E>>, folders: Vec<PathBuf>) {

@@ -65,12 +65,17 @@ impl<E: Env> PartitionLog<E> {
             let listed = state.segments.list.iter().map(|segment| segment.base_offset);
             listed.chain(waiting.copied()).collect()
         };
+        // A person may have put a missing file back since the start. The next one takes it in.
+        let mut gaps = self.volume.losses.of(&self.id);
+        gaps.retain(|loss| loss.is_gap() && !self.volume.is_recovering());
+        let is_kept =
+            |base: i64| known.contains(&base) || gaps.iter().any(|gap| gap.offsets.contains(&base));
         let (disk, folder) = (self.volume.env.disk(), self.folder());
         for entry in disk.read_dir(&folder).map_err(DiskError::at("list", &folder))? {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
             // The cleaner begins after this, so files of an other stage are left over from an earlier process.
             let is_live = stage == FileStage::Live;
-            if is_live && (kind == SegmentFileKind::Snapshot || known.contains(&base_offset)) {
+            if is_live && (kind == SegmentFileKind::Snapshot || is_kept(base_offset)) {
                 continue;
             }
             let path = folder.join(&entry.name);

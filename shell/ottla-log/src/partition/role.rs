@@ -29,7 +29,7 @@ pub(crate) struct LogRole {
     pub(crate) presumed_commit: i64,
     /// Until a leader has compared its records with this log.
     pub(crate) doubt: Option<LogDoubt>,
-    /// A person has brought the log's folder, which may lack its oldest files, or the start has found the log blank. Until a
+    /// A person has brought the log's folder, which may lack its oldest files, or a start or a truncation has left it blank. Until a
     /// leader has confirmed its start.
     pub(crate) is_start_guessed: bool,
     /// The replica is in sync or eligible. It must keep its log end, so its start counts as proven.

@@ -46,7 +46,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn truncate_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
         let offset = self.outside_gaps(offset);
         self.save_committed(epoch, offset)?;
-        self.truncate_in(Some(epoch), offset)
+        self.truncate_in(Some(epoch), offset).inspect(|_| self.guess_start_if_blank())
     }
 
     /// Like [`PartitionLog::truncate_to`], but sets the records aside first. Fails if the disk has no room for that.

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::Disk;
+use ottla_env::os::OsEnv;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
+use ottla_env::{Disk, Env};
 use ottla_log::{
     AppendError, AppendOptions, AsideLog, AsideReason, BatchOrigin, DataDir, DataDirOptions,
     PartitionLog, RemovalReason, inspect,
@@ -191,4 +192,37 @@ fn set_aside_logs_go_after_their_time_or_for_space() {
     disk.set_capacity(total - free);
     sim.advance(Duration::from_secs(5));
     assert_eq!(state(), ("k".to_owned(), 1, 1));
+}
+
+/// A partition's folder may be a link, and a person may link its target again.
+#[test]
+fn a_set_aside_link_expires_without_its_target() {
+    let root = std::env::temp_dir().join(format!("ottla-log-link-{}", std::process::id()));
+    let (data, target) = (root.join("data"), root.join("elsewhere"));
+    let segment = target.join("00000000000000000000.log");
+    let scenario = move |env: OsEnv| async move {
+        let options = DataDirOptions { aside_retention_ms: 0, ..small(&data) };
+        let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+        let log = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+        log.append(batch(&[b"kept"], 1000), &AppendOptions::client(0, 1000)).unwrap();
+        dir.close().await;
+        drop((log, dir));
+        std::fs::rename(data.join("t-0"), &target).unwrap();
+        std::os::unix::fs::symlink(&target, data.join("t-0")).unwrap();
+        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        dir.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotAssigned).unwrap();
+        dir.commit().await;
+        let expired = async {
+            while !dir.aside().is_empty() {
+                env.sleep(Duration::from_millis(20)).await;
+            }
+        };
+        env.timeout(Duration::from_secs(60), expired).await.expect("the link expires");
+        dir.close().await;
+        let names = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name());
+        assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("t-0")).count(), 0);
+    };
+    ottla_env::os::run(Some(1), scenario).unwrap();
+    assert!(segment.exists());
+    std::fs::remove_dir_all(root).unwrap();
 }

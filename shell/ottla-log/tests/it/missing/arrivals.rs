@@ -123,3 +123,41 @@ fn a_moved_folder_takes_its_epochs_from_its_batches() {
     let node = Node::start(&disk);
     assert_eq!((node.log().epoch_of_last_record(), numbers(&node.log()).len()), (Some(0), 12));
 }
+
+#[test]
+fn a_log_that_waits_for_the_records_does_not_rule_their_restore_out() {
+    let (_, aside) = with_log_aside();
+    let disk = Node::filled().stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
+}
+
+#[test]
+fn a_log_that_is_cut_back_to_its_start_has_an_unproven_one() {
+    for (offset, is_unproven) in [(4, false), (3, true)] {
+        let node = Node::filled();
+        node.log().delete_records_before(3).unwrap();
+        node.log().follow(1);
+        node.log().truncate_following(1, offset).unwrap();
+        assert_eq!(node.log().has_unproven_start(), is_unproven);
+    }
+}
+
+#[test]
+fn a_restore_waits_for_the_end_of_an_export() {
+    let (disk, aside) = with_log_aside();
+    disk.replace_file(Path::new("/a/ottla.handover"), b"").unwrap();
+    assert!(inspect::restore_aside(&disk, &aside).is_err());
+}
+
+#[test]
+fn a_file_that_is_put_back_while_the_node_runs_stays_for_the_next_start() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let bytes = disk.read_file(&segment(3), 1 << 20).unwrap();
+    disk.remove_file(&segment(3)).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    node.disk.replace_file(&segment(3), &bytes).unwrap();
+    node.write(12..13);
+    assert_eq!(numbers(&Node::start(&node.stop(Stop::InOrder)).log()), Vec::from_iter(0..13));
+}

@@ -31,6 +31,7 @@ fn a_missing_write_ahead_log_refuses_the_start_only_after_a_kill() {
         dirs.note_run(7, stage);
         let disk = live.after(&LossPlan::kill());
         disk.remove_dir_all(Path::new("/a/wal")).unwrap();
+        assert_eq!(inspect::check(&disk, Path::new("/a")).is_ok(), stop == Stop::InOrder);
         let sim = Sim::new(1);
         let opened = DataDirs::open(&sim.node_on("n", disk), options(), false);
         assert_eq!(opened.is_ok(), stop == Stop::InOrder);
