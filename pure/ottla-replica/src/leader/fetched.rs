@@ -46,6 +46,13 @@ impl Leader {
         }
     }
 
+    /// Notes that the records below `deleted_to` are deleted. Call it before a tick, which admits followers by their last fetch.
+    pub fn note_deleted(&mut self, deleted_to: i64) {
+        for follower in &mut self.followers {
+            follower.has_fitting_start &= !(0..deleted_to).contains(&follower.log_start);
+        }
+    }
+
     pub(super) fn fetched(
         &mut self,
         now_ms: i64,

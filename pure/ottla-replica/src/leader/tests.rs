@@ -191,6 +191,19 @@ fn a_follower_joins_only_with_a_log_start_that_it_could_lead_with() {
 }
 
 #[test]
+fn a_fetch_from_before_a_deletion_admits_nobody() {
+    for (deleted_to, joins) in [(0, true), (4, false)] {
+        let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 1);
+        let LeaderEvent::Fetched(plain) = fetch(3, 10, 10) else { unreachable!() };
+        step(&mut leader, 1, LeaderEvent::Fetched(FollowerFetch { is_eligible: false, ..plain }));
+        let active = [1, 2, 3].map(|id| IsrMember { id, broker_epoch: i64::from(id) * 11 });
+        assert_eq!(step(&mut leader, 2, LeaderEvent::Brokers(&active)), []);
+        leader.note_deleted(deleted_to);
+        assert_eq!(step(&mut leader, 3, LeaderEvent::Tick).len(), usize::from(joins));
+    }
+}
+
+#[test]
 fn a_lagging_follower_counts_until_the_controller_removes_it() {
     let (mut leader, _) = leader(&[1, 2, 3], &[1, 2, 3], 1);
     step(&mut leader, 10, fetch(2, 10, 10));

@@ -324,7 +324,7 @@ impl<E: Env> HostedPartition<E> {
                 high_watermark: offsets.high_watermark.min(missing.start),
                 durable_end: missing.start,
                 log_end: missing.start,
-                last_epoch: NO_EPOCH,
+                last_epoch: self.log.epoch_before(missing.start).unwrap_or(NO_EPOCH),
             };
         }
         LogBounds {

@@ -228,6 +228,16 @@ impl<E: Env> PartitionLog<E> {
         epochs.epoch_for_offset(log_end - 1).or_else(of_deleted)
     }
 
+    /// The leader epoch of the record before `offset`, if the log has records there.
+    pub fn epoch_before(&self, offset: i64) -> Option<i32> {
+        let state = self.state.lock();
+        state
+            .derived
+            .epochs
+            .epoch_for_offset(offset - 1)
+            .filter(|_| offset > state.offsets.log_start)
+    }
+
     fn stage_commit(
         self: &Arc<Self>,
         state: &mut LogState,
