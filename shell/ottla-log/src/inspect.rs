@@ -10,7 +10,7 @@ use ottla_env::{Disk, Env, File, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::BatchHeader;
 
-use crate::aside::{self, AsideLog, AsideNote, log_files};
+use crate::aside::{self, AsideLog, AsideNote, AsideReason, log_files};
 use crate::checkpoint::PartitionRecord;
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
@@ -362,7 +362,11 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
     let losses = loss::read(disk, root)?;
     // After an interrupted move by hand, the old log waits for these very records.
     let is_awaited = |one: &SurveyedLog<'_>| {
-        let covers = |gap: &Range<i64>| gap.start <= log.offsets.start && gap.end >= one.log_end;
+        let covers = |gap: &Range<i64>| {
+            // A moved folder has lost its log start, and gets it back from the old log.
+            (gap.start <= log.offsets.start || log.reason == AsideReason::Duplicate)
+                && gap.end >= one.log_end
+        };
         one.bytes == 0
             && losses
                 .iter()

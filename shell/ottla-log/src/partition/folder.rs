@@ -4,10 +4,12 @@
 //! Each step may fail and is then repeated. The state forgets a pending step only once it is done.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ottla_env::{Disk, Env, File};
+use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::Uuid;
+use ottla_protocol::records::BATCH_HEADER_SIZE;
 
 use super::PartitionLog;
 use crate::aside::{self, AsideNote, AsideReason, NOTE, TAIL};
@@ -68,8 +70,13 @@ impl<E: Env> PartitionLog<E> {
         // A person may have put a missing file back since the start. The next one takes it in.
         let mut gaps = self.volume.losses.of(&self.id);
         gaps.retain(|loss| loss.is_gap() && !self.volume.is_recovering());
+        let log_start = self.offsets().log_start;
+        // The first file may begin below the offsets that are missing, with deleted records.
+        let fills = |base: i64, gap: &Range<i64>| {
+            base < gap.end && (base >= gap.start || gap.end <= log_start)
+        };
         let is_kept =
-            |base: i64| known.contains(&base) || gaps.iter().any(|gap| gap.offsets.contains(&base));
+            |base: i64| known.contains(&base) || gaps.iter().any(|gap| fills(base, &gap.offsets));
         let (disk, folder) = (self.volume.env.disk(), self.folder());
         for entry in disk.read_dir(&folder).map_err(DiskError::at("list", &folder))? {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
@@ -150,9 +157,9 @@ impl<E: Env> PartitionLog<E> {
         let is_own = match found {
             // A crash may have torn the file.
             None => follows_crash,
-            // An earlier release has flushed the records that the replay has brought.
+            // An earlier release has flushed the records that the replay has brought. An adopted folder names no log either.
             Some(found @ FolderOwner { log: None, .. }) => {
-                follows_crash && found.admits(self.owner()) && self.size_in_bytes() > 0
+                follows_crash && found.admits(self.owner()) && self.has_first_batch_of(&folder)?
             }
             // After an orderly stop, or if the log has lost it, its own folder comes from the operator.
             Some(found) => {
@@ -164,6 +171,26 @@ impl<E: Env> PartitionLog<E> {
             return Ok(true);
         }
         Ok(aside::log_files(volume.env.disk(), &folder)?.iter().all(|(_, size)| *size == 0))
+    }
+
+    /// Whether the records in memory include the first batch in `folder`.
+    fn has_first_batch_of(&self, folder: &Path) -> Result<bool, DiskError> {
+        let disk = self.volume.env.disk();
+        let mut files = aside::log_files(disk, folder)?.into_iter();
+        let Some((base_offset, _)) = files.find(|(_, size)| *size >= BATCH_HEADER_SIZE as u64)
+        else {
+            return Ok(true);
+        };
+        let (path, mut header) = (self.log_path(base_offset), [0; BATCH_HEADER_SIZE]);
+        let file = disk.open(&path, &OpenOptions::read_only());
+        file.and_then(|file| file.read_exact_at(&mut header, 0))
+            .map_err(DiskError::at("read", &path))?;
+        let state = self.state.lock();
+        Ok(state
+            .tail
+            .from(base_offset)
+            .next()
+            .is_some_and(|batch| batch.share().starts_with(&header)))
     }
 
     /// Removes the files in the folder of a partition that should not have one yet.

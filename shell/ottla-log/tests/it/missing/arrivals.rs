@@ -77,6 +77,8 @@ fn a_log_in_doubt_has_an_unproven_start_without_its_first_segment() {
         disk.remove_file(&segment(removed)).unwrap();
         let node = Node::start(&disk);
         assert!(!node.log().has_unproven_start());
+        // A leader compares this epoch before it counts on the records below the gap.
+        assert_eq!(node.log().epoch_before(removed), (removed == 6).then_some(0));
         node.log().presume_committed(LogDoubt::PassedOver);
         assert_eq!(node.log().has_unproven_start(), is_unproven);
     }
@@ -153,11 +155,15 @@ fn a_restore_waits_for_the_end_of_an_export() {
 
 #[test]
 fn a_file_that_is_put_back_while_the_node_runs_stays_for_the_next_start() {
-    let disk = Node::filled().stop(Stop::InOrder);
-    let bytes = disk.read_file(&segment(3), 1 << 20).unwrap();
-    disk.remove_file(&segment(3)).unwrap();
-    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
-    node.disk.replace_file(&segment(3), &bytes).unwrap();
-    node.write(12..13);
-    assert_eq!(numbers(&Node::start(&node.stop(Stop::InOrder)).log()), Vec::from_iter(0..13));
+    for removed in [0, 3] {
+        let node = Node::filled();
+        node.log().delete_records_before(1).unwrap();
+        let disk = node.stop(Stop::InOrder);
+        let bytes = disk.read_file(&segment(removed), 1 << 20).unwrap();
+        disk.remove_file(&segment(removed)).unwrap();
+        let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+        node.disk.replace_file(&segment(removed), &bytes).unwrap();
+        node.write(12..13);
+        assert_eq!(numbers(&Node::start(&node.stop(Stop::InOrder)).log()), Vec::from_iter(1..13));
+    }
 }

@@ -37,3 +37,20 @@ fn a_missing_write_ahead_log_refuses_the_start_only_after_a_kill() {
         assert_eq!(opened.is_ok(), stop == Stop::InOrder);
     }
 }
+
+/// A folder that came from Apache Kafka names no log, like one that an earlier release has flushed.
+#[test]
+fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
+    let old = Node::filled().stop(Stop::InOrder);
+    let in_memory = |one| DataDirOptions { stored_bytes_min: Some(usize::MAX), ..one };
+    let node = Node::start_with(&SimDisk::new(2), in_memory);
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    node.write(100..101);
+    let disk = node.stop(Stop::Killed);
+    copy_folder((&old, "/a/t-0"), (&disk, "/a/t-0"));
+    let kafkas = format!("version: 0\ntopic_id: {}", id("t", 1, 0).topic_id);
+    disk.replace_file(Path::new("/a/t-0/partition.metadata"), kafkas.as_bytes()).unwrap();
+    let node = Node::start(&disk);
+    let aside: Vec<_> = node.dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
+    assert_eq!((numbers(&node.log()), aside), (vec![100], vec![Vec::from_iter(0..12)]));
+}
