@@ -504,7 +504,6 @@ fn survey_as_own<D: Disk>(
     directory_id: Uuid,
 ) -> Result<Survey, OpenError> {
     let mut found = survey(disk, &options.path, directory_id)?;
-    crate::data_dirs::refuse_lost_session(disk, &options.path, &found)?;
     let is_new = matches!(plan(&found), RecoveryPlan::Go { case: RecoveryCase::New, .. });
     if is_new && handover::adopt(disk, options, directory_id)? {
         found = survey(disk, &options.path, directory_id)?;

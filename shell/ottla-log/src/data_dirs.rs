@@ -140,7 +140,9 @@ impl<E: Env> DataDirs<E> {
             let cluster_id = dirs.first().map(|first| first.cluster_id().to_owned());
             let cluster_id = cluster_id.or(options.cluster_id);
             let options = DataDirOptions { dir_index, cluster_id, ..options }.share(count);
-            match DataDir::open(env.clone(), options) {
+            match refuse_lost_session(env.disk(), &path)
+                .and_then(|()| DataDir::open(env.clone(), options))
+            {
                 Ok((dir, _recovered)) => dirs.push(dir),
                 Err(error @ OpenError::Disk { .. }) if !dirs.is_empty() => {
                     report_offline(&path, &error);

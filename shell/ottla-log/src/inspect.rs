@@ -61,7 +61,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
-    crate::data_dirs::refuse_lost_session(disk, root, &found)?;
+    crate::data_dirs::refuse_lost_session(disk, root)?;
     let mut inventory = Inventory { aside: aside_logs(disk, root)?, ..Inventory::default() };
     match plan(&found) {
         RecoveryPlan::Refuse { why, .. } => {

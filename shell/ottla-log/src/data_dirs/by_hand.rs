@@ -31,6 +31,10 @@ pub(super) fn settle_hand_moves<E: Env>(dirs: &[DataDir<E>]) -> Result<(), OpenE
         path,
         what: format!("cannot finish the move of this folder: {error}. The next start retries it"),
     };
+    // The note of the last run may call a directory empty that has a log now.
+    if dirs.iter().any(|dir| !dir.taken_in().is_empty()) {
+        dirs.iter().try_for_each(|dir| confess(dir.env().disk(), dir.path()))?;
+    }
     for to in dirs.iter().filter(|dir| !dir.unsettled().is_empty()) {
         let taken_in: BTreeSet<u64> = to.taken_in().iter().map(|log| log.number()).collect();
         let unsettled: BTreeSet<u64> = to.unsettled().into_iter().collect();

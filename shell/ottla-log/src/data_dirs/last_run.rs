@@ -7,11 +7,11 @@ use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
 use super::note::NoteFile;
+use crate::checkpoint::Checkpoint;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::loss::RUN_FILE;
-use crate::recovery::Survey;
 
 /// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,18 +99,15 @@ impl LastRun {
 
 /// Refuses a directory whose node was killed and whose `wal` is gone, as when it is a link to a disk that is not mounted. The
 /// checkpoint of the stop before that run would pass for the last one.
-pub(crate) fn refuse_lost_session<D: Disk>(
-    disk: &D,
-    root: &Path,
-    found: &Survey,
-) -> Result<(), OpenError> {
-    if found.epoch.is_some() || !found.checkpoint.as_ref().is_some_and(|one| one.header.clean) {
-        return Ok(());
-    }
+pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
+    let has = |name: &str| {
+        disk.try_exists(&root.join(name)).map_err(DiskError::at("look at", &root.join(name)))
+    };
     // An export removes `wal` first.
-    let marker = root.join(crate::handover::UNDER_WAY);
-    if LastRun::read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
-        || disk.try_exists(&marker).map_err(DiskError::at("look at", &marker))?
+    if has("wal/epoch")?
+        || has(crate::handover::UNDER_WAY)?
+        || LastRun::read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
+        || !Checkpoint::read(disk, root)?.is_some_and(|found| found.header.clean)
     {
         return Ok(());
     }

@@ -20,13 +20,13 @@ pub(super) fn finish_moves<E: Env>(dirs: &[DataDir<E>], has_offline_dirs: bool) 
         for partition in dir.partitions() {
             let Offsets { log_start, log_end, .. } = partition.offsets();
             let epoch = partition.epoch_of_last_record().filter(|_| log_start < log_end);
-            // The other log replaced this one only after it had all of its records. With an earlier epoch, it is from
+            // The other log replaced this one only after it had all of its records. With another epoch there, one of them is from
             // a disk that was given up; with an earlier start, it has records that were deleted since.
             let took_over = |(_, other): (_, Arc<PartitionLog<E>>)| {
                 other.copying().follows(partition.copying())
                     && other.offsets().log_end >= log_end
                     && other.offsets().log_start >= log_start
-                    && other.epoch_of_last_record() >= epoch
+                    && (epoch.is_none() || other.epoch_before(log_end) == epoch)
                     && other.missing().is_none()
             };
             if logs_of(dirs, partition.id()).any(took_over) {

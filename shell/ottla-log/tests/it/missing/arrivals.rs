@@ -167,3 +167,12 @@ fn a_file_that_is_put_back_while_the_node_runs_stays_for_the_next_start() {
         assert_eq!(numbers(&Node::start(&node.stop(Stop::InOrder)).log()), Vec::from_iter(1..13));
     }
 }
+
+#[test]
+fn an_arrival_voids_the_note_of_the_last_run_in_every_directory() {
+    let (disk, aside) = with_log_aside();
+    let note = Path::new("/b/ottla.run");
+    disk.replace_file(note, b"7").unwrap();
+    inspect::restore_aside(&disk, &aside).unwrap();
+    assert!(!Node::start(&disk).disk.try_exists(note).unwrap());
+}

@@ -208,6 +208,25 @@ fn a_disk_that_was_given_up_brings_no_deleted_records_back() {
     assert_eq!(numbers(&node.log()), (4..12).collect::<Vec<_>>());
 }
 
+/// The log in `/b` has moved once, has a later epoch and ends later, but never had the records of the one in `/a`.
+#[test]
+fn a_later_log_that_has_moved_does_not_replace_that_of_a_disk_that_was_given_up() {
+    let node = Node::start(&SimDisk::new(1));
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    for number in [100, 101] {
+        let records = batch(&[&[number]], 1000);
+        let lsn = node.log().append(records, &AppendOptions::client(1, 1000)).unwrap().lsn;
+        node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    }
+    put_back::move_by_copy(&node);
+    let old = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    node.sim.block_on(write(node.dirs.main(), &old, 0..1));
+    let node = Node::start(&node.stop(Stop::InOrder));
+    let aside: Vec<_> =
+        node.dirs.aside().iter().map(|log| numbers_aside(&node.disk, log)).collect();
+    assert_eq!((numbers(&node.log()), aside), (vec![100, 101], vec![vec![0]]));
+}
+
 #[test]
 fn a_set_aside_log_with_a_changed_note_never_expires() {
     let node = Node::filled();

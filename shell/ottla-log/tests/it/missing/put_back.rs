@@ -19,7 +19,7 @@ pub(super) fn move_by_copy(node: &Node) {
 pub(super) fn copied(node: &Node) -> Log {
     let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
     let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
-    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 0) };
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
     new.set_replicated(old.is_replicated()).unwrap();
     if offsets.log_start > 0 {
