@@ -64,7 +64,7 @@ impl QueueWork {
     pub(in super::super) fn node_settings(self, brokers: usize) -> [(&'static str, String); 12] {
         [
             ("group.share.min.record.lock.duration.ms", 1_000),
-            ("group.share.min.session.timeout.ms", 1_000),
+            ("group.share.min.session.timeout.ms", 6_000),
             ("group.share.session.timeout.ms", 6_000),
             ("group.share.min.heartbeat.interval.ms", 500),
             ("group.share.heartbeat.interval.ms", 1_000),

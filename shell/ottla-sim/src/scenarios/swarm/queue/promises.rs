@@ -128,7 +128,10 @@ impl QueueJudge<'_> {
         let mut until = delivery.asked + self.queue.lock();
         for ack in delivery.acks.iter().filter(|ack| ack.sent < before) {
             until = match ack.kind {
-                ShareAck::Renew if ack.confirmed().is_some() => ack.sent + self.queue.lock(),
+                // A later answer proves nothing: as in Kafka, any acknowledgement of a finished record succeeds.
+                ShareAck::Renew if ack.confirmed().is_some_and(|at| at < before) => {
+                    ack.sent + self.queue.lock()
+                }
                 ShareAck::Renew => until,
                 _ => until.min(ack.sent),
             };

@@ -152,6 +152,9 @@ impl<E: Env> WorkerSession<E> {
                 ..Default::default()
             }
         });
+        // Like real clients. A partition that is named again costs a write of its state, which would hide a missing one.
+        let partitions =
+            partitions.filter(|one| self.epoch == 0 || !one.acknowledgement_batches.is_empty());
         let request = ShareFetchRequest {
             group_id: Some(WORKERS.into()),
             member_id: Some(self.id.clone()),
