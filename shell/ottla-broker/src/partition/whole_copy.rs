@@ -26,13 +26,14 @@ impl WholeCopy {
         has_records: bool,
         high_watermark: i64,
     ) -> bool {
-        let is_behind = own.log_end < high_watermark;
         if own.log_start == own.log_end {
+            let is_behind = own.log_end < high_watermark;
             let begins = is_behind || has_records && !self.is_in_sync.load(Ordering::Relaxed);
             self.is_under_way.store(begins, Ordering::Relaxed);
             return false;
         }
-        if !has_records && !is_behind {
+        // A throttled response is empty too.
+        if !has_records && own.log_end == high_watermark {
             self.is_under_way.store(false, Ordering::Relaxed);
         }
         has_records && !self.is_under_way.load(Ordering::Relaxed)
@@ -58,6 +59,7 @@ mod tests {
             for end in ends {
                 let copy = WholeCopy::default();
                 assert!(!copy.extends_old_log(&log(0), true, high_watermark));
+                assert!(!copy.extends_old_log(&log(5), false, high_watermark));
                 assert!(!copy.extends_old_log(&log(5), true, high_watermark));
                 end(&copy);
                 assert!(copy.extends_old_log(&log(9), true, 20));
