@@ -58,7 +58,11 @@ async fn read(
     let (mut first, mut next, mut waits) = (start, start, 0);
     while next < end {
         let answer = fetch(&mut connection, &request(partition, next)).await?;
-        if answer.error_code == ErrorCode::OffsetOutOfRange.code() && found.is_empty() {
+        // A follower sends a consumer without a rack to the leader, instead of telling it that it is out of range.
+        let is_outside = [ErrorCode::OffsetOutOfRange, ErrorCode::NotLeaderOrFollower]
+            .iter()
+            .any(|code| code.code() == answer.error_code);
+        if is_outside && found.is_empty() {
             // This replica was the leader when records were deleted, and nobody else learned of that. Its records are
             // gone.
             next += 1;
