@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Env;
 
+use super::last_run::forget_unfinished_run;
 use super::twins::{finish_moves, forget};
 use super::{DataDirs, call_roll, follow_folders};
 use crate::fault::OpenError;
@@ -38,6 +39,7 @@ impl<E: Env> DataDirs<E> {
         let dirs = DataDirs::open_each(env, own, false, false)?;
         dirs.end_moves();
         dirs.close_each().await;
+        dirs.iter().try_for_each(|dir| forget_unfinished_run(env.disk(), dir.path()))?;
         handover::export(env.disk(), &roots).map_err(|error| error.advised(env.disk()))
     }
 

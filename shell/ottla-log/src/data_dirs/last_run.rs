@@ -11,7 +11,7 @@ use crate::checkpoint::Checkpoint;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
-use crate::loss::RUN_FILE;
+use crate::loss::{RUN_FILE, confess};
 
 /// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +114,13 @@ pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), 
     let what = "the node did not stop in order, and wal/epoch is missing. Mount the disk or put the folder back. If it is \
                 lost, remove ottla.run: the node then goes back to its last checkpoint";
     Err(OpenError::Foreign { path: root.to_path_buf(), what: what.to_owned() })
+}
+
+/// For an export, which removes `wal`. The note of a killed run would make a later start miss that folder.
+pub(super) fn forget_unfinished_run<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+    let is_unfinished =
+        LastRun::read(disk, root)?.is_some_and(|run| run.stage != RunStage::Stopped);
+    if is_unfinished { confess(disk, root) } else { Ok(()) }
 }
 
 /// No tool that copies files keeps the time at which a file was made.

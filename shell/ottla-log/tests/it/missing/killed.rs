@@ -54,3 +54,15 @@ fn a_folder_that_comes_back_after_a_kill_is_no_leftover_of_the_new_log() {
     let aside: Vec<_> = node.dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
     assert_eq!((numbers(&node.log()), aside), (vec![100], vec![Vec::from_iter(0..12)]));
 }
+
+/// The next start may be killed between its adoption and its first write to `wal`.
+#[test]
+fn an_export_leaves_no_note_of_a_killed_run() {
+    let node = Node::filled();
+    node.dirs.note_run(7, RunStage::Running);
+    let disk = node.stop(Stop::Killed);
+    let has_note = || disk.try_exists(Path::new("/a/ottla.run")).unwrap();
+    assert!(has_note());
+    crate::handover::export(&disk, options()).unwrap();
+    assert!(!has_note());
+}
