@@ -1,6 +1,6 @@
 //! Sets the first offsets of a worker's group, and checks whether the group has finished.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::Env;
@@ -35,7 +35,14 @@ pub(super) async fn set_missing(
         }
     }
     let (from, now_ms) = (from.unwrap_or(Position::Beginning), admin.client().env().wall_ms());
-    let starts = position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
+    let mut starts =
+        position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
+    // The search waits for leaders. Another worker may have come and gone meanwhile, and its progress must stay.
+    let missing = BTreeSet::from_iter(without_start(admin, group, topic).await?);
+    starts.retain(|one, _| missing.contains(one));
+    if starts.is_empty() {
+        return Ok(());
+    }
     match admin.set_share_group_offsets(group, &starts).await {
         Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
             // Usually another worker has started at the same moment, and has set them.
