@@ -13,7 +13,7 @@ use crate::log_report::LogExtent;
 /// The replicas that an election must compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Among {
-    /// All of them. The election loses no record that a replica still has, so it needs nobody's permission.
+    /// All of them. No replica is left out, so the election needs nobody's permission. ADR 27 states its limit.
     All,
     /// Those that are available. The election loses the records that only the others have.
     Available,
