@@ -397,7 +397,7 @@ fn data_dir_options(
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),
         aside_retention_ms: config.ottla.aside_retention_ms,
-        producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
+        producer_check_ms: config.log.producer_check_interval_ms.unsigned_abs().into(),
         handles_max: limits.log_files,
         ..DataDirOptions::new(folder)
     };

@@ -67,6 +67,8 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: i64,
     pub min_cleanable_dirty_ratio: f64,
     pub preallocate: bool,
+    /// A producer id expires after this time without a write. It is a setting of the broker, not of the topic.
+    pub producer_id_expiration_ms: i64,
 }
 
 impl Default for LogConfig {
@@ -95,6 +97,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
             preallocate: false,
+            producer_id_expiration_ms: DAY_MS,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::checkpoint::{CopyState, encode_name};
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
-use crate::flusher::{Flusher, run_retention};
+use crate::flusher::{Flusher, expire_producers, run_retention};
 use crate::handover;
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::names::TopicNames;
@@ -448,8 +448,9 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.handles.len()
     }
 
-    /// Applies retention now. The flusher also does this at intervals.
+    /// Expires producers and applies retention now. The flusher also does this at intervals.
     pub fn run_maintenance(&self, now_ms: i64) {
+        expire_producers(&self.inner.registry, now_ms);
         run_retention(&self.inner.registry, now_ms);
     }
 

@@ -83,6 +83,7 @@ pub(crate) struct Flusher<E: Env> {
     /// The last pass stopped early.
     must_retry: bool,
     last_retention: MonoTime,
+    last_producer_check: MonoTime,
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
 }
@@ -118,6 +119,7 @@ impl<E: Env> Flusher<E> {
             is_memory_freed: false,
             must_retry: false,
             last_retention: now,
+            last_producer_check: now,
             cleaner_turn: now,
         }
     }
@@ -516,6 +518,12 @@ impl<E: Env> Flusher<E> {
             retain(&partition, self.volume.env.wall_ms());
         }
         let now = self.volume.env.now();
+        // Not with retention, which runs often on a full disk, just when producers retry.
+        let every = Duration::from_millis(self.volume.options.producer_check_ms);
+        if now.since(self.last_producer_check) >= every {
+            self.last_producer_check = now;
+            expire_producers(&self.registry, self.volume.env.wall_ms());
+        }
         let every = self.volume.options.retention_check_ms;
         let every = if self.space.is_short() { every.min(SHORT_RETENTION_MS) } else { every };
         let every = Duration::from_millis(every);
@@ -530,8 +538,14 @@ impl<E: Env> Flusher<E> {
 /// Applies retention to all partitions.
 pub(crate) fn run_retention<E: Env>(registry: &LogRegistry<E>, now_ms: i64) {
     for partition in registry.all() {
-        partition.expire_producers(now_ms);
         retain(&partition, now_ms);
+    }
+}
+
+/// Forgets the expired producers of all partitions.
+pub(crate) fn expire_producers<E: Env>(registry: &LogRegistry<E>, now_ms: i64) {
+    for partition in registry.all() {
+        partition.expire_producers(now_ms);
     }
 }
 

@@ -114,8 +114,8 @@ pub struct DataDirOptions {
     pub retention_check_ms: u64,
     /// A set-aside log is removed after this time. Negative: only when the disk is short of space.
     pub aside_retention_ms: i64,
-    /// A producer id expires after this time without a write.
-    pub producer_id_expiration_ms: i64,
+    /// Interval of the search for expired producers.
+    pub producer_check_ms: u64,
     /// The losses of all directories before this start, for folders that were moved by hand. `DataDirs::open` sets them.
     pub node_losses: Arc<[(TopicIdPartition, Range<i64>)]>,
 }
@@ -152,7 +152,7 @@ impl DataDirOptions {
             handles_max: 4096,
             retention_check_ms: 300_000,
             aside_retention_ms: 604_800_000,
-            producer_id_expiration_ms: 86_400_000,
+            producer_check_ms: 600_000,
             node_losses: Arc::default(),
         }
     }

@@ -301,8 +301,11 @@ impl<E: Env> PartitionLog<E> {
 
     /// Removes producers that have not written for as long as the configuration allows.
     pub(crate) fn expire_producers(&self, now_ms: i64) {
-        let expiration_ms = self.volume.options.producer_id_expiration_ms;
-        if let Some(producers) = self.state.lock().derived.producers.existing() {
+        let mut state = self.state.lock();
+        let expiration_ms = state.config.producer_id_expiration_ms;
+        if state.is_configured
+            && let Some(producers) = state.derived.producers.existing()
+        {
             producers.expire(now_ms, expiration_ms);
         }
     }

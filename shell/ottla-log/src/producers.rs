@@ -126,6 +126,11 @@ impl Producers {
         self.states.is_empty()
     }
 
+    /// Whether there is a producer, or a marker that is not committed yet. Such a marker may outlive its producer.
+    pub(crate) fn has_trace(&self) -> bool {
+        !self.states.is_empty() || !self.unreplicated.is_empty()
+    }
+
     /// All producers with their ids.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &ProducerState)> {
         self.states.iter().map(|(id, state)| (*id, state))

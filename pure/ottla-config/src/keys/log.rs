@@ -26,6 +26,9 @@ keys! {
         /// How long the state of an idle producer is kept.
         producer_id_expiration_ms: i32 = "86400000", at_least(1), "producer.id.expiration.ms",
             ClusterWide, Low;
+        /// How often the log looks for idle producers to forget.
+        producer_check_interval_ms: i32 = "600000", at_least(1),
+            "producer.id.expiration.check.interval.ms", ReadOnly, Low internal;
         /// Whether compaction runs. Kafka has deprecated turning it off.
         cleaner_enable: bool = "true", Check::Any, "log.cleaner.enable", ReadOnly, Medium;
         /// Number of logs that are compacted at the same time.
@@ -131,8 +134,5 @@ keys! {
         Int "num.recovery.threads.per.data.dir" = "2", at_least(1), ClusterWide, High => RECOVERY;
         /// Threads that move replicas between directories.
         Int "num.replica.alter.log.dirs.threads" = null, Check::Any, ReadOnly, High => ONE_MOVER;
-        /// How often the log looks for idle producers to forget.
-        Int "producer.id.expiration.check.interval.ms" = "600000", at_least(1),
-            ReadOnly, Low internal => DUE_TIMES;
     }
 }

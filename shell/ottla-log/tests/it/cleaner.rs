@@ -12,7 +12,7 @@ use ottla_env::{Disk, Env};
 use ottla_log::config::Cleanup;
 use ottla_log::{
     AppendOptions, BatchOrigin, CleaningError, CleaningLimits, CleaningNeed, CleaningTotals,
-    DataDir, DataDirOptions, LogConfig, PartitionLog, ReadOptions, Sendable,
+    DataDir, LogConfig, PartitionLog, ReadOptions, Sendable,
 };
 use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions, batches, control, records};
 
@@ -130,9 +130,8 @@ fn with_log<F: Future<Output = ()> + Send + 'static>(
     let env = sim.node("n");
     sim.block_on(async move {
         // The producers' timestamps are old.
-        let options =
-            DataDirOptions { producer_id_expiration_ms: i64::MAX, ..small(Path::new("/data")) };
-        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        let config = LogConfig { producer_id_expiration_ms: i64::MAX, ..config };
+        let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
         let log = dir.create_partition(&id("t", 1, 0), config).unwrap();
         // The test may have no use for the directory, which must stay open.
         let _open = dir.clone();

@@ -68,7 +68,7 @@ impl Replica {
             flush,
             stored_bytes_min: Some(stored_bytes_min),
             checkpoint_bytes: 6 << 10,
-            producer_id_expiration_ms: i64::MAX,
+            producer_check_ms: 1 << 40,
             cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
             ..small(Path::new(folder))
         };
@@ -462,4 +462,35 @@ fn a_hold_keeps_the_cleaner_away() {
     assert!(hold.is_firm() && replica.log.clean(&LIMITS).is_none());
     drop(hold);
     assert!(replica.log.clean(&LIMITS).is_some());
+}
+
+/// Goal: a transaction is open again when its marker is cut off, also if its producer has expired meanwhile.
+#[test]
+fn a_truncation_reopens_the_transaction_of_an_expired_producer() {
+    for (is_committed, commits) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut replica = Replica::usual(plain());
+        replica.write(TRANSACTIONAL, 0, 1, true);
+        replica.end(TRANSACTIONAL, commits, false);
+        replica.commit(if is_committed { 2 } else { 1 });
+        replica.dirs.iter().for_each(|dir| dir.run_maintenance(i64::MAX));
+        assert!(replica.log.producers().is_empty());
+        replica.truncate(1);
+        replica.end(TRANSACTIONAL, false, false);
+        replica.commit(2);
+        assert_eq!(replica.shown(), [], "committed: {is_committed}, commits: {commits}");
+    }
+}
+
+/// Goal: producers expire by the setting in force, and by a timer that retention does not shorten.
+#[test]
+fn producers_expire_by_the_current_setting() {
+    let mut replica = Replica::usual(plain());
+    replica.write(0, 0, 1, true);
+    replica.sim.advance(Duration::from_secs(400));
+    assert_eq!(replica.log.producers().len(), 1);
+    for (producer_id_expiration_ms, left) in [(2000, 1), (500, 0)] {
+        replica.log.set_config(LogConfig { producer_id_expiration_ms, ..plain() });
+        replica.dirs.iter().for_each(|dir| dir.run_maintenance(1000));
+        assert_eq!(replica.log.producers().len(), left);
+    }
 }

@@ -22,7 +22,6 @@ pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), Str
         expects_kafka: true,
         handles_max: HANDLES_MAX,
         aside_retention_ms: config.ottla.aside_retention_ms,
-        producer_id_expiration_ms: config.log.producer_id_expiration_ms.into(),
         ..super::roll_options(config, path)
     });
     let done = match ottla_on_os::export(env, options.collect())

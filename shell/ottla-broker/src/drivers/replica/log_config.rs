@@ -1,10 +1,10 @@
 //! Converts a topic's settings to those of its logs.
 
-use ottla_config::{CompressionType, TimestampType, TopicConfig};
+use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
 
 use ottla_log::config::{Cleanup, CompressionTarget, LogConfig, TimestampKind};
 
-pub(super) fn log_config(topic: &TopicConfig) -> LogConfig {
+pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
     // Sizes are positive: the configuration rejects others.
     let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
     // The cleaner takes only complete segments, so a compacted log must begin new ones often enough.
@@ -47,5 +47,6 @@ pub(super) fn log_config(topic: &TopicConfig) -> LogConfig {
         max_compaction_lag_ms: topic.max_compaction_lag_ms,
         min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
         preallocate: topic.preallocate,
+        producer_id_expiration_ms: broker.log.producer_id_expiration_ms.into(),
     }
 }

@@ -73,8 +73,9 @@ impl<E: Env> ReplicaDriver<E> {
         topic: &TopicImage,
     ) -> TopicSettings {
         let overrides = image.configs.topic(&topic.name);
-        let config = self.config.get().topic_config(overrides);
-        let mut log = log_config(&config);
+        let broker = self.config.get();
+        let config = broker.topic_config(overrides);
+        let mut log = log_config(&config, &broker);
         let lacks_default = self.invalid_keys.lock().iter().any(|key| key.starts_with("log."));
         if lacks_default || BrokerConfig::invalid_topic_keys(overrides).next().is_some() {
             (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms) = (-1, -1, i64::MAX);
