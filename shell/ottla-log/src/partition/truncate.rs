@@ -342,7 +342,7 @@ impl<E: Env> PartitionLog<E> {
             let marker = end_marker(&header, &batch).expect("the append has read the marker");
             state.derived.producers.apply(&header, marker);
         }
-        if before.has_trace() || !reopened.is_empty() || state.derived.producers.has_trace() {
+        if before.has_trace() || !reopened.is_empty() {
             let is_whole = prefix.is_whole;
             let facts =
                 RollbackFacts { before: &before, end: offset, reopened: &reopened, is_whole };
@@ -368,11 +368,9 @@ impl<E: Env> PartitionLog<E> {
             let first = first.unwrap_or(state.offsets.flushed_end);
             let known = state.derived.known_producers(first..=offset);
             let is_whole = known.is_some() || (first == 0 && !state.cleaning.has_cleaned());
-            // A log without producers need not be read for them. But the producer of a committed marker may have
-            // expired, and its transaction is open again without the marker.
-            let needs_read = before.has_trace() || offset < state.offsets.high_watermark;
-            let at = if needs_read { 0 } else { offset };
-            let known = known.filter(|_| needs_read);
+            // A log without producers need not be read for them.
+            let at = if before.has_trace() { 0 } else { offset };
+            let known = known.filter(|_| before.has_trace());
             PrefixQuestion {
                 segments: state.segments.list.to_vec(),
                 offset,
