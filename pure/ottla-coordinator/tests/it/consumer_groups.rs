@@ -203,3 +203,25 @@ fn an_administrator_can_remove_members() {
     assert_eq!(code(&world.beat(beat("a", 2, None))), unknown);
     assert_eq!(partitions(world.beat(join("c")).assignment), [0, 1, 2, 3]);
 }
+
+/// Goal: the topics of the group stay the same when the pattern begins to match, because "a" has named the topic.
+#[test]
+fn a_pattern_gets_its_share_of_a_new_topic_that_another_member_names() {
+    let mut world = world();
+    let names = |names: &[&'static str]| Some(names.iter().copied().map(Str::from).collect());
+    world
+        .beat(ConsumerGroupHeartbeatRequest { subscribed_topic_names: names(&["u"]), ..join("a") });
+    let by_pattern = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: names(&[]),
+        subscribed_topic_regex: Some(Str::from("u.*")),
+        ..join("b")
+    };
+    let mut epoch = world.beat(by_pattern).member_epoch;
+    world.create_topic(2, "u", 2);
+    let mut after = |ms| {
+        world.advance(ms);
+        epoch = world.beat(beat("b", epoch, None)).member_epoch;
+        epoch
+    };
+    assert_eq!([after(2_000), after(10_000), after(10_000)], [4, 5, 5]);
+}

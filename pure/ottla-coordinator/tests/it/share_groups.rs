@@ -66,7 +66,11 @@ fn beat(
     }
 }
 
-fn finish(world: &mut World, (token, job): OpenJob) {
+fn finish(world: &mut World, job: OpenJob) {
+    try_finish(world, job).unwrap();
+}
+
+fn try_finish(world: &mut World, (token, job): OpenJob) -> Result<(), ErrorCode> {
     let initialized =
         job.initialize.iter().map(|(id, starts)| (*id, starts.keys().copied().collect())).collect();
     let outcome = StateJobOutcome {
@@ -75,7 +79,7 @@ fn finish(world: &mut World, (token, job): OpenJob) {
         is_complete: true,
         fenced_by: None,
     };
-    ask(world, ShareGroupCommand::Finish(token, outcome)).unwrap();
+    ask(world, ShareGroupCommand::Finish(token, outcome)).map(drop)
 }
 
 /// Member `a` has both partitions, in epoch 3.
@@ -140,7 +144,7 @@ fn an_unfinished_initialization_is_repeated_and_only_the_last_one_counts() {
     let slow = beat(&mut world, "a", 2).unwrap().1.unwrap();
     world.advance(30_000);
     let (failing, _) = beat(&mut world, "a", 2).unwrap().1.unwrap();
-    finish(&mut world, slow);
+    assert_eq!(try_finish(&mut world, slow), Err(ErrorCode::CoordinatorLoadInProgress));
     assert!(group(&world).topics.initialized.is_empty());
     let fenced = StateJobOutcome { fenced_by: Some(9), ..Default::default() };
     ask(&mut world, ShareGroupCommand::Finish(failing, fenced)).unwrap();

@@ -48,14 +48,16 @@ impl GroupDraft {
             groups.postpone_topic_check(&self.group_id, step.now);
         }
         let (names_due, patterns_due) = groups.begin_topic_check(&self.group_id, image, step.now);
+        // The hash of the topics misses a new match if another member has named that topic.
+        let mut has_new_matches = false;
         if patterns_due && update.member.classic.is_none() {
-            self.refresh_patterns(image, step.now, update.requester);
+            has_new_matches = self.refresh_patterns(image, step.now, update.requester);
         } else if patterns_due && self.group.patterns().next().is_some() {
             // JoinGroup does not bring the client's rights, so the next heartbeat matches the expressions.
             groups.forget_topic_check(&self.group_id);
         }
-        if names_due || has_changed {
-            self.advance_epoch(image, has_changed);
+        if names_due || has_changed || has_new_matches {
+            self.advance_epoch(image, has_changed || has_new_matches);
         }
         if update.advance == Advance::Group || update.before.is_none() {
             self.assign_if_due(image, step.settings, step.now, interval_ms);

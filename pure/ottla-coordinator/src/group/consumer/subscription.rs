@@ -59,21 +59,24 @@ impl GroupDraft {
         }
     }
 
-    /// Looks the topics of all expressions up again.
+    /// Looks the topics of all expressions up again. Returns whether any have changed.
     pub(super) fn refresh_patterns(
         &mut self,
         image: &MetadataImage,
         now: Now,
         requester: Option<&Requester>,
-    ) {
+    ) -> bool {
+        let mut has_changed = false;
         let patterns: Vec<Str> =
             self.group.patterns().map(|(pattern, _)| pattern.clone()).collect();
         for pattern in patterns {
             let topics = pattern::matching(image, &pattern, requester);
             if self.group.pattern(&pattern).is_some_and(|resolved| resolved.topics != topics) {
                 self.put_pattern(image, now, pattern, topics);
+                has_changed = true;
             }
         }
+        has_changed
     }
 
     fn put_pattern(

@@ -39,9 +39,11 @@ pub(crate) fn carry_out(
             draft.map(|draft| draft.group.topics.initialized.clone()).unwrap_or_default(),
         ),
         ShareGroupCommand::Finish(job, outcome) => {
-            if groups.share_jobs.end(id, step.now, job, outcome.is_complete) {
-                draft?.conclude(step, &image, outcome);
+            if !groups.share_jobs.end(id, step.now, job, outcome.is_complete) {
+                let message = "The change took too long, and a later one may overwrite it. Retry.";
+                return Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message));
             }
+            draft?.conclude(step, &image, outcome);
             ShareGroupAnswer::Done
         }
         _ if draft.as_ref().is_ok_and(|draft| !draft.group.members.is_empty()) => {
