@@ -281,13 +281,13 @@ impl<E: Env> PartitionRegistry<E> {
 
     /// Applies changed settings to all partitions of a topic.
     pub(crate) fn configure(&self, topic_id: Uuid, settings: &TopicSettings) {
+        // A copy that replaces its original meanwhile would keep the old settings.
+        let _changing = self.changing.lock();
         let Some(topic) = self.topic_by_id(topic_id) else { return };
         for partition in topic.partitions() {
             partition.configure(settings);
         }
         if topic.validation != settings.validation {
-            let _changing = self.changing.lock();
-            let Some(topic) = self.topic_by_id(topic_id) else { return };
             let (name, partitions) = (topic.name.clone(), topic.partitions.clone());
             self.publish(HostedTopic::new(name, topic_id, partitions, settings.validation.clone()));
         }

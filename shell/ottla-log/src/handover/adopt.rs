@@ -173,7 +173,7 @@ fn set_aside<D: Disk>(root: &DiskFolder<'_, D>, name: &str) -> Result<(), DiskEr
     let stray = format!("{}-stray", name.trim_end_matches("-future"));
     tracing::warn!(
         path = %root.path().join(&stray).display(),
-        "Kafka was moving a replica to this directory; the replica stays where it is, and this copy can be deleted"
+        "Kafka was moving a replica to this directory; the replica stays where it is; delete this copy only once that replica is online"
     );
     root.rename(name, &stray)
 }
