@@ -51,6 +51,7 @@ mod refusal;
 mod registration;
 mod renewal;
 mod reported_logs;
+mod rivals;
 mod scram_users;
 mod sessions;
 mod soft;

@@ -7,13 +7,14 @@ use ottla_plant::{Plant, planted};
 
 use super::leaders::Leaders;
 use super::reported_logs::ReplicaReport;
+use super::rivals::{LatestLog, Rivalry};
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::LogExtent;
 
 /// The replicas that an election must compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Among {
-    /// All of them. No replica is left out, so the election needs nobody's permission. ADR 27 states its limit.
+    /// All of them. No replica is left out, so the election needs no permission unless the logs contradict each other.
     All,
     /// Those that are available. The election loses the records that only the others have.
     Available,
@@ -35,7 +36,7 @@ enum Holding {
     Emptied(i64),
     /// Its broker sends no reports.
     Unknown,
-    /// A later epoch wins over a longer log, because its leader has replaced the end of that log.
+    /// A later epoch ranks above a longer log. `rivals` checks that its leader has replaced the end of that log.
     Records {
         last_epoch: i32,
         log_end: i64,
@@ -48,7 +49,7 @@ enum Holding {
 
 impl Holding {
     fn of(log: LogExtent) -> Self {
-        let LogExtent { last_epoch, log_start, log_end, has_gap } = log;
+        let LogExtent { last_epoch, log_start, log_end, has_gap, .. } = log;
         match log_end {
             0 => Self::Nothing,
             _ if has_gap && log_start == log_end => Self::Emptied(log_end),
@@ -80,7 +81,7 @@ pub(super) fn find(
     among: Among,
 ) -> Winner {
     let mut holdings = Vec::with_capacity(replicas.len());
-    let (mut is_awaited, mut has_report) = (false, false);
+    let (mut is_awaited, mut logs) = (false, Vec::new());
     for replica in replicas.iter().copied() {
         let is_online = leaders.may_lead(partition, replica);
         let has_new_disk = leaders.replaced_directory(partition, replica).is_some();
@@ -90,7 +91,9 @@ pub(super) fn find(
             true => leaders.reported(id, partition, replica),
             false => ReplicaReport::Unavailable,
         };
-        has_report |= matches!(reported, ReplicaReport::Log(_));
+        if let ReplicaReport::Log(log) = reported {
+            logs.push((log, replica));
+        }
         is_awaited |= reported == ReplicaReport::Awaited;
         let holding = match reported {
             ReplicaReport::Log(log) => Holding::of(log),
@@ -110,9 +113,11 @@ pub(super) fn find(
         false => holdings.iter().min_by_key(|(holding, _)| Reverse(*holding)),
     };
     // Without any report the choice would be blind.
-    let knows_all = holdings.len() == replicas.len() && (has_report || replicas.len() == 1);
+    let knows_all = holdings.len() == replicas.len() && (!logs.is_empty() || replicas.len() == 1);
     let whole = holdings.iter().filter(|(holding, _)| holding.may_fill_gap());
     let most_whole = whole.min_by_key(|(holding, _)| Reverse(*holding));
+    logs.retain(|(log, replica)| holdings.contains(&(Holding::of(*log), *replica)));
+    logs.retain(|(log, _)| matches!(Holding::of(*log), Holding::Records { .. }));
     match (most, most_whole) {
         (Some((Holding::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
@@ -120,12 +125,33 @@ pub(super) fn find(
         // then: a follower sets aside an end that it cuts off, but it does not fill a gap of its leader.
         (Some((Holding::Records { is_whole: false, .. }, _)), Some((_, replica))) => match among {
             Among::All => Winner::Nobody,
-            Among::Available => Winner::Replica(*replica),
+            Among::Available => face_rivals(*replica, &logs, among),
         },
         (Some((_, replica)), _) if knows_all || among == Among::Available => {
-            Winner::Replica(*replica)
+            face_rivals(*replica, &logs, among)
         }
         _ => Winner::Nobody,
+    }
+}
+
+/// Lets the replica with the latest record win if it has all that the other `logs` may have committed. Otherwise the
+/// choice takes a permission, and then the best evidence decides. Even a known commit is no proof: an unclean election
+/// may have given it up.
+fn face_rivals(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
+    let log = logs.iter().find(|(_, replica)| *replica == latest);
+    let all = || logs.iter().map(|(log, _)| *log);
+    let Some(log) = log.and_then(|(log, _)| LatestLog::new(*log, all())) else {
+        return Winner::Replica(latest);
+    };
+    if among == Among::All && all().any(|other| log.against(other) != Rivalry::Settled) {
+        return Winner::Nobody;
+    }
+    let is_stronger = |other: LogExtent| !other.has_gap && log.against(other) == Rivalry::Stronger;
+    let stronger = logs.iter().filter(|(other, _)| is_stronger(*other));
+    match stronger.min_by_key(|(other, _)| Reverse(Holding::of(*other))) {
+        // Its last record is older, so the recursion ends.
+        Some((_, replica)) => face_rivals(*replica, logs, among),
+        None => Winner::Replica(latest),
     }
 }
 

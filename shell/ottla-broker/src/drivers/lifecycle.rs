@@ -187,11 +187,12 @@ impl<E: Env> LifecycleDriver<E> {
         LifecycleError::OtherCluster { own: self.node.cluster_id.to_string(), theirs }
     }
 
-    /// Raises the leader epochs if this is the only broker and `ottla.flush` is `none`. A power cut may then have
-    /// lost acknowledged records, and one epoch must not stand for two different histories.
+    /// Raises the leader epochs if records may be lost: one epoch must not stand for two histories. The controller's own
+    /// node needs this, because its registration keeps it the leader of partitions with one replica.
     async fn renew_leader_epochs(&self) -> Result<(), LifecycleError> {
         let is_alone = self.metadata.image().brokers.len() == 1;
-        if self.config.get().ottla.flush != FlushMode::None || !is_alone {
+        let may_lose = is_alone && self.config.get().ottla.flush == FlushMode::None;
+        if !may_lose && self.data_dirs.intact_run().is_some() {
             return Ok(());
         }
         let refused = |text: String| Err(LifecycleError::Refused(text));
@@ -199,7 +200,7 @@ impl<E: Env> LifecycleDriver<E> {
             match self.channel.renew_leader_epochs(self.node.node_id).await {
                 Ok(0) => return Ok(()),
                 Ok(_) => {}
-                // The active controller is on another node, so this node is not alone.
+                // The active controller is on another node, so the registration has begun new epochs.
                 Err(ErrorCode::NotController) => return Ok(()),
                 Err(code) => return refused(code.name().to_owned()),
             }

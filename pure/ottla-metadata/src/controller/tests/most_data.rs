@@ -7,7 +7,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 
 use super::reassign::reassign;
 use super::*;
-use crate::log_report::{self, LogExtent, LogReport};
+use crate::log_report::{self, LogExtent, LogHistory, LogReport};
 
 const UNCLEAN: [(&str, &str); 1] = [("unclean.leader.election.enable", "true")];
 
@@ -18,7 +18,7 @@ impl World {
         request.incarnation_id = Uuid::from_u128(70_000 + self.log.len() as u128);
         request.previous_broker_epoch = previous_broker_epoch;
         request.log_dirs = disk.map_or(request.log_dirs, |disk| vec![Uuid::from_u128(disk)]);
-        request.unknown_tagged_fields = vec![log_report::field(&[])];
+        request.unknown_tagged_fields = log_report::fields(&[]);
         let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };
         assert!(matches!(self.run(command), ControllerReply::Registered { .. }));
     }
@@ -26,11 +26,8 @@ impl World {
     /// A heartbeat that reports the broker's log of "t", and the ticks that follow from it.
     fn report(&mut self, id: i32, log: Option<LogExtent>) {
         let leader_epoch = self.partition("t", 0).leader_epoch;
-        let field = log_report::field(&[LogReport { id: self.id("t", 0), leader_epoch, log }]);
-        self.send(BrokerHeartbeatRequest {
-            unknown_tagged_fields: vec![field],
-            ..self.heartbeat(id)
-        });
+        let fields = log_report::fields(&[LogReport { id: self.id("t", 0), leader_epoch, log }]);
+        self.send(BrokerHeartbeatRequest { unknown_tagged_fields: fields, ..self.heartbeat(id) });
         self.settle();
     }
 
@@ -86,7 +83,7 @@ impl World {
 }
 
 fn log(last_epoch: i32, log_end: i64) -> Option<LogExtent> {
-    Some(LogExtent { last_epoch, log_start: 0, log_end, has_gap: false })
+    Some(LogExtent { last_epoch, log_start: 0, log_end, has_gap: false, history: None })
 }
 
 /// Topic "t" on the brokers 0, 1 and 2, which have stopped: 2 first, the leader 0 last.
@@ -117,11 +114,67 @@ fn a_replaced_disk_does_not_lead_in_any_order_of_starts() {
     }
 }
 
+/// Lets the brokers return with these logs. Returns the leader that they get, and the one after an unclean election.
+fn leaders_of(logs: [Option<LogExtent>; 3]) -> (i32, i32) {
+    let mut world = stopped(1, &[]);
+    for (id, log) in (0..).zip(logs) {
+        world.restart_with(id, -1, None);
+        world.report(id, log);
+    }
+    let by_itself = world.leader();
+    if by_itself == -1 {
+        assert_eq!(world.elect_uncleanly(), ErrorCode::None);
+    }
+    (by_itself, world.leader())
+}
+
+/// Goal: a leader commits records of earlier epochs, so a former leader's later record alone does not win.
+#[test]
+fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
+    let of = |epochs: &[(i32, i64)], high_watermark, log_end| {
+        let last = epochs.iter().rfind(|(_, start)| *start < log_end).unwrap();
+        let history = Some(LogHistory::new(epochs, high_watermark, log_end));
+        log(last.0, log_end).map(|log| LogExtent { history, ..log })
+    };
+    let (first, second, empty) = (&[(0, 0)], &[(0, 0), (1, 10)], log(-1, 0));
+    let many = &[(0, 0), (1, 10), (2, 11), (3, 12), (4, 13)];
+    let rows = [
+        ("the other is a prefix", [of(second, 0, 11), of(first, 5, 10), empty], (0, 0)),
+        ("the latest is committed", [of(second, 11, 11), of(first, 10, 15), empty], (0, 0)),
+        (
+            "a follower knows that",
+            [of(second, 5, 12), of(first, 10, 15), of(second, 11, 11)],
+            (0, 0),
+        ),
+        ("an unclean leader went on", [of(second, 11, 11), of(first, 15, 15), empty], (0, 0)),
+        ("the other is committed", [of(second, 10, 11), of(first, 11, 15), empty], (-1, 1)),
+        ("its broker tells no more", [of(second, 10, 11), log(0, 15), empty], (-1, 0)),
+        ("nobody knows a commit", [of(second, 10, 11), of(first, 10, 15), empty], (-1, 0)),
+        (
+            "the other led later",
+            [of(second, 11, 11), of(&[(0, 0), (2, 15)], 10, 15), empty],
+            (-1, 1),
+        ),
+        (
+            "it led later with less",
+            [of(second, 11, 11), of(&[(0, 0), (2, 8)], 8, 8), empty],
+            (0, 0),
+        ),
+        ("the longer rival", [of(second, 10, 11), of(first, 12, 12), of(first, 11, 15)], (-1, 2)),
+        ("too many epochs to tell", [of(many, 5, 14), of(first, 8, 10), empty], (-1, 0)),
+        ("a commit covers those", [of(many, 10, 14), of(first, 8, 10), empty], (0, 0)),
+    ];
+    for (case, logs, leaders) in rows {
+        assert_eq!(leaders_of(logs), leaders, "{case}");
+    }
+}
+
 /// Goal: a log with missing files keeps its end. That end does not win over a replica that has the missing records.
 #[test]
 fn a_replica_with_missing_files_is_elected_last() {
-    let gap =
-        |log_start, log_end| Some(LogExtent { last_epoch: 0, log_start, log_end, has_gap: true });
+    let gap = |log_start, log_end| {
+        Some(LogExtent { last_epoch: 0, log_start, log_end, has_gap: true, history: None })
+    };
     // The logs of the three brokers, the leader that they get, and the one after an unclean election.
     let cases = [
         ([gap(0, 90), log(0, 90), log(0, 80)], 1, 1),
@@ -131,16 +184,7 @@ fn a_replica_with_missing_files_is_elected_last() {
         ([gap(80, 80), gap(90, 90), log(-1, 0)], 1, 1),
     ];
     for (logs, by_itself, on_request) in cases {
-        let mut world = stopped(1, &[]);
-        for (id, log) in (0..).zip(logs) {
-            world.restart_with(id, -1, None);
-            world.report(id, log);
-        }
-        assert_eq!(world.leader(), by_itself, "{logs:?}");
-        if by_itself == -1 {
-            assert_eq!(world.elect_uncleanly(), ErrorCode::None);
-        }
-        assert_eq!(world.leader(), on_request, "{logs:?}");
+        assert_eq!(leaders_of(logs), (by_itself, on_request), "{logs:?}");
     }
 }
 
@@ -158,10 +202,20 @@ fn a_broker_from_a_backup_waits_for_an_eligible_replica() {
 /// The whole cluster lost power, or was upgraded at once. The controller changes before the last broker is back.
 #[test]
 fn the_replica_with_the_most_data_leads_when_all_may_have_lost_records() {
-    let without_oldest =
-        Some(LogExtent { last_epoch: 1, log_start: 40, log_end: 90, has_gap: false });
-    let all_deleted =
-        Some(LogExtent { last_epoch: -1, log_start: 25, log_end: 25, has_gap: false });
+    let without_oldest = Some(LogExtent {
+        last_epoch: 1,
+        log_start: 40,
+        log_end: 90,
+        has_gap: false,
+        history: None,
+    });
+    let all_deleted = Some(LogExtent {
+        last_epoch: -1,
+        log_start: 25,
+        log_end: 25,
+        has_gap: false,
+        history: None,
+    });
     let rows = [
         ([log(0, 5), all_deleted, log(0, 20)], 1),
         ([log(0, 5), all_deleted, log(0, 30)], 2),
@@ -264,7 +318,7 @@ fn a_broker_that_is_silent_or_reads_no_metadata_delays_an_election_by_one_sessio
         let mut world = without_last_in_sync(&UNCLEAN);
         let stuck = BrokerHeartbeatRequest {
             current_metadata_offset: world.epoch_of(2),
-            unknown_tagged_fields: vec![log_report::field(&[])],
+            unknown_tagged_fields: log_report::fields(&[]),
             ..world.heartbeat(2)
         };
         for _ in 0..10 {

@@ -30,6 +30,8 @@ enum Event {
     AssignDirs(i32),
     /// Every leader appends a record, which the ISR copies or not.
     Write(bool),
+    /// Every ISR copies its leader's log.
+    Copy,
     MinIsr(usize, usize),
     Isr(usize, u8),
     Reassign(usize, Vec<i32>),
@@ -61,6 +63,7 @@ fn event() -> impl Strategy<Value = Event> {
         6 => (broker.clone(), loss).prop_map(|(broker, loss)| Event::Restart(broker, loss)),
         2 => broker.clone().prop_map(Event::AssignDirs),
         8 => prop::bool::weighted(0.8).prop_map(Event::Write),
+        3 => Just(Event::Copy),
         2 => (0usize..9, 1usize..4).prop_map(|(at, value)| Event::MinIsr(at, value)),
         8 => (0usize..9, any::<u8>()).prop_map(|(at, members)| Event::Isr(at, members)),
         3 => (0usize..9, ids.clone()).prop_map(|(at, ids)| Event::Reassign(at, ids)),
@@ -123,7 +126,8 @@ impl RandomCluster {
             Event::WantShutdown(id) => self.heartbeat(id % self.brokers, true),
             Event::Restart(id, loss) => self.restart(id % self.brokers, loss),
             Event::AssignDirs(id) => self.assign_dirs(id % self.brokers),
-            Event::Write(is_copied) => self.write(is_copied),
+            Event::Write(is_copied) => self.write(true, is_copied),
+            Event::Copy => self.write(false, true),
             Event::MinIsr(at, value) => {
                 self.pick(at).inspect(|(topic, _)| self.world.set_min_isr(topic, value));
             }
@@ -157,10 +161,10 @@ impl RandomCluster {
 
     fn heartbeat(&mut self, id: i32, want_shut_down: bool) {
         if self.world.image().brokers.get(id).is_some() {
-            let field = log_report::field(&self.logs.reports(self.world.image(), id));
+            let fields = log_report::fields(&self.logs.reports(self.world.image(), id));
             let request = BrokerHeartbeatRequest {
                 want_shut_down,
-                unknown_tagged_fields: vec![field],
+                unknown_tagged_fields: fields,
                 ..self.world.heartbeat(id)
             };
             self.world.send(request);
@@ -176,7 +180,7 @@ impl RandomCluster {
             _ => self.disks.get(&broker_id).copied().unwrap_or(request.log_dirs[0]),
         };
         request.log_dirs = vec![disk];
-        request.unknown_tagged_fields = vec![log_report::field(&[])];
+        request.unknown_tagged_fields = log_report::fields(&[]);
         let (previous, quarters) = match loss {
             Loss::Nothing => (self.world.epoch_of(broker_id), 4),
             Loss::Tail(quarters) => (self.world.epoch_of(broker_id) - 1, quarters),
@@ -201,13 +205,18 @@ impl RandomCluster {
         }
     }
 
-    fn write(&mut self, is_copied: bool) {
+    fn write(&mut self, appends: bool, is_copied: bool) {
         let image = self.world.image();
         for topic in image.topics.iter() {
             let min_isr = image.configs.topic(&topic.name)["min.insync.replicas"].parse().unwrap();
             for (index, partition) in topic.partitions.iter().filter(|(_, is)| is.has_leader()) {
                 let id = PartitionId { topic_id: topic.id, partition: *index };
-                self.logs.write(id, partition, is_copied, min_isr);
+                if appends {
+                    self.logs.append(id, partition);
+                }
+                if is_copied {
+                    self.logs.copy(id, partition, min_isr);
+                }
             }
         }
     }
@@ -439,6 +448,13 @@ proptest! {
             cluster.apply(Event::Beat(id));
         }
         cluster.settle();
+        // Only logs that contradict each other need the operator.
+        let image = cluster.world.image();
+        for id in image.topics.without_leader() {
+            let replicas = &image.topics.partition(id.topic_id, id.partition).unwrap().replicas;
+            prop_assert!(cluster.logs.differ(id, replicas), "{id:?} {:?}", cluster.logs);
+        }
+        cluster.apply(Event::Elect(1));
         prop_assert_eq!(cluster.world.image().topics.without_leader().count(), 0);
     }
 }

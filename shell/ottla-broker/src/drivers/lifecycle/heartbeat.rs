@@ -60,7 +60,7 @@ impl<E: Env> LifecycleDriver<E> {
             want_shut_down,
             offline_log_dirs: self.data_dirs.offline(),
             cordoned_log_dirs: self.cordoned_log_dirs(),
-            unknown_tagged_fields: vec![self.next_reports()],
+            unknown_tagged_fields: self.next_reports(),
         };
         self.channel.call(request, self.answer_max()).await.ok()
     }

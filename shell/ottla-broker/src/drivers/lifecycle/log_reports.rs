@@ -3,7 +3,7 @@
 
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, NO_LEADER, PartitionId};
-use ottla_metadata::log_report::{self, LogExtent, LogReport, REPORTS_MAX};
+use ottla_metadata::log_report::{self, LogExtent, LogHistory, LogReport, REPORTS_MAX};
 use ottla_protocol::RawTaggedField;
 
 use super::LifecycleDriver;
@@ -25,7 +25,7 @@ impl<E: Env> LifecycleDriver<E> {
     }
 
     /// The reports for one heartbeat.
-    pub(super) fn next_reports(&self) -> RawTaggedField {
+    pub(super) fn next_reports(&self) -> Vec<RawTaggedField> {
         // The node has carried out this image, so these logs accept no records from their last leader.
         let image = self.metadata.image();
         let from = self.report_round.lock().next;
@@ -41,7 +41,7 @@ impl<E: Env> LifecycleDriver<E> {
         let next = here.next().map(|(id, _)| id);
         let leaderless = image.topics.led_count(NO_LEADER);
         *self.report_round.lock() = ReportRound { next, leaderless };
-        log_report::field(&reports)
+        log_report::fields(&reports)
     }
 
     /// `None` if this node has no log of the partition, or its directory has failed.
@@ -50,11 +50,13 @@ impl<E: Env> LifecycleDriver<E> {
         let offsets = log.offsets();
         let (log_start, log_end) =
             if log.is_void() { (0, 0) } else { (offsets.log_start, offsets.log_end) };
+        let epochs = log.epoch_starts();
         self.data_dirs.online().contains(&log.directory_id()).then(|| LogExtent {
             last_epoch: log.epoch_of_last_record().unwrap_or(-1),
             log_start,
             log_end,
             has_gap: log.missing().is_some(),
+            history: Some(LogHistory::new(&epochs, offsets.high_watermark.min(log_end), log_end)),
         })
     }
 }

@@ -150,9 +150,8 @@ impl<E: Env> LifecycleDriver<E> {
         let previous = self.data_dirs.intact_run();
         let crashed =
             previous.is_some_and(|run| run.stage == RunStage::Running).then(crashed_field);
-        let reports = Some(ottla_metadata::log_report::field(&[]));
-        let mut tagged: Vec<_> =
-            [crashed, reports, self.later_logs(&image)].into_iter().flatten().collect();
+        let mut tagged = ottla_metadata::log_report::fields(&[]);
+        tagged.extend(crashed.into_iter().chain(self.later_logs(&image)));
         tagged.sort_by_key(|field| field.tag);
         BrokerRegistrationRequest {
             broker_id: self.node.node_id,

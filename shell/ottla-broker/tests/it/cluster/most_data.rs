@@ -4,12 +4,13 @@
 use std::path::Path;
 
 use ottla_env::Disk;
-use ottla_protocol::messages::ElectLeadersRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
 use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_protocol::messages::{ElectLeadersRequest, ProduceRequest};
 use ottla_protocol::records::BatchOptions;
 
 use super::*;
-use crate::world::batch;
+use crate::world::{batch, produce_request};
 
 const ROLES: [&str; 5] = ["controller", "broker", "broker", "broker", "broker"];
 /// The brokers with a replica: the leader, one that falls behind, and one that has every record.
@@ -54,6 +55,18 @@ pub(super) async fn write(cluster: &Cluster, leader: i32) -> i64 {
     let answer = client_of(cluster, leader).await.produce(9, "t", records).await;
     assert_eq!(answer.error_code, 0, "{answer:?}");
     answer.base_offset
+}
+
+/// Fails if the partition has a leader already.
+async fn elect_uncleanly(cluster: &Cluster) {
+    let request = ElectLeadersRequest {
+        election_type: 1,
+        topic_partitions: None,
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    let answer = client_of(cluster, WITNESS).await.call(2, &request).await;
+    assert_eq!(answer.replica_election_results[0].partition_result[0].error_code, 0);
 }
 
 /// Writes two records, of which `BEHIND` gets one, and kills the three brokers, the leader last.
@@ -106,14 +119,7 @@ fn the_operator_elects_the_live_replica_with_the_most_data() {
         cluster.kill(0);
         cluster.revive(0);
         nodes.push(cluster.start_one(0).await);
-        let request = ElectLeadersRequest {
-            election_type: 1,
-            topic_partitions: None,
-            timeout_ms: 30_000,
-            ..Default::default()
-        };
-        let answer = client_of(cluster, WITNESS).await.call(2, &request).await;
-        assert_eq!(answer.replica_election_results[0].partition_result[0].error_code, 0);
+        elect_uncleanly(cluster).await;
         until(cluster, COMPLETE, COMPLETE, 2).await;
         assert_eq!(write(cluster, COMPLETE).await, 2);
     });
@@ -147,4 +153,85 @@ fn the_last_leader_does_not_lead_again_without_one_of_its_segments() {
         until(cluster, WITNESS, COMPLETE, 2).await;
         assert_eq!(write(cluster, COMPLETE).await, 3);
     });
+}
+
+/// Goal: the latest record does not win over committed ones. Method: `LEADER` and then `BEHIND` append records that
+/// nobody copies. `LEADER` leads again, commits its own without a new one, and loses its disk.
+#[test]
+fn a_former_leader_does_not_win_with_a_record_that_nobody_copied() {
+    Cluster::new(274, &ROLES).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        let mut request = create_request("t", -1, -1);
+        let broker_ids = vec![LEADER, BEHIND, COMPLETE];
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+        request.topics[0].configs = vec![CreatableTopicConfig {
+            name: "min.insync.replicas".into(),
+            value: Some("2".into()),
+            ..Default::default()
+        }];
+        assert_eq!(
+            client_of(cluster, LEADER).await.call(7, &request).await.topics[0].error_code,
+            0
+        );
+        assert_eq!(write(cluster, LEADER).await, 0);
+        let kill = async |id, leader, isr_size| {
+            cluster.kill(index_of(id));
+            cluster.revive(index_of(id));
+            until(cluster, WITNESS, leader, isr_size).await;
+        };
+        let append = async |id, values: &[&str]| {
+            let request = produce_request("t", batch(BatchOptions::default(), values));
+            let request = ProduceRequest { acks: 1, ..request };
+            let answer = client_of(cluster, id).await.call(9, &request).await;
+            assert_eq!(answer.responses[0].partition_responses[0].base_offset, 1);
+        };
+        kill(COMPLETE, LEADER, 2).await;
+        cluster.sim.cut("n2", "n3");
+        append(LEADER, &["x", "x"]).await;
+        kill(LEADER, BEHIND, 1).await;
+        cluster.sim.heal("n2", "n3");
+        until(cluster, BEHIND, BEHIND, 1).await;
+        append(BEHIND, &["y"]).await;
+        kill(BEHIND, -1, 0).await;
+        nodes.push(cluster.start_one(index_of(LEADER)).await);
+        let complete = cluster.start_one(index_of(COMPLETE)).await;
+        until(cluster, LEADER, LEADER, 2).await;
+        // The follower learns of the commit with its next fetch.
+        cluster.client.sleep(Duration::from_secs(2)).await;
+        complete.broker.shutdown().await;
+        kill(COMPLETE, LEADER, 1).await;
+        kill(LEADER, -1, 0).await;
+        let env = |id| cluster.seats[index_of(id)].env();
+        env(LEADER).disk().remove_dir_all(Path::new("/data")).unwrap();
+        env(COMPLETE).disk().remove_file(Path::new("/data/ottla.run")).unwrap();
+        for (id, lost) in [(LEADER, "*"), (COMPLETE, ""), (BEHIND, "")] {
+            let lost = [("ottla.log.dirs.lost", lost)];
+            nodes.push(cluster.try_start(index_of(id), &lost).await.unwrap());
+        }
+        elect_uncleanly(cluster).await;
+        until(cluster, COMPLETE, COMPLETE, 3).await;
+        assert_eq!(write(cluster, COMPLETE).await, 3);
+    });
+}
+
+/// Goal: consumers notice offsets that are given again. The controller's own node stays the leader when it registers.
+#[test]
+fn the_only_replica_begins_a_new_epoch_if_it_may_have_lost_records() {
+    for (roles, flush) in
+        [(&["broker,controller", "broker"][..], "none"), (&["broker,controller"], "wal")]
+    {
+        Cluster::new(275, roles).run(async |cluster| {
+            let mut nodes = cluster.start_with(&[("ottla.flush", "none")]).await;
+            let mut request = create_request("t", -1, -1);
+            request.topics[0].assignments =
+                vec![CreatableReplicaAssignment { broker_ids: vec![1], ..Default::default() }];
+            assert_eq!(client_of(cluster, 1).await.call(7, &request).await.topics[0].error_code, 0);
+            cluster.kill(0);
+            cluster.revive(0);
+            nodes.push(cluster.try_start(0, &[("ottla.flush", flush)]).await.unwrap());
+            let answer = metadata(&mut client_of(cluster, 1).await, &["t"]).await;
+            assert_eq!(answer.topics[0].partitions[0].leader_epoch, 1, "{roles:?}");
+        });
+    }
 }

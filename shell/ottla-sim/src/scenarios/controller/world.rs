@@ -131,13 +131,14 @@ impl ControllerWorld {
         let Some(epoch) = self.epoch_of(id) else { return };
         let image = self.image();
         let log_end = self.promises.log_ends.get(&id).copied().unwrap_or(0);
-        let log = Some(LogExtent { last_epoch: 0, log_start: 0, log_end, has_gap: false });
+        let log =
+            Some(LogExtent { last_epoch: 0, log_start: 0, log_end, has_gap: false, history: None });
         let reports = image.topics.without_leader().filter_map(|at| {
             let leader_epoch = image.topics.partition(at.topic_id, at.partition)?.leader_epoch;
             Some(LogReport { id: at, leader_epoch, log })
         });
         let request = BrokerHeartbeatRequest {
-            unknown_tagged_fields: vec![log_report::field(&reports.collect::<Vec<_>>())],
+            unknown_tagged_fields: log_report::fields(&reports.collect::<Vec<_>>()),
             broker_id: id,
             broker_epoch: epoch,
             current_metadata_offset: self.controller.next_offset() - 1,
@@ -166,7 +167,7 @@ impl ControllerWorld {
             features: features.collect(),
             log_dirs: vec![self.disks[&id]],
             previous_broker_epoch: former.filter(|_| is_clean).unwrap_or(-1),
-            unknown_tagged_fields: vec![log_report::field(&[])],
+            unknown_tagged_fields: log_report::fields(&[]),
             ..Default::default()
         };
         let command = ControllerCommand::RegisterBroker { request, version: 4, unfence: false };

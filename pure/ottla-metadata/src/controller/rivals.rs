@@ -1,0 +1,67 @@
+//! Checks whether the log with the latest record has everything that the other logs may have committed.
+//!
+//! A later epoch alone does not prove it. A leader commits records of earlier epochs without one of its own, and these
+//! may lie at offsets where a former leader has newer records that nobody copied (figure 8 of the Raft paper).
+
+use crate::log_report::{LogExtent, LogHistory};
+
+/// Result of the comparison with a log whose last record is older, from the least to the most serious.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rivalry {
+    /// The latest log has all its records, or a commit proves that the others were replaced.
+    Settled,
+    /// The two may differ, and no replica knows which side was committed.
+    Open,
+    /// It has led later, or it knows of committed records that the latest log lacks.
+    Stronger,
+}
+
+/// The latest log, with the commits that are known of it.
+pub(super) struct LatestLog {
+    log: LogExtent,
+    history: LogHistory,
+}
+
+impl LatestLog {
+    /// `None` if its broker reports no history. Any of `others` that has only its records may know of a later commit.
+    pub(super) fn new(log: LogExtent, others: impl Iterator<Item = LogExtent>) -> Option<Self> {
+        let mut latest = Self { log, history: log.history? };
+        for other in others {
+            let Some(known) = other.history.filter(|_| latest.contains(other)) else { continue };
+            let own = &mut latest.history;
+            own.high_watermark = own.high_watermark.max(known.high_watermark);
+            own.committed_epoch = own.committed_epoch.max(known.committed_epoch);
+        }
+        Some(latest)
+    }
+
+    pub(super) fn against(&self, other: LogExtent) -> Rivalry {
+        let own = &self.history;
+        let is_older = (0..self.log.last_epoch).contains(&other.last_epoch);
+        if !is_older || self.contains(other) || other.log_end <= self.log.log_start {
+            return Rivalry::Settled;
+        }
+        if other.history.is_some_and(|its| its.newest_epoch > own.newest_epoch) {
+            return Rivalry::Stronger;
+        }
+        // Each later leader had these commits, and they leave no place for the other records.
+        if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
+            return Rivalry::Settled;
+        }
+        let is_missed = |its: LogHistory| {
+            its.committed_epoch >= 0
+                && its.high_watermark > self.log.log_start
+                && own.lacks(its.committed_epoch, its.high_watermark - 1)
+        };
+        if other.history.is_some_and(is_missed) { Rivalry::Stronger } else { Rivalry::Open }
+    }
+
+    /// Two logs with a record of the same epoch at the same offset are equal up to there.
+    fn contains(&self, other: LogExtent) -> bool {
+        let end = match other.last_epoch == self.log.last_epoch {
+            true => Some(self.log.log_end),
+            false => self.history.end_of(other.last_epoch),
+        };
+        end.is_some_and(|end| other.log_end <= end)
+    }
+}

@@ -1,0 +1,69 @@
+//! The part of a report that shows where two logs differ, and which side of the difference was committed.
+
+use bytes::{Buf, BufMut};
+
+/// Number of epochs in a report before that of the last record. They only matter if none of their records is known to
+/// be committed, so more are rare.
+const EARLIER_EPOCHS: usize = 3;
+const NO_EPOCH: (i32, i64) = (-1, -1);
+
+/// The last leader epochs of a log, and how far it is known to be committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogHistory {
+    /// It may be too low: a follower learns it late, and a crash takes it back.
+    pub high_watermark: i64,
+    /// Leader epoch of the record below the high watermark; -1 if the log has none there.
+    pub committed_epoch: i32,
+    /// The newest epoch. It is above that of the last record if the replica has led since, without an append.
+    pub newest_epoch: i32,
+    /// The epochs before that of the last record, newest first, each with the offset after its last record.
+    earlier: [(i32, i64); EARLIER_EPOCHS],
+}
+
+impl LogHistory {
+    pub(super) const BYTES: usize = 16 + 12 * EARLIER_EPOCHS;
+
+    /// `epochs` has each epoch of the log with its first offset, oldest first.
+    pub fn new(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> Self {
+        let below = |offset| &epochs[..epochs.partition_point(|(_, start)| *start < offset)];
+        let last_of = |epochs: &[(i32, i64)]| epochs.last().map_or(-1, |(epoch, _)| *epoch);
+        let mut ends = below(log_end).windows(2).rev().map(|pair| (pair[0].0, pair[1].1));
+        Self {
+            high_watermark,
+            committed_epoch: last_of(below(high_watermark)),
+            newest_epoch: last_of(epochs),
+            earlier: std::array::from_fn(|_| ends.next().unwrap_or(NO_EPOCH)),
+        }
+    }
+
+    /// The offset after the last record of an earlier epoch, if the report names that epoch.
+    pub fn end_of(&self, epoch: i32) -> Option<i64> {
+        self.earlier.iter().find(|(known, _)| *known == epoch && epoch >= 0).map(|(_, end)| *end)
+    }
+
+    /// Whether the log has no record of this earlier epoch at `offset`. False if the report does not reach back so far.
+    pub fn lacks(&self, epoch: i32, offset: i64) -> bool {
+        let floor = self.earlier.iter().find(|(known, _)| *known <= epoch);
+        floor.is_some_and(|(known, end)| *known < epoch || *end <= offset)
+    }
+
+    pub(super) fn write(&self, data: &mut Vec<u8>) {
+        data.put_i64(self.high_watermark);
+        data.put_i32(self.committed_epoch);
+        data.put_i32(self.newest_epoch);
+        for (epoch, end) in self.earlier {
+            data.put_i32(epoch);
+            data.put_i64(end);
+        }
+    }
+
+    /// Reads [`Self::BYTES`] bytes.
+    pub(super) fn read(mut bytes: &[u8]) -> Self {
+        Self {
+            high_watermark: bytes.get_i64(),
+            committed_epoch: bytes.get_i32(),
+            newest_epoch: bytes.get_i32(),
+            earlier: std::array::from_fn(|_| (bytes.get_i32(), bytes.get_i64())),
+        }
+    }
+}
