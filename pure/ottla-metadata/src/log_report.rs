@@ -16,7 +16,7 @@ use crate::image::PartitionId;
 
 mod history;
 
-pub use history::LogHistory;
+pub use history::{LogHistory, LogStanding};
 
 /// Limit of reports in one heartbeat. The next heartbeats carry the rest.
 pub const REPORTS_MAX: usize = 5_000;
@@ -106,7 +106,10 @@ mod tests {
             log_start: 1 << 31,
             log_end: 1 << 40,
             has_gap: true,
-            history: Some(LogHistory::new(&[(3, 1 << 31), (7, 1 << 33)], 1 << 32, 1 << 40)),
+            history: Some(
+                LogHistory::new(&[(3, 1 << 31), (7, 1 << 33)], 1 << 32, 1 << 40)
+                    .with_standing(LogStanding::PassedOver),
+            ),
         };
         let reports_of = |log| {
             [None, Some(log)].map(|log| LogReport { id, leader_epoch: i32::MAX, log }).to_vec()

@@ -204,7 +204,7 @@ pub fn account(
         (
             &effects.in_doubt,
             "the last complete replica may have lost records; the replica with the most data leads \
-             once all replicas are up",
+             once all replicas are up; if none does, run `ottla cluster elect --unclean`",
         ),
         (
             &effects.led_after_doubt,

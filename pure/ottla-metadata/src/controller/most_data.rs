@@ -7,7 +7,7 @@ use ottla_plant::{Plant, planted};
 
 use super::leaders::Leaders;
 use super::reported_logs::ReplicaReport;
-use super::rivals::{LatestLog, Rivalry};
+use super::rivals::{LatestLog, Rivalry, is_continued};
 use crate::image::{PartitionId, PartitionRegistration};
 use crate::log_report::LogExtent;
 
@@ -108,6 +108,7 @@ pub(super) fn find(
         holdings.push((holding, replica));
     }
     rank_deleted_last(&mut holdings);
+    rank_continued_last(&mut holdings, &logs);
     let most = match planted(Plant::FirstReplicaElected) {
         true => holdings.first(),
         false => holdings.iter().min_by_key(|(holding, _)| Reverse(*holding)),
@@ -166,6 +167,18 @@ fn rank_deleted_last(holdings: &mut [(Holding, i32)]) {
     for (holding, _) in holdings {
         if matches!(*holding, Holding::Records { last_epoch: 0.., log_end, .. } if log_end <= deleted_to)
         {
+            *holding = Holding::Nothing;
+        }
+    }
+}
+
+/// An emptied log has nothing to offer beside one that continues it.
+fn rank_continued_last(holdings: &mut [(Holding, i32)], logs: &[(LogExtent, i32)]) {
+    let is_behind = |log: LogExtent| {
+        !log.has_gap && logs.iter().any(|(other, _)| !other.has_gap && is_continued(log, *other))
+    };
+    for (holding, replica) in holdings {
+        if logs.iter().any(|(log, of)| of == replica && is_behind(*log)) {
             *holding = Holding::Nothing;
         }
     }

@@ -3,7 +3,7 @@
 //! A later epoch alone does not prove it. A leader commits records of earlier epochs without one of its own, and these
 //! may lie at offsets where a former leader has newer records that nobody copied (figure 8 of the Raft paper).
 
-use crate::log_report::{LogExtent, LogHistory};
+use crate::log_report::{LogExtent, LogHistory, LogStanding};
 
 /// Result of the comparison with a log whose last record is older, from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,7 +12,7 @@ pub(super) enum Rivalry {
     Settled,
     /// The two may differ, and no replica knows which side was committed.
     Open,
-    /// It has led later, or it knows of committed records that the latest log lacks.
+    /// It has the better evidence: an unclean election, a later leadership, or a commit that the latest log lacks.
     Stronger,
 }
 
@@ -41,8 +41,14 @@ impl LatestLog {
         if !is_older || self.contains(other) || other.log_end <= self.log.log_start {
             return Rivalry::Settled;
         }
-        if other.history.is_some_and(|its| its.newest_epoch > own.newest_epoch) {
-            return Rivalry::Stronger;
+        let has_led_later = other.history.is_some_and(|its| its.newest_epoch > own.newest_epoch);
+        match (own.standing, other.history.map(|its| its.standing)) {
+            (LogStanding::Valid, Some(LogStanding::PassedOver)) => return Rivalry::Settled,
+            (LogStanding::PassedOver, Some(LogStanding::Valid)) => return Rivalry::Stronger,
+            (LogStanding::PassedOver | LogStanding::Unknown, _) if has_led_later => {
+                return Rivalry::Stronger;
+            }
+            _ => {}
         }
         // Each later leader had these commits, and they leave no place for the other records.
         if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
@@ -53,7 +59,11 @@ impl LatestLog {
                 && its.high_watermark > self.log.log_start
                 && own.lacks(its.committed_epoch, its.high_watermark - 1)
         };
-        if other.history.is_some_and(is_missed) { Rivalry::Stronger } else { Rivalry::Open }
+        if has_led_later || other.history.is_some_and(is_missed) {
+            Rivalry::Stronger
+        } else {
+            Rivalry::Open
+        }
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.
@@ -64,4 +74,14 @@ impl LatestLog {
         };
         end.is_some_and(|end| other.log_end <= end)
     }
+}
+
+/// Whether `log` has no records, and `other` goes on from its end. A log without records reports the epoch in which it
+/// has led as that of its last record, so that epoch must not count.
+pub(super) fn is_continued(log: LogExtent, other: LogExtent) -> bool {
+    let is_valid = |its: LogHistory| its.standing != LogStanding::PassedOver;
+    let committed = other.history.filter(|its| is_valid(*its)).map(|its| its.high_watermark);
+    log.log_start == log.log_end
+        && log.log_end < other.log_end
+        && committed.is_some_and(|end| log.log_end <= end)
 }

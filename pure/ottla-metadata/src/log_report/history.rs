@@ -16,12 +16,23 @@ pub struct LogHistory {
     pub committed_epoch: i32,
     /// The newest epoch. It is above that of the last record if the replica has led since, without an append.
     pub newest_epoch: i32,
+    pub standing: LogStanding,
     /// The epochs before that of the last record, newest first, each with the offset after its last record.
     earlier: [(i32, i64); EARLIER_EPOCHS],
 }
 
+/// Whether an unclean election may have given up records of a log, also committed ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogStanding {
+    /// There was none, or the log has led or followed since.
+    Valid = 0,
+    /// Its broker has missed a part of the metadata.
+    Unknown = 1,
+    PassedOver = 2,
+}
+
 impl LogHistory {
-    pub(super) const BYTES: usize = 16 + 12 * EARLIER_EPOCHS;
+    pub(super) const BYTES: usize = 17 + 12 * EARLIER_EPOCHS;
 
     /// `epochs` has each epoch of the log with its first offset, oldest first.
     pub fn new(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> Self {
@@ -32,8 +43,14 @@ impl LogHistory {
             high_watermark,
             committed_epoch: last_of(below(high_watermark)),
             newest_epoch: last_of(epochs),
+            standing: LogStanding::Valid,
             earlier: std::array::from_fn(|_| ends.next().unwrap_or(NO_EPOCH)),
         }
+    }
+
+    #[must_use]
+    pub fn with_standing(self, standing: LogStanding) -> Self {
+        Self { standing, ..self }
     }
 
     /// The offset after the last record of an earlier epoch, if the report names that epoch.
@@ -51,6 +68,7 @@ impl LogHistory {
         data.put_i64(self.high_watermark);
         data.put_i32(self.committed_epoch);
         data.put_i32(self.newest_epoch);
+        data.put_u8(self.standing as u8);
         for (epoch, end) in self.earlier {
             data.put_i32(epoch);
             data.put_i64(end);
@@ -63,6 +81,11 @@ impl LogHistory {
             high_watermark: bytes.get_i64(),
             committed_epoch: bytes.get_i32(),
             newest_epoch: bytes.get_i32(),
+            standing: match bytes.get_u8() {
+                0 => LogStanding::Valid,
+                2 => LogStanding::PassedOver,
+                _ => LogStanding::Unknown,
+            },
             earlier: std::array::from_fn(|_| (bytes.get_i32(), bytes.get_i64())),
         }
     }

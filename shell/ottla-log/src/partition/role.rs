@@ -121,6 +121,11 @@ impl<E: Env> PartitionLog<E> {
         (state.role.presumed_commit, state.role.doubt) = (state.offsets.log_end, Some(doubt));
     }
 
+    /// Why the log may have committed records that its leader never had, until a leader has compared them.
+    pub fn doubt(&self) -> Option<LogDoubt> {
+        self.state.lock().role.doubt
+    }
+
     /// Notes that a leader with this log start has found no divergence. Returns false if that proves nothing for a log in
     /// doubt, because the two have no offset in common. The log must then begin anew.
     pub fn settle_doubt(&self, leaders_start: i64) -> bool {

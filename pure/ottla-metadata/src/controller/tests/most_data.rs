@@ -7,7 +7,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 
 use super::reassign::reassign;
 use super::*;
-use crate::log_report::{self, LogExtent, LogHistory, LogReport};
+use crate::log_report::{self, LogExtent, LogHistory, LogReport, LogStanding};
 
 const UNCLEAN: [(&str, &str); 1] = [("unclean.leader.election.enable", "true")];
 
@@ -128,14 +128,45 @@ fn leaders_of(logs: [Option<LogExtent>; 3]) -> (i32, i32) {
     (by_itself, world.leader())
 }
 
+/// A log with these epochs and their first offsets.
+fn of(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> Option<LogExtent> {
+    let last = epochs.iter().rfind(|(_, start)| *start < log_end).unwrap();
+    let history = Some(LogHistory::new(epochs, high_watermark, log_end));
+    log(last.0, log_end).map(|log| LogExtent { history, ..log })
+}
+
+/// Goal: a known commit counts unless an unclean election has given it up, and an epoch without records counts less.
+#[test]
+fn elections_since_the_last_record_decide_between_logs_that_differ() {
+    let with = |standing, log: Option<LogExtent>| {
+        log.map(|log| LogExtent {
+            history: log.history.map(|its| its.with_standing(standing)),
+            ..log
+        })
+    };
+    let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
+    let (committed, uncommitted) = (of(&[(0, 0), (1, 10)], 11, 11), of(&[(0, 0), (1, 10)], 10, 11));
+    let (led, older) = (of(&[(0, 0), (2, 15)], 10, 15), of(&[(0, 0)], 15, 15));
+    let history = Some(LogHistory::new(&[(1, 10)], 10, 10));
+    let emptied =
+        Some(LogExtent { last_epoch: 1, log_start: 10, log_end: 10, has_gap: false, history });
+    let rows = [
+        ("a commit beats a later leader", [committed, led], (0, 0)),
+        ("no commit does not", [uncommitted, led], (-1, 1)),
+        ("that leader may be unclean", [with(unsure, committed), led], (-1, 1)),
+        ("the commit was given up", [with(passed, committed), older], (-1, 1)),
+        ("the older commit was given up", [uncommitted, with(passed, older)], (0, 0)),
+        ("an emptied log has led", [emptied, of(&[(0, 10)], 10, 12)], (1, 1)),
+        ("it may have replaced the other", [emptied, of(&[(0, 0)], 5, 12)], (-1, 0)),
+    ];
+    for (case, [one, other], leaders) in rows {
+        assert_eq!(leaders_of([one, other, log(-1, 0)]), leaders, "{case}");
+    }
+}
+
 /// Goal: a leader commits records of earlier epochs, so a former leader's later record alone does not win.
 #[test]
 fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
-    let of = |epochs: &[(i32, i64)], high_watermark, log_end| {
-        let last = epochs.iter().rfind(|(_, start)| *start < log_end).unwrap();
-        let history = Some(LogHistory::new(epochs, high_watermark, log_end));
-        log(last.0, log_end).map(|log| LogExtent { history, ..log })
-    };
     let (first, second, empty) = (&[(0, 0)], &[(0, 0), (1, 10)], log(-1, 0));
     let many = &[(0, 0), (1, 10), (2, 11), (3, 12), (4, 13)];
     let rows = [
@@ -150,11 +181,6 @@ fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
         ("the other is committed", [of(second, 10, 11), of(first, 11, 15), empty], (-1, 1)),
         ("its broker tells no more", [of(second, 10, 11), log(0, 15), empty], (-1, 0)),
         ("nobody knows a commit", [of(second, 10, 11), of(first, 10, 15), empty], (-1, 0)),
-        (
-            "the other led later",
-            [of(second, 11, 11), of(&[(0, 0), (2, 15)], 10, 15), empty],
-            (-1, 1),
-        ),
         (
             "it led later with less",
             [of(second, 11, 11), of(&[(0, 0), (2, 8)], 8, 8), empty],
@@ -257,7 +283,7 @@ fn an_offline_replica_is_waited_for_until_the_operator_elects() {
         warnings,
         [
             "the last complete replica may have lost records; the replica with the most data leads \
-             once all replicas are up: t-0",
+             once all replicas are up; if none does, run `ottla cluster elect --unclean`: t-0",
             "unclean leader election: no replica was known to be complete, and the available one \
              with the most data leads: t-0"
         ]

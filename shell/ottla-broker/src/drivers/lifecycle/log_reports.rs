@@ -3,10 +3,13 @@
 
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, NO_LEADER, PartitionId};
-use ottla_metadata::log_report::{self, LogExtent, LogHistory, LogReport, REPORTS_MAX};
+use ottla_metadata::log_report::{
+    self, LogExtent, LogHistory, LogReport, LogStanding, REPORTS_MAX,
+};
 use ottla_protocol::RawTaggedField;
 
 use super::LifecycleDriver;
+use crate::log::LogDoubt;
 
 /// Progress of the reports. Each round covers all partitions without a leader, in one heartbeat or several.
 #[derive(Debug, Default)]
@@ -50,13 +53,19 @@ impl<E: Env> LifecycleDriver<E> {
         let offsets = log.offsets();
         let (log_start, log_end) =
             if log.is_void() { (0, 0) } else { (offsets.log_start, offsets.log_end) };
-        let epochs = log.epoch_starts();
+        let standing = match log.doubt() {
+            None => LogStanding::Valid,
+            Some(LogDoubt::Unknown) => LogStanding::Unknown,
+            Some(LogDoubt::PassedOver) => LogStanding::PassedOver,
+        };
+        let committed = offsets.high_watermark.min(log_end);
+        let history = LogHistory::new(&log.epoch_starts(), committed, log_end);
         self.data_dirs.online().contains(&log.directory_id()).then(|| LogExtent {
             last_epoch: log.epoch_of_last_record().unwrap_or(-1),
             log_start,
             log_end,
             has_gap: log.missing().is_some(),
-            history: Some(LogHistory::new(&epochs, offsets.high_watermark.min(log_end), log_end)),
+            history: Some(history.with_standing(standing)),
         })
     }
 }
