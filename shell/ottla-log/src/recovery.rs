@@ -5,6 +5,7 @@
 //! checkpoint, the write-ahead log or the metadata log lacks something, it refuses to open the directory and says what to
 //! do.
 
+mod absent;
 mod apply;
 mod compare;
 mod mend;

@@ -24,6 +24,7 @@ use crate::loss::{Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::stands_in;
 use crate::producers::{Producers, end_marker};
+use crate::recovery::absent::{self, AbsentSegments, SegmentEnds};
 use crate::recovery::survey::{SegmentChanges, Survey};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 use crate::segment::{HeaderWalk, scan};
@@ -45,6 +46,10 @@ pub(crate) struct Findings {
     pub(crate) differs: bool,
     /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
     pub(crate) changed: BTreeMap<u64, Vec<Range<i64>>>,
+    /// The segments in these gaps and in the earlier ones.
+    pub(super) absent: AbsentSegments,
+    /// The file of the absent segments lacks some.
+    pub(super) has_new_absent: bool,
     /// Segments without fitting indexes: the log's number and the base offset.
     pub(crate) unindexed: Vec<(u64, i64)>,
 }
@@ -72,6 +77,8 @@ pub(crate) fn compare<D: Disk>(
     for loss in known.iter().filter(|loss| loss.stage != LossStage::Unshared) {
         by_id.entry(&loss.id).or_default().push(loss);
     }
+    let mut absent =
+        if known.is_empty() { AbsentSegments::new() } else { absent::read(disk, root)? };
     let unchanged = SegmentChanges::default();
     for record in survey.checkpoint.iter_mut().flat_map(|found| &mut found.partitions) {
         let changes = survey.changes.get(&record.number);
@@ -84,6 +91,9 @@ pub(crate) fn compare<D: Disk>(
         if !record.has_folder && gaps.is_empty() {
             continue;
         }
+        let key = (record.id.topic_id, record.id.partition);
+        let mut ends = absent.remove(&key).unwrap_or_default();
+        ends.retain(|(base, _), end| gaps.iter().any(|gap| gap.start < *end && *base < gap.end));
         let mut log = ComparedLog {
             disk,
             folder: root.join(record.id.to_string()),
@@ -93,8 +103,11 @@ pub(crate) fn compare<D: Disk>(
             files: Vec::new(),
             is_longer: Cell::new(false),
             gaps,
+            absent: ends.clone(),
         };
         log.compare(record, directory, &mut findings)?;
+        findings.has_new_absent |= log.absent != ends;
+        findings.absent.extend((!log.absent.is_empty()).then(|| (key, log.absent.clone())));
         if let Some(gap) = log.gaps.first().filter(|_| record.id.topic_id == Uuid::ONE) {
             return Err(metadata_lost(log.folder, gap));
         }
@@ -142,6 +155,7 @@ struct ComparedLog<'a, D> {
     /// A file is longer than the checkpoint says.
     is_longer: Cell<bool>,
     gaps: Vec<Range<i64>>,
+    absent: SegmentEnds,
 }
 
 impl<D: Disk> ComparedLog<'_, D> {
@@ -393,6 +407,8 @@ impl<D: Disk> ComparedLog<'_, D> {
                 }
                 let offsets = is_useful.then_some(from..end_of(record, at));
                 present.extend(without(offsets.as_slice(), &self.gaps[later..]));
+            } else if !is_in_gap && segment.size > 0 {
+                self.note_absent(segment, end_of(record, at).min(cut));
             }
         }
         let first = record.segments.first().map_or(record.log_end, |first| first.base_offset);
@@ -420,6 +436,15 @@ impl<D: Disk> ComparedLog<'_, D> {
         }
         (record.segments, self.gaps) = (segments, without(&wanted, &merged(present)));
         Ok(())
+    }
+
+    /// The offsets of a gap before the next segment belong to other files.
+    fn note_absent(&mut self, segment: &SegmentRecord, next: i64) {
+        let gap = self.gaps.iter().find(|gap| gap.end > segment.base_offset);
+        let end = gap.map_or(next, |gap| gap.start.min(next));
+        if end > segment.base_offset {
+            self.absent.insert((segment.base_offset, segment.size), end);
+        }
     }
 
     /// Whether a segment has records of the gap behind it. Its whole file is back, and an adoption has listed that.
@@ -479,7 +504,8 @@ impl<D: Disk> ComparedLog<'_, D> {
                     clean_again_from(record, base_offset);
                 }
                 segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
-                present.push(base_offset..end);
+                let listed_end = self.absent.get(&(base_offset, found.size));
+                present.push(base_offset..listed_end.map_or(end, |was| end.max(limit.min(*was))));
                 last_read = Some(base_offset);
             }
         }

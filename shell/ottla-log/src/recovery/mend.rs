@@ -19,6 +19,7 @@ use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::{PartitionLog, is_stand_in, remove_if_empty, set_unknown_aside};
+use crate::recovery::absent;
 use crate::recovery::compare::{Findings, metadata_lost};
 use crate::registry::LogRegistry;
 use crate::segment::HeaderWalk;
@@ -88,6 +89,7 @@ impl<E: Env> Mending<'_, E> {
             self.shelve_damaged()?;
         }
         self.remove_empty(&empty)?;
+        self.save_absent(entries)?;
         let mut losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();
@@ -120,6 +122,16 @@ impl<E: Env> Mending<'_, E> {
             }
         }
         Ok(later)
+    }
+
+    /// The new checkpoint forgets the missing segments, so this comes before it.
+    fn save_absent(&self, entries: &[Entry]) -> Result<(), DiskError> {
+        let Findings { absent, has_new_absent, .. } = &self.findings;
+        let is_stale = absent.is_empty() && entries.iter().any(|one| one.name == absent::FILE_NAME);
+        if *has_new_absent || is_stale {
+            absent::write(self.volume.env.disk(), self.volume.path(), absent)?;
+        }
+        Ok(())
     }
 
     /// This only tidies, so a folder that cannot be removed stays.

@@ -433,3 +433,26 @@ fn a_cancelled_copy_does_not_replace_its_replica() {
     b.delete_partition(old.id().topic_id, 0, ottla_log::RemovalReason::CopyCancelled).unwrap();
     assert!(copy.become_replica(&old).is_err() && copy.is_copy());
 }
+
+/// Goal: compaction has emptied the last offsets of these segments. Each fills its own part of the gap, and no more.
+#[test]
+fn a_cleaned_segment_that_is_back_leaves_no_gap() {
+    let node = with_keys((0..40).map(|number| if number % 2 == 0 { number } else { 255 }));
+    node.sim.advance(Duration::from_secs(3));
+    clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(5));
+    let (before, disk) = (numbers(&node.log()), node.stop(Stop::InOrder));
+    let files = [2, 4].map(|base| disk.read_file(&segment(base), 1 << 20).unwrap());
+    [2, 4].iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
+    let mut node = Node::start(&disk);
+    assert_eq!(node.lost(), [(2, 6)]);
+    for (base, bytes, lost) in [(2, &files[0], &[(4, 6)][..]), (4, &files[1], &[])] {
+        let disk = node.stop(Stop::InOrder);
+        disk.replace_file(&segment(base), bytes).unwrap();
+        node = Node::start(&disk);
+        assert_eq!(node.lost(), lost);
+    }
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (before, vec![]));
+    assert_eq!(node.disk.read_file_if_any(Path::new("/a/ottla.absent"), 1 << 20).unwrap(), None);
+}
