@@ -171,3 +171,15 @@ fn a_move_by_hand_that_a_release_left_unfinished_keeps_its_log_start() {
         assert!(!folder.path().join("data/ottla.arrivals").exists());
     }
 }
+
+#[test]
+fn a_cleaned_segment_that_a_release_has_missed_fills_its_whole_gap() {
+    for archive in archives("absent") {
+        let folder = unpack(&archive);
+        let (root, name) = (folder.path(), "00000000000000000002.log");
+        std::fs::rename(root.join(name), root.join("data/t-0").join(name)).unwrap();
+        let node = OpenedNode::start(&folder);
+        assert_eq!(node.run(&["consume", "t", "--exit"]), "0\n1\n2\n4\n5\n6\n");
+        assert!(!root.join("data/ottla.losses").exists());
+    }
+}
