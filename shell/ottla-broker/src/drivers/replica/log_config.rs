@@ -10,8 +10,9 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
     // The cleaner takes only complete segments, so a compacted log must begin new ones often enough.
     let is_compacted = topic.cleanup_policy.compact;
     let segment_ms_max = if is_compacted { topic.max_compaction_lag_ms } else { i64::MAX };
+    let internal_bytes = topic.internal_segment_bytes.filter(|bytes| *bytes > 0);
     LogConfig {
-        segment_bytes: size(topic.segment_bytes),
+        segment_bytes: size(internal_bytes.unwrap_or(topic.segment_bytes)),
         segment_ms: topic.segment_ms.min(segment_ms_max),
         segment_jitter_ms: topic.segment_jitter_ms,
         segment_index_bytes: size(topic.segment_index_bytes),
