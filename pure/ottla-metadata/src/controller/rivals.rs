@@ -42,11 +42,24 @@ impl LatestLog {
             return Rivalry::Settled;
         }
         let has_led_later = other.history.is_some_and(|its| its.newest_epoch > own.newest_epoch);
+        let is_missed = |its: LogHistory| {
+            its.committed_epoch >= 0
+                && its.high_watermark > self.log.log_start
+                && own.lacks(its.committed_epoch, its.high_watermark - 1)
+        };
+        let has_other_commit = other.history.is_some_and(is_missed);
         match (own.standing, other.history.map(|its| its.standing)) {
             (LogStanding::Valid, Some(LogStanding::PassedOver)) => return Rivalry::Settled,
             (LogStanding::PassedOver, Some(LogStanding::Valid)) => return Rivalry::Stronger,
             (LogStanding::PassedOver | LogStanding::Unknown, _) if has_led_later => {
                 return Rivalry::Stronger;
+            }
+            // A snapshot of the metadata may hide the election that gave the latest log's commits up.
+            (LogStanding::Unknown, Some(LogStanding::Valid)) => {
+                return if has_other_commit { Rivalry::Stronger } else { Rivalry::Open };
+            }
+            (LogStanding::PassedOver | LogStanding::Unknown, _) if has_other_commit => {
+                return Rivalry::Open;
             }
             _ => {}
         }
@@ -54,16 +67,7 @@ impl LatestLog {
         if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
             return Rivalry::Settled;
         }
-        let is_missed = |its: LogHistory| {
-            its.committed_epoch >= 0
-                && its.high_watermark > self.log.log_start
-                && own.lacks(its.committed_epoch, its.high_watermark - 1)
-        };
-        if has_led_later || other.history.is_some_and(is_missed) {
-            Rivalry::Stronger
-        } else {
-            Rivalry::Open
-        }
+        if has_led_later || has_other_commit { Rivalry::Stronger } else { Rivalry::Open }
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.

@@ -504,7 +504,9 @@ impl<D: Disk> ComparedLog<'_, D> {
                     clean_again_from(record, base_offset);
                 }
                 segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
-                let listed_end = self.absent.get(&(base_offset, found.size));
+                // A stand-in may have the same name and size.
+                let listed_end =
+                    self.absent.get(&(base_offset, found.size)).filter(|_| end > base_offset);
                 present.push(base_offset..listed_end.map_or(end, |was| end.max(limit.min(*was))));
                 last_read = Some(base_offset);
             }

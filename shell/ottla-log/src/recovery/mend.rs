@@ -114,6 +114,12 @@ impl<E: Env> Mending<'_, E> {
             let gaps = self.findings.gaps.get(&log.number());
             log.set_surplus_aside(gaps.map_or(&[], Vec::as_slice), self.follows_crash)?;
         }
+        self.reindex()?;
+        Ok(later)
+    }
+
+    fn reindex(&self) -> Result<(), OpenError> {
+        let disk = self.volume.env.disk();
         for (number, base_offset) in &self.findings.unindexed {
             if let Some(log) =
                 self.registry.by_number(*number).filter(|log| log.is_sealed(*base_offset))
@@ -121,7 +127,7 @@ impl<E: Env> Mending<'_, E> {
                 (self.readers.reindex)(disk, &log.folder(), *base_offset)?;
             }
         }
-        Ok(later)
+        Ok(())
     }
 
     /// The new checkpoint forgets the missing segments, so this comes before it.

@@ -416,3 +416,34 @@ fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
         assert!(!inspect::read_aside(&disk, &log, is_committed).unwrap().is_empty(), "{seed}");
     }
 }
+
+/// Goal: the stand-in has the name and the size of the last missing segment, and does not pass for it.
+#[test]
+fn a_stand_in_fills_no_gap() {
+    let node = Node::start(&SimDisk::new(1));
+    let config = ottla_log::config::LogConfig { segment_bytes: 1_100, ..config() };
+    let log = node.dirs.main().create_partition(&id("t", 1, 0), config).unwrap();
+    let plain = BatchOptions::default;
+    let of_one = BatchOptions { producer_id: 1, producer_epoch: 0, ..plain() };
+    let open = BatchOptions { transactional: true, base_sequence: 0, ..of_one.clone() };
+    let record =
+        |options, size| (keyed(options, &[(0, Some(&vec![0; size]))]), BatchOrigin::Client);
+    let abort = (control::end_transaction(of_one, 5, false, 0).unwrap(), BatchOrigin::Coordinator);
+    for (records, origin) in [
+        record(open, 1_000),
+        abort,
+        record(plain(), 1_000),
+        record(plain(), 9),
+        record(plain(), 1_000),
+    ] {
+        let appended =
+            log.append(records, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
+        node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+    }
+    let disk = node.stop(Stop::InOrder);
+    let size = disk.metadata(&segment(3)).unwrap().len;
+    (1..4).for_each(|base| disk.remove_file(&segment(base)).unwrap());
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    assert_eq!(disk.metadata(&segment(3)).unwrap().len, size);
+    assert_eq!(Node::start(&disk).lost(), [(1, 4)]);
+}
