@@ -225,12 +225,6 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().derived.epochs.latest()
     }
 
-    /// Each leader epoch with its first offset, oldest first.
-    pub fn epoch_starts(&self) -> Vec<(i32, i64)> {
-        let state = self.state.lock();
-        state.derived.epochs.entries().iter().map(|at| (at.epoch, at.start_offset)).collect()
-    }
-
     /// The leader epoch of the last record, also if retention has deleted it. An epoch without records does not count.
     pub fn epoch_of_last_record(&self) -> Option<i32> {
         let state = self.state.lock();

@@ -59,7 +59,7 @@ impl<E: Env> LifecycleDriver<E> {
             Some(LogDoubt::PassedOver) => LogStanding::PassedOver,
         };
         let committed = offsets.high_watermark.min(log_end);
-        let history = LogHistory::new(&log.epoch_starts(), committed, log_end);
+        let history = LogHistory::new(&log.epochs(), committed, log_end);
         self.data_dirs.online().contains(&log.directory_id()).then(|| LogExtent {
             last_epoch: log.epoch_of_last_record().unwrap_or(-1),
             log_start,
