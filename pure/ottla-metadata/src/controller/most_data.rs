@@ -117,11 +117,20 @@ pub(super) fn find(
     let knows_all = holdings.len() == replicas.len() && (!logs.is_empty() || replicas.len() == 1);
     let whole = holdings.iter().filter(|(holding, _)| holding.may_fill_gap());
     let most_whole = whole.min_by_key(|(holding, _)| Reverse(*holding));
+    let is_proven = |replica: i32| {
+        let log = logs.iter().find(|(_, of)| *of == replica);
+        let all = logs.iter().map(|(log, _)| *log);
+        let log = log.filter(|(log, _)| log.log_end > 0);
+        let log = log.and_then(|(log, _)| LatestLog::new(*log, all.clone()));
+        log.is_none_or(|log| log.is_proven(all))
+    };
+    let needs_permission = among == Among::All && most.is_some_and(|most| !is_proven(most.1));
     logs.retain(|(log, replica)| holdings.contains(&(Holding::of(*log), *replica)));
     logs.retain(|(log, _)| matches!(Holding::of(*log), Holding::Records { .. }));
     match (most, most_whole) {
         (Some((Holding::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
+        _ if needs_permission => Winner::Nobody,
         // Each of the two may have records that the other lacks, so the choice takes a permission. The whole one leads
         // then: a follower sets aside an end that it cuts off, but it does not fill a gap of its leader.
         (Some((Holding::Records { is_whole: false, .. }, _)), Some((_, replica))) => match among {

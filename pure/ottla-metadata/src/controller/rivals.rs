@@ -70,6 +70,21 @@ impl LatestLog {
         if has_led_later || has_other_commit { Rivalry::Stronger } else { Rivalry::Open }
     }
 
+    /// Whether the log may lead without a permission. `all` are the logs of all replicas, this one included.
+    pub(super) fn is_proven(&self, mut all: impl Iterator<Item = LogExtent> + Clone) -> bool {
+        let end = |log: LogExtent| (log.last_epoch, log.log_end);
+        let is_valid =
+            |log: LogExtent| log.history.is_some_and(|its| its.standing == LogStanding::Valid);
+        // An unclean election may have given up the end of any other log.
+        let has_valid_end = all.clone().any(|log| is_valid(log) && end(log) == end(self.log));
+        // Everything below the start of an emptied log was committed, and it cannot tell which records those were.
+        let is_unchecked = |log: LogExtent| {
+            let is_emptied = !log.has_gap && log.log_start == log.log_end;
+            is_emptied && log.last_epoch < 0 && self.history.high_watermark < log.log_start
+        };
+        has_valid_end && !all.any(is_unchecked)
+    }
+
     /// Two logs with a record of the same epoch at the same offset are equal up to there.
     fn contains(&self, other: LogExtent) -> bool {
         let end = match other.last_epoch == self.log.last_epoch {
@@ -83,8 +98,8 @@ impl LatestLog {
 /// Whether `log` has no records, and `other` goes on from its end. A log without records reports the epoch in which it
 /// has led as that of its last record, so that epoch must not count.
 pub(super) fn is_continued(log: LogExtent, other: LogExtent) -> bool {
-    let is_valid = |its: LogHistory| its.standing != LogStanding::PassedOver;
-    let committed = other.history.filter(|its| is_valid(*its)).map(|its| its.high_watermark);
+    let valid = other.history.filter(|its| its.standing == LogStanding::Valid);
+    let committed = valid.map(|its| its.high_watermark);
     log.log_start == log.log_end
         && log.log_end < other.log_end
         && committed.is_some_and(|end| log.log_end <= end)

@@ -135,21 +135,45 @@ fn of(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> Option<LogExt
     log(last.0, log_end).map(|log| LogExtent { history, ..log })
 }
 
+fn with(standing: LogStanding, log: Option<LogExtent>) -> Option<LogExtent> {
+    log.map(|log| LogExtent { history: log.history.map(|its| its.with_standing(standing)), ..log })
+}
+
+/// A log whose records below `end` are deleted, and that has no others.
+fn emptied(epochs: &[(i32, i64)], end: i64) -> Option<LogExtent> {
+    let last_epoch = epochs.last().map_or(-1, |(epoch, _)| *epoch);
+    let history = Some(LogHistory::new(epochs, end, end));
+    Some(LogExtent { last_epoch, log_start: end, log_end: end, has_gap: false, history })
+}
+
+/// Goal: records that were given up, or never committed, do not return without a permission.
+#[test]
+fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
+    let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
+    let (long, short, empty) = (of(&[(0, 0)], 4, 4), of(&[(0, 0)], 1, 1), log(-1, 0));
+    let rows = [
+        ("the unclean winner has less", [with(passed, long), short], (-1, 0)),
+        ("it has lost its disk", [with(passed, long), empty], (-1, 0)),
+        ("a snapshot may hide it", [with(unsure, long), short], (-1, 0)),
+        ("it has deleted its records", [with(unsure, long), emptied(&[(1, 2)], 2)], (-1, 0)),
+        ("a valid log has the same end", [with(unsure, long), long], (0, 0)),
+        ("the shorter one was away", [long, with(unsure, short)], (0, 0)),
+        ("others were committed there", [of(&[(0, 0)], 1, 4), emptied(&[], 2)], (-1, 0)),
+        ("these were committed", [of(&[(0, 0)], 2, 4), emptied(&[], 2)], (0, 0)),
+        ("the deletion may be given up", [with(unsure, emptied(&[], 9)), long], (-1, 0)),
+    ];
+    for (case, [one, other], leaders) in rows {
+        assert_eq!(leaders_of([one, other, empty]), leaders, "{case}");
+    }
+}
+
 /// Goal: a known commit counts unless an unclean election has given it up, and an epoch without records counts less.
 #[test]
 fn elections_since_the_last_record_decide_between_logs_that_differ() {
-    let with = |standing, log: Option<LogExtent>| {
-        log.map(|log| LogExtent {
-            history: log.history.map(|its| its.with_standing(standing)),
-            ..log
-        })
-    };
     let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
     let (committed, uncommitted) = (of(&[(0, 0), (1, 10)], 11, 11), of(&[(0, 0), (1, 10)], 10, 11));
     let (led, older) = (of(&[(0, 0), (2, 15)], 10, 15), of(&[(0, 0)], 15, 15));
-    let history = Some(LogHistory::new(&[(1, 10)], 10, 10));
-    let emptied =
-        Some(LogExtent { last_epoch: 1, log_start: 10, log_end: 10, has_gap: false, history });
+    let emptied = emptied(&[(1, 10)], 10);
     let rows = [
         ("a commit beats a later leader", [committed, led], (0, 0)),
         ("no commit does not", [uncommitted, led], (-1, 1)),
