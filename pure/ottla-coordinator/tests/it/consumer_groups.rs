@@ -124,6 +124,29 @@ fn a_static_member_comes_back_without_a_new_epoch() {
     assert_eq!(code(&world.beat(leave)), ErrorCode::FencedInstanceId);
 }
 
+/// Goal: a static member that has left has given up its partitions, so only its session limits its absence.
+#[test]
+fn a_static_member_that_leaves_while_it_revokes_keeps_its_place() {
+    for is_restarted in [false, true] {
+        let mut world = world();
+        world.beat(ConsumerGroupHeartbeatRequest {
+            rebalance_timeout_ms: 2_000,
+            ..static_join("a")
+        });
+        world.beat(join("b"));
+        world.beat(beat("a", 2, None));
+        let instance_id = Some(Str::from("one"));
+        world.beat(ConsumerGroupHeartbeatRequest { instance_id, ..beat("a", -2, None) });
+        if is_restarted {
+            world.restart();
+        }
+        let before = epochs(&world);
+        world.advance(10_000);
+        assert_eq!(partitions(world.beat(static_join("c")).assignment), [0, 1]);
+        assert_eq!(epochs(&world), before);
+    }
+}
+
 /// An answer with a new epoch got lost. The member goes on with the previous one if it has nothing more than its
 /// partitions.
 #[test]

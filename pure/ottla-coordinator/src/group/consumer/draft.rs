@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::group::ConsumerGroup;
-use super::member::{ConsumerMember, MemberState};
+use super::member::{AWAY_EPOCH, ConsumerMember, MemberState};
 use super::records::{self, ConsumerChange};
 use crate::group::hard::Hard;
 use crate::group::soft::LiveGroups;
@@ -147,7 +147,7 @@ pub(super) fn forget_timers(step: &mut GroupStep, group: &Str, member: &Str) {
 /// A member has the rebalance timeout to give up its partitions. Members of the classic protocol have other limits.
 pub(super) fn limit_revocation(step: &mut GroupStep, group: &Str, member: &ConsumerMember) {
     let revokes = member.state == MemberState::UnrevokedPartitions && member.classic.is_none();
-    if revokes {
+    if revokes && member.epoch != AWAY_EPOCH {
         let limit_ms = member.rebalance_timeout_ms;
         wait(step, group, &member.member_id, MemberWait::Revocation, limit_ms);
     } else {

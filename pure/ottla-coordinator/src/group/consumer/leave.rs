@@ -5,7 +5,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Str;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::draft::{GroupDraft, GroupRefusal, forget_timers};
+use super::draft::{GroupDraft, GroupRefusal, forget_timers, limit_revocation};
 use super::member::{AWAY_EPOCH, ConsumerMember, MemberState, OwnedPartitions};
 use super::migrate;
 use super::records::ConsumerChange;
@@ -25,11 +25,13 @@ pub(super) fn leave(
     let mut draft = migrate::open(groups, hard, step, image, &request.group_id, false)?;
     let member = draft.existing_member(&request.member_id, request.instance_id.as_ref())?;
     if request.member_epoch == AWAY_EPOCH {
-        draft.put_current(&ConsumerMember {
+        let away = ConsumerMember {
             epoch: AWAY_EPOCH,
             revoking: OwnedPartitions::new(),
             ..ConsumerMember::clone(&member)
-        });
+        };
+        draft.put_current(&away);
+        limit_revocation(step, &request.group_id, &away);
         draft.finish(groups, step);
     } else {
         draft.fence(groups, step, image, std::slice::from_ref(&member.member_id));
