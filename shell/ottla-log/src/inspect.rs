@@ -51,12 +51,13 @@ pub struct Inventory {
 /// If the node runs, if a start would refuse the directory, and those of the disk.
 pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     let _lock = handover::lock(disk, root)?;
-    let mut inventory = take_stock(disk, root)?;
+    let (mut inventory, _) = take_stock(disk, root)?;
     inventory.losses.retain(Loss::is_awaited);
     Ok(inventory)
 }
 
-fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
+/// Also returns the gaps that were on record.
+fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Vec<Loss>), OpenError> {
     let recorded = loss::read(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
@@ -69,7 +70,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         }
         // An export keeps the list of losses, and the next adoption goes on with it.
         RecoveryPlan::Go { case: RecoveryCase::New, .. } => {
-            return Ok(Inventory { losses: recorded, ..inventory });
+            return Ok((Inventory { losses: recorded, ..inventory }, Vec::new()));
         }
         RecoveryPlan::Go { case, .. } => {
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
@@ -111,20 +112,30 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
         inventory.losses.extend(merged(gaps).into_iter().map(loss));
     }
     loss::mark_accepted(&mut inventory.losses, &recorded);
-    for entry in found
-        .entries
-        .iter()
-        .filter(|entry| entry.kind != FileKind::File && !known.contains(&entry.name))
-    {
+    inventory.unknown.extend(unknown_folders(disk, root, &found, &known)?);
+    Ok((inventory, findings.earlier))
+}
+
+/// The folders of partitions that have records and are not `known`.
+fn unknown_folders<D: Disk>(
+    disk: &D,
+    root: &Path,
+    found: &Survey,
+    known: &BTreeSet<String>,
+) -> Result<Vec<PathBuf>, DiskError> {
+    let mut unknown = Vec::new();
+    for entry in found.entries.iter().filter(|entry| entry.kind != FileKind::File) {
         let is_partition =
             dir_name::parse(&entry.name).is_ok_and(|name| name.role == DirRole::Current);
+        let folder = root.join(&entry.name);
         if is_partition
-            && log_files(disk, &root.join(&entry.name))?.iter().any(|(_, size)| *size > 0)
+            && !known.contains(&entry.name)
+            && log_files(disk, &folder)?.iter().any(|(_, size)| *size > 0)
         {
-            inventory.unknown.push(root.join(&entry.name));
+            unknown.push(folder);
         }
     }
-    Ok(inventory)
+    Ok(unknown)
 }
 
 /// The files in a log's folder with records that a start would set aside.
@@ -220,7 +231,8 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
     let (mut kept, mut accepted) = (Vec::new(), Vec::new());
-    for mut loss in take_stock(disk, root)?.losses {
+    let (inventory, earlier) = take_stock(disk, root)?;
+    for mut loss in inventory.losses {
         if is_meant(&loss) && loss.stage != LossStage::Accepted {
             accepted.push(loss.clone());
             // That log has no gap.
@@ -231,6 +243,7 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
         }
         kept.push(loss);
     }
+    let kept = loss::with_filled(&kept, &earlier);
     // The next start finds these losses on record, so it would not know that they are new.
     if kept != loss::read(disk, root)? {
         loss::confess(disk, root)?;

@@ -157,6 +157,29 @@ fn a_segment_that_comes_back_into_an_unknown_gap_is_set_aside() {
     assert_eq!(numbers_aside(&disk, &node.dirs.aside()[0]), [8]);
 }
 
+/// Goal: a file that is back is read, although another loss is accepted before the next start.
+#[test]
+fn accepting_one_loss_does_not_hide_a_file_that_is_back() {
+    for (back, lost) in [(0, 6), (3, 9), (9, 3), (3, 6)] {
+        for topic in [None, Some("other")] {
+            let disk = Node::filled().stop(Stop::InOrder);
+            let bytes = disk.read_file(&segment(back), 1 << 20).unwrap();
+            [back, lost].iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
+            let mut disk = Node::start(&disk).stop(Stop::InOrder);
+            disk.replace_file(&segment(back), &bytes).unwrap();
+            inspect::accept(&disk, Path::new("/a"), topic).unwrap();
+            let awaited = Vec::from_iter(topic.map(|_| (lost, lost + 3)));
+            for _ in 0..2 {
+                let node = Node::start(&disk);
+                let found = (numbers(&node.log()), node.lost(), node.dirs.aside());
+                let right = (all_but(12, &[(lost, lost + 3)]), awaited.clone(), vec![]);
+                assert_eq!(found, right, "{back} {lost} {topic:?}");
+                disk = node.stop(Stop::InOrder);
+            }
+        }
+    }
+}
+
 #[test]
 fn an_accepted_gap_follows_a_move() {
     for is_by_hand in [true, false] {
