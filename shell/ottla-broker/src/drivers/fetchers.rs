@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::identity::ConfigCell;
 use crate::log::DataDirs;
 use crate::meters::NodeMeters;
-use crate::partition::registry::{Assigned, HostedPartition};
+use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::{PartitionKey, ReplicaContext};
 
 mod session;
@@ -45,6 +45,7 @@ pub(crate) struct Fetchers<E: Env> {
     config: ConfigCell,
     node_wide: Arc<ReplicaContext<E>>,
     meters: Arc<NodeMeters>,
+    registry: Arc<PartitionRegistry<E>>,
     image: Mutex<Arc<MetadataImage>>,
     state: Mutex<FetcherState<E>>,
     pub(crate) doubts: LeaderDoubts,
@@ -78,6 +79,7 @@ impl<E: Env> Fetchers<E> {
         config: ConfigCell,
         node_wide: Arc<ReplicaContext<E>>,
         meters: Arc<NodeMeters>,
+        registry: Arc<PartitionRegistry<E>>,
     ) -> Arc<Self> {
         let state = FetcherState {
             by_leader: BTreeMap::new(),
@@ -88,7 +90,7 @@ impl<E: Env> Fetchers<E> {
         };
         let (image, state) = (Mutex::default(), Mutex::new(state));
         let doubts = LeaderDoubts::default();
-        Arc::new(Self { env, data_dirs, config, node_wide, meters, image, state, doubts })
+        Arc::new(Self { env, data_dirs, config, node_wide, meters, registry, image, state, doubts })
     }
 
     /// Applies a new image: leaders' addresses, changed partitions, and the number of fetchers.
@@ -99,18 +101,21 @@ impl<E: Env> Fetchers<E> {
 
     /// Fetches into the replica's new log, if it follows a leader.
     pub(crate) fn refetch(self: &Arc<Self>, partition: &Arc<HostedPartition<E>>) {
-        let followed = partition.followed();
-        let assigned = followed.map(|leader| Assigned::Follows(Arc::clone(partition), leader));
-        self.reassign_all(assigned.into_iter().collect());
+        // This runs under the lock, so that it cannot undo a later change of the leader.
+        let assigned = || Some(Assigned::Follows(Arc::clone(partition), partition.followed()?));
+        self.reassign_all(std::iter::once_with(assigned).flatten());
     }
 
-    fn reassign_all(self: &Arc<Self>, assigned: Vec<Assigned<E>>) {
+    fn reassign_all(self: &Arc<Self>, assigned: impl IntoIterator<Item = Assigned<E>>) {
         let mut changed = BTreeMap::new();
         let mut state = self.state.lock();
         self.redistribute(&mut state, &mut changed);
         for assigned in assigned {
             let (partition, leader) = match assigned {
-                Assigned::Follows(partition, leader) if leader >= 0 => (partition, Some(leader)),
+                Assigned::Follows(partition, leader) if leader >= 0 => {
+                    // A move may have replaced the log since it got this role.
+                    (self.registry.current(&partition).unwrap_or(partition), Some(leader))
+                }
                 Assigned::Follows(partition, _)
                 | Assigned::Led(partition)
                 | Assigned::Gone(partition) => (partition, None),

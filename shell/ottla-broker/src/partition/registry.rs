@@ -140,9 +140,15 @@ impl<E: Env> PartitionRegistry<E> {
     /// Whether this is still the log of its replica. After a move to another data directory, the old log goes on
     /// reporting the replica's role and epoch.
     pub(crate) fn is_current(&self, partition: &Arc<HostedPartition<E>>) -> bool {
-        let topic = self.topic_by_id(partition.topic_id());
-        let current = topic.as_ref().and_then(|topic| topic.partition(partition.index()));
-        current.is_some_and(|current| Arc::ptr_eq(current, partition))
+        self.current(partition).is_some_and(|current| Arc::ptr_eq(&current, partition))
+    }
+
+    /// The same replica, with the log that it has now.
+    pub(crate) fn current(
+        &self,
+        partition: &HostedPartition<E>,
+    ) -> Option<Arc<HostedPartition<E>>> {
+        self.topic_by_id(partition.topic_id())?.partition(partition.index()).cloned()
     }
 
     /// Tells of each move that has replaced the log of a replica.
