@@ -308,10 +308,20 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         transaction: TransactionRule,
         command: impl FnOnce(RequestToken) -> CommandOf<K>,
     ) -> Result<ReplyOf<K>, ErrorCode> {
-        let answer = live.ask(transaction, command).await;
+        self.ask_shard_with_end(live, transaction, command).await.map(|(reply, _)| reply)
+    }
+
+    /// Also returns the end of the shard's log after the command's records.
+    pub(crate) async fn ask_shard_with_end(
+        &self,
+        live: &Arc<LiveShardOf<E, K>>,
+        transaction: TransactionRule,
+        command: impl FnOnce(RequestToken) -> CommandOf<K>,
+    ) -> Result<(ReplyOf<K>, i64), ErrorCode> {
+        let (answer, log_end) = live.ask(transaction, command).await;
         self.reschedule(live);
         // A shard that is unloaded drops the sender.
-        answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        Ok((answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))?, log_end))
     }
 
     /// The shard of `key`, once it is loaded.

@@ -34,7 +34,7 @@ pub(crate) struct ShareGroupDriver<E: Env> {
 /// Gets the answers of the share coordinators once the group has recorded them. They are empty without a job.
 pub(crate) type StateJobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
 
-type Answered = Result<(ShareGroupAnswer, Option<StateJob>), Refusal>;
+type Answered = Result<(ShareGroupAnswer, Option<(StateJob, JobStamp)>), Refusal>;
 
 impl<E: Env> ShareGroupDriver<E> {
     pub(crate) fn new(groups: Arc<GroupCoordinator<E>>, link: Arc<ShareStateLink<E>>) -> Arc<Self> {
@@ -62,8 +62,8 @@ impl<E: Env> ShareGroupDriver<E> {
             let finish =
                 |outcome| driver.step(&live, &group, ShareGroupCommand::Finish(token, outcome));
             let mut answers = Ok(StateAnswers::new());
-            if let Some(job) = job {
-                let (got, outcome) = driver.carry_out(&group, job, stamp_of(&live)).await;
+            if let Some((job, stamp)) = job {
+                let (got, outcome) = driver.carry_out(&group, job, stamp).await;
                 let (_, recorded) = finish(outcome).await;
                 is_unsure = recorded.is_err();
                 answers = recorded.map_err(Refusal::bare).flatten().map(|_| got);
@@ -110,8 +110,14 @@ impl<E: Env> ShareGroupDriver<E> {
             own = token;
             ShardCommand::Share { token, image, group, command }
         };
-        let reply = match self.groups.ask_shard(live, TransactionRule::Any, command).await {
-            Ok(GroupReply::Share(reply)) => Ok(reply),
+        let asked = self.groups.ask_shard_with_end(live, TransactionRule::Any, command);
+        let reply = match asked.await {
+            Ok((GroupReply::Share(reply), offset)) => {
+                // A later job with other work writes a record first, so its stamp is higher.
+                let (topic_id, leader_epoch) = (live.partition().topic_id(), live.epoch());
+                let stamp = JobStamp { topic_id, leader_epoch, offset };
+                Ok(reply.map(|(answer, job)| (answer, job.map(|job| (job, stamp)))))
+            }
             Ok(_) => Err(ErrorCode::UnknownServerError),
             Err(code) => Err(code),
         };
@@ -183,11 +189,4 @@ impl<E: Env> ShareGroupDriver<E> {
             StateJobOutcome { deleted, initialized, is_complete: failure.is_none(), fenced_by };
         (answers, outcome)
     }
-}
-
-/// The stamp of a job that has just begun. A job with other work writes a record first, so its stamp is higher.
-fn stamp_of<E: Env>(live: &LiveShard<E, GroupShard>) -> JobStamp {
-    let partition = live.partition();
-    let offset = partition.log.offsets().log_end;
-    JobStamp { topic_id: partition.topic_id(), leader_epoch: live.epoch(), offset }
 }

@@ -206,17 +206,17 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         self.led.partition.log.end_guard(producer.id);
     }
 
-    /// Gives the machine a command. The reply arrives at the returned receiver. `transaction` is the rule for records
-    /// that belong to a producer's transaction.
+    /// Gives the machine a command. The reply arrives at the returned receiver. The offset is the end of the log after
+    /// the command's records. `transaction` is the rule for records that belong to a producer's transaction.
     pub(super) async fn ask(
         self: &Arc<Self>,
         transaction: TransactionRule,
         command: impl FnOnce(RequestToken) -> M::Command,
-    ) -> oneshot::Receiver<Answer<M>> {
+    ) -> (oneshot::Receiver<Answer<M>>, i64) {
         let token = RequestToken(self.next_token.fetch_add(1, Ordering::Relaxed));
         let (sender, receiver) = oneshot::channel();
-        self.step(command(token), transaction, Some((token, sender))).await;
-        receiver
+        let log_end = self.step(command(token), transaction, Some((token, sender))).await;
+        (receiver, log_end)
     }
 
     /// Gives the machine a command that has no reply.
@@ -240,29 +240,32 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     }
 
     /// Runs one command and sends all replies that it causes. A decision is completed even if the caller is dropped.
+    /// Returns the offset after the decision's records.
     async fn step(
         self: &Arc<Self>,
         command: M::Command,
         transaction: TransactionRule,
         asked: Option<Asked<M>>,
-    ) {
+    ) -> i64 {
         let own = asked.as_ref().map(|(token, _)| *token);
         let mut state = Arc::clone(&self.state).lock_owned().await;
+        let log_end = state.appends.offset + 1;
         if state.closed {
             if let Some((_, sender)) = asked {
                 // The asking task may be gone.
                 let _gone = sender.send(Err(ErrorCode::NotCoordinator));
             }
-            return;
+            return log_end;
         }
         state.waiting.extend(asked);
         let now = now(&self.world.env);
         let ShardState { machine, soft, .. } = &mut *state;
         let mut decision = machine.handle(soft, now, command);
+        let log_end = log_end + decision.records.len() as i64;
         if !self.write_or_revert(&mut state, now, (own, transaction), &mut decision) {
             let retried = Arc::clone(self).write_when_possible(state, (own, transaction), decision);
             self.world.env.spawn("coordinator write", retried);
-            return;
+            return log_end;
         }
         let replies = self.collect_replies(state, decision, own);
         if replies.is_only_own {
@@ -270,6 +273,7 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         } else {
             self.finish_later(replies);
         }
+        log_end
     }
 
     /// Retries an append for which the log had no space. The whole shard waits until then, or until the coordinator
