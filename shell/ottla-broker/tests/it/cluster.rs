@@ -215,6 +215,14 @@ impl Cluster {
         self.sim.kill(self.seats[at].name);
     }
 
+    /// Stops the process, as SIGSTOP does, or lets it go on.
+    pub(crate) fn set_paused(&self, at: usize, is_paused: bool) {
+        match is_paused {
+            true => self.sim.pause(self.seats[at].name),
+            false => self.sim.resume(self.seats[at].name),
+        }
+    }
+
     /// Lets a machine run a new process after a kill or a power cut.
     pub(crate) fn revive(&self, at: usize) {
         *self.seats[at].env.borrow_mut() = self.sim.restart(self.seats[at].name);

@@ -456,3 +456,43 @@ fn changed_offsets_hold_at_once_although_an_old_session_lives() {
         node.broker.shutdown().await;
     });
 }
+
+/// Method: the share coordinator is on another node, which is paused.
+#[test]
+fn a_queue_that_cannot_be_confirmed_delivers_nothing() {
+    Cluster::combined(31).run(async |cluster| {
+        let nodes =
+            cluster.start_with(&[("share.coordinator.state.topic.num.partitions", "1")]).await;
+        let mut client = nodes[0].connect().await;
+        let key = Str::from(format!("{GROUP}:{}:0", Uuid::ONE));
+        let find = FindCoordinatorRequest {
+            key_type: 2,
+            coordinator_keys: vec![key],
+            ..Default::default()
+        };
+        let keeper_id = client.call(6, &find).await.coordinators[0].node_id;
+        let leader_id = keeper_id % 3 + 1;
+        let mut create = create_request("jobs", -1, -1);
+        create.topics[0].assignments = vec![create_topics_request::CreatableReplicaAssignment {
+            broker_ids: vec![leader_id],
+            ..Default::default()
+        }];
+        assert_eq!(client.call(7, &create).await.topics[0].error_code, 0);
+        let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
+        let coordinator = &nodes[client.call(3, &find).await.node_id as usize - 1];
+        let leader = &nodes[leader_id as usize - 1];
+        reset(coordinator, 0).await;
+        produce(leader, &[("k", None); 4]).await;
+        let mut ann = QueueWorker::new(leader, "ann").await;
+        assert_eq!(ann.fetch(&[]).await, [(0, 3, 1)]);
+        produce(leader, &[("k", None); 4]).await;
+        reset(coordinator, 6).await;
+
+        let mut bob = QueueWorker::new(leader, "bob").await;
+        cluster.set_paused(keeper_id as usize - 1, true);
+        assert_eq!(bob.fetch(&[]).await, []);
+        cluster.set_paused(keeper_id as usize - 1, false);
+        leader.env.sleep(Duration::from_secs(5)).await;
+        assert_eq!(bob.fetch(&[]).await, [(6, 7, 1)]);
+    });
+}

@@ -13,7 +13,7 @@ use ottla_protocol::messages::write_share_group_state_request::PartitionData;
 use ottla_queue::{DeadRange, QueueRefusal, SharedQueue};
 use tokio::sync::watch;
 
-use super::led::{AckSender, LedQueue, LedState, NOT_LEADER};
+use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
 use super::{QueueDriver, letters};
 use crate::partition::watchers::{Sight, Waiter};
 
@@ -161,6 +161,9 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
         let machine = state.machine.as_mut()?;
         if let Some(write) = machine.begin_write() {
             self.acks = std::mem::take(&mut state.unwritten);
+            if state.trust == QueueTrust::Doubted {
+                state.trust = QueueTrust::Tested;
+            }
             self.write = Some(Box::pin(self.send(write)));
         }
         if state.ended.is_some() {
@@ -217,6 +220,11 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
         self.has_write_failed = outcome.is_err();
         self.queue.step(|state| {
             state.machine.iter_mut().for_each(|machine| machine.end_write(outcome.is_ok()));
+            match (state.trust, outcome) {
+                (QueueTrust::Tested, Ok(())) => state.trust = QueueTrust::Trusted,
+                (QueueTrust::Tested, Err(_)) => state.doubt(),
+                _ => {}
+            }
             // Any other error says that the stored state is not the one that was loaded.
             let fatal =
                 outcome.err().filter(|error| error.code != ErrorCode::CoordinatorNotAvailable);

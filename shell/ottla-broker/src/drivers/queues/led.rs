@@ -45,6 +45,7 @@ pub(super) struct LedState {
     pub(super) ended: Option<QueueRefusal>,
     /// The group has no session here. The queue lasts only for its writes and dead letters.
     pub(super) is_retired: bool,
+    pub(super) trust: QueueTrust,
     /// Waiting fetches, the oldest first.
     pub(super) sleepers: BTreeMap<u64, Arc<Notify>>,
     /// The fetch that was woken and has not come yet.
@@ -57,6 +58,16 @@ pub(super) struct LedState {
     /// The cause, while dead letters cannot be written.
     pub(super) letter_fault: Option<String>,
     tracked: TrackedShare,
+}
+
+/// Whether the stored state may have changed since the queue was loaded. Only a trusted queue delivers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum QueueTrust {
+    Trusted,
+    /// The share coordinator has not confirmed it in time.
+    Doubted,
+    /// The write under way began after the doubt, so its success ends that.
+    Tested,
 }
 
 /// One queue's part in the node's sum of tracked ranges and records.
@@ -129,6 +140,7 @@ impl<E: Env> LedQueue<E> {
             upper: 0,
             ended: None,
             is_retired: false,
+            trust: QueueTrust::Trusted,
             sleepers: BTreeMap::new(),
             called: None,
             unwritten: Vec::new(),
@@ -163,12 +175,20 @@ impl<E: Env> LedQueue<E> {
     /// Checks that the stored state is still the one that was loaded. If it is not, the queue ends before the answer.
     pub(crate) fn confirm(&self) -> PendingAck {
         self.step(|state| {
-            let Ok(Some(machine)) = state.serving() else { return PendingAck::Known(Ok(())) };
+            let is_over = state.ended.is_some() || state.is_retired;
+            let Some(machine) = state.machine.as_mut().filter(|_| !is_over) else {
+                return PendingAck::Known(Ok(()));
+            };
             let (sender, receiver) = oneshot::channel();
             machine.request_write();
             state.unwritten.push(sender);
             PendingAck::Writing(receiver)
         })
+    }
+
+    /// Delivers nothing until a new write has succeeded.
+    pub(crate) fn doubt(&self) {
+        self.step(|state| state.doubt());
     }
 
     /// Has `bell` rung when there may be records for the fetch with this number, or an error.
@@ -277,7 +297,19 @@ impl<E: Env> LedQueue<E> {
 impl LedState {
     /// The machine, if fetches may use it.
     pub(super) fn serving(&mut self) -> Result<Option<&mut SharedQueue>, QueueRefusal> {
-        self.ended.map_or(Ok(self.machine.as_mut().filter(|_| !self.is_retired)), Err)
+        let is_open = self.is_open();
+        self.ended.map_or(Ok(self.machine.as_mut().filter(|_| is_open)), Err)
+    }
+
+    fn is_open(&self) -> bool {
+        !self.is_retired && self.trust == QueueTrust::Trusted
+    }
+
+    pub(super) fn doubt(&mut self) {
+        if let Some(machine) = &mut self.machine {
+            machine.request_write();
+            self.trust = QueueTrust::Doubted;
+        }
     }
 
     fn wake(&mut self, keeper: &Notify) {
@@ -288,7 +320,7 @@ impl LedState {
         if !self.sleepers.is_empty()
             && self.called.is_none()
             && !self.is_read
-            && !self.is_retired
+            && self.is_open()
             && machine.has_work(self.upper)
             && let Some((number, bell)) = self.sleepers.pop_first()
         {

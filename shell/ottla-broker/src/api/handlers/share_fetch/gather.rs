@@ -24,7 +24,7 @@ const WAIT_STEP_NANOS: u64 = 25_000_000;
 const LONG_WAIT: Duration = Duration::from_millis(400);
 /// Pause of a fetch whose queue asks for offsets that the log does not return.
 const STUCK_PAUSE: Duration = Duration::from_millis(100);
-/// A fetch waits this long for the share coordinator to confirm its queues. Then it uses them as they are.
+/// A fetch waits this long for the share coordinator to confirm its queues. Then they deliver nothing until it has.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
 /// The limits of one request.
@@ -88,16 +88,18 @@ pub(super) async fn confirm_queues<E: Env>(call: &ShareCall<'_, E>) {
         node.queues.with_sessions(|sessions| sessions.arrivals(&call.key, now_ms, timeout_ms));
     let loaded = |id| node.queues.loaded(&call.key.group, &call.partition(id).ok()?).ok()?;
     let checks: Vec<_> =
-        arrivals.into_iter().filter_map(loaded).map(|queue| queue.confirm()).collect();
-    if checks.is_empty() {
-        return;
-    }
-    let all = async {
-        for check in checks {
-            let _confirmed_or_ended = check.wait().await;
+        arrivals.into_iter().filter_map(loaded).map(|queue| (queue.confirm(), queue)).collect();
+    let deadline = node.env.now() + CONFIRM_MAX;
+    for (check, queue) in checks {
+        let is_confirmed = tokio::select! {
+            biased;
+            outcome = check.wait() => outcome.is_ok(),
+            () = node.env.sleep_until(deadline) => false,
+        };
+        if !is_confirmed {
+            queue.doubt();
         }
-    };
-    let _done_or_late = node.env.timeout(CONFIRM_MAX, all).await;
+    }
 }
 
 /// Returns all partitions of the session. A partition that fails from the start does not end the wait for the others:
