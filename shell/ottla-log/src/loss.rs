@@ -1,7 +1,7 @@
 //! Records that a directory should have and lacks, and those that it has while other replicas lack them. The file
 //! `ottla.losses` keeps them over restarts, until the records are back or the log start passes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -124,15 +124,6 @@ pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
             loss.stage = LossStage::Accepted;
         }
     }
-}
-
-/// The list to store: `losses`, and the `earlier` gaps that files have filled. Until a checkpoint lists those files, only
-/// their gaps make a start read them.
-pub(crate) fn with_filled(losses: &[Loss], earlier: &[Loss]) -> Vec<Loss> {
-    let key = |loss: &Loss| (loss.id.clone(), loss.offsets.start, loss.offsets.end);
-    let open: BTreeSet<_> =
-        losses.iter().filter(|loss| loss.stage != LossStage::Unshared).map(key).collect();
-    losses.iter().chain(earlier.iter().filter(|loss| !open.contains(&key(loss)))).cloned().collect()
 }
 
 /// Reads the losses of a directory.

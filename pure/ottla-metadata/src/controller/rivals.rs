@@ -72,17 +72,30 @@ impl LatestLog {
 
     /// Whether the log may lead without a permission. `all` are the logs of all replicas, this one included.
     pub(super) fn is_proven(&self, mut all: impl Iterator<Item = LogExtent> + Clone) -> bool {
-        let end = |log: LogExtent| (log.last_epoch, log.log_end);
-        let is_valid =
-            |log: LogExtent| log.history.is_some_and(|its| its.standing == LogStanding::Valid);
-        // An unclean election may have given up the end of any other log.
-        let has_valid_end = all.clone().any(|log| is_valid(log) && end(log) == end(self.log));
         // Everything below the start of an emptied log was committed, and it cannot tell which records those were.
         let is_unchecked = |log: LogExtent| {
             let is_emptied = !log.has_gap && log.log_start == log.log_end;
             is_emptied && log.last_epoch < 0 && self.history.high_watermark < log.log_start
         };
-        has_valid_end && !all.any(is_unchecked)
+        !self.may_be_given_up(all.clone()) && !all.any(is_unchecked)
+    }
+
+    /// Whether any of `all` has a sign of an unclean election that gave up the end of this log.
+    fn may_be_given_up(&self, all: impl Iterator<Item = LogExtent> + Clone) -> bool {
+        let own = &self.history;
+        let has_same_end = |log: LogExtent| {
+            (log.last_epoch, log.log_end) == (self.log.last_epoch, self.log.log_end)
+        };
+        let mut all = all.filter_map(|log| Some((log, log.history?)));
+        if all.clone().any(|(log, its)| has_same_end(log) && its.standing == LogStanding::Valid) {
+            return false;
+        }
+        // After the recovery of a lost quorum every standing is unknown, so that alone is no sign.
+        let may_have_won = |(log, its): (LogExtent, LogHistory)| {
+            let is_valid = its.standing == LogStanding::Valid && log.log_end > 0;
+            !has_same_end(log) && (is_valid || its.newest_epoch > own.newest_epoch)
+        };
+        own.standing == LogStanding::PassedOver || all.any(may_have_won)
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.
@@ -98,8 +111,8 @@ impl LatestLog {
 /// Whether `log` has no records, and `other` goes on from its end. A log without records reports the epoch in which it
 /// has led as that of its last record, so that epoch must not count.
 pub(super) fn is_continued(log: LogExtent, other: LogExtent) -> bool {
-    let valid = other.history.filter(|its| its.standing == LogStanding::Valid);
-    let committed = valid.map(|its| its.high_watermark);
+    let is_valid = |its: LogHistory| its.standing != LogStanding::PassedOver;
+    let committed = other.history.filter(|its| is_valid(*its)).map(|its| its.high_watermark);
     log.log_start == log.log_end
         && log.log_end < other.log_end
         && committed.is_some_and(|end| log.log_end <= end)

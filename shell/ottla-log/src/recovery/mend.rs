@@ -91,8 +91,11 @@ impl<E: Env> Mending<'_, E> {
         self.remove_empty(&empty)?;
         self.save_absent(entries)?;
         let mut losses = self.losses(known)?;
+        // Until a checkpoint lists the files that are back, only their gaps make a start read them.
+        let new: BTreeSet<_> = losses.iter().map(key).collect();
         losses.extend(self.unshared(known));
-        let recorded = loss::with_filled(&losses, &self.findings.earlier);
+        let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
+        let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
         if recorded != known {
             loss::write(disk, root, &recorded)?;
         }

@@ -156,6 +156,18 @@ fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
         ("it has lost its disk", [with(passed, long), empty], (-1, 0)),
         ("a snapshot may hide it", [with(unsure, long), short], (-1, 0)),
         ("it has deleted its records", [with(unsure, long), emptied(&[(1, 2)], 2)], (-1, 0)),
+        (
+            "the winner has led",
+            [with(unsure, long), with(unsure, of(&[(0, 0), (1, 1)], 1, 1))],
+            (-1, 0),
+        ),
+        ("the quorum was recovered", [with(unsure, short), with(unsure, long)], (1, 1)),
+        ("only one disk is left", [empty, with(unsure, long)], (1, 1)),
+        (
+            "an emptied log is continued",
+            [emptied(&[(1, 2)], 2), with(unsure, of(&[(0, 2)], 4, 4))],
+            (-1, 1),
+        ),
         ("a valid log has the same end", [with(unsure, long), long], (0, 0)),
         ("the shorter one was away", [long, with(unsure, short)], (0, 0)),
         ("others were committed there", [of(&[(0, 0)], 1, 4), emptied(&[], 2)], (-1, 0)),
