@@ -25,7 +25,7 @@ use crate::options::TopicIdPartition;
 use crate::owner::{FolderOwner, LogIdentity};
 use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
-use crate::recovery::{RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
+use crate::recovery::{Findings, RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{HeaderWalk, scan};
 
@@ -56,8 +56,7 @@ pub fn check<D: Disk>(disk: &D, root: &Path) -> Result<Inventory, OpenError> {
     Ok(inventory)
 }
 
-/// Also returns the gaps that were on record.
-fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Vec<Loss>), OpenError> {
+fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), OpenError> {
     let recorded = loss::read(disk, root)?;
     let directory =
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
@@ -70,7 +69,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Vec<Loss>), 
         }
         // An export keeps the list of losses, and the next adoption goes on with it.
         RecoveryPlan::Go { case: RecoveryCase::New, .. } => {
-            return Ok((Inventory { losses: recorded, ..inventory }, Vec::new()));
+            return Ok((Inventory { losses: recorded, ..inventory }, Findings::default()));
         }
         RecoveryPlan::Go { case, .. } => {
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
@@ -83,7 +82,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Vec<Loss>), 
         inventory.unknown.extend(unknown_segments(disk, root, record, gaps, inventory.is_clean)?);
     }
     let unshared = recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned();
-    inventory.losses = findings.fetching.into_iter().chain(unshared).collect();
+    inventory.losses = findings.fetching.drain(..).chain(unshared).collect();
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
         let folder = root.join(log.id.to_string());
@@ -113,7 +112,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Vec<Loss>), 
     }
     loss::mark_accepted(&mut inventory.losses, &recorded);
     inventory.unknown.extend(unknown_folders(disk, root, &found, &known)?);
-    Ok((inventory, findings.earlier))
+    Ok((inventory, findings))
 }
 
 /// The folders of partitions that have records and are not `known`.
@@ -230,23 +229,23 @@ fn is_damage(error: &io::Error) -> bool {
 pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec<Loss>, OpenError> {
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
-    let (mut kept, mut accepted) = (Vec::new(), Vec::new());
-    let (inventory, earlier) = take_stock(disk, root)?;
-    for mut loss in inventory.losses {
-        if is_meant(&loss) && loss.stage != LossStage::Accepted {
-            accepted.push(loss.clone());
-            // That log has no gap.
-            if !loss.is_gap() {
-                continue;
-            }
-            loss.stage = LossStage::Accepted;
-        }
-        kept.push(loss);
-    }
-    let kept = loss::with_filled(&kept, &earlier);
-    // The next start finds these losses on record, so it would not know that they are new.
-    if kept != loss::read(disk, root)? {
+    let (Inventory { losses: mut accepted, .. }, findings) = take_stock(disk, root)?;
+    accepted.retain(|loss| is_meant(loss) && loss.stage != LossStage::Accepted);
+    let gaps = accepted.iter().filter(|loss| loss.is_gap());
+    let gaps: Vec<Loss> =
+        gaps.map(|loss| Loss { stage: LossStage::Accepted, ..loss.clone() }).collect();
+    // Every gap stays on record. Only a start can tell that one has ended: it replays the log, and lists files that are back.
+    let recorded = loss::read(disk, root)?;
+    let mut kept = recorded.clone();
+    kept.retain(|loss| !is_meant(loss) || loss.is_gap());
+    loss::mark_accepted(&mut kept, &gaps);
+    let key = |loss: &Loss| (loss.id.clone(), loss.offsets.start, loss.offsets.end);
+    let listed: BTreeSet<_> = kept.iter().map(key).collect();
+    kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&key(gap))));
+    if kept != recorded {
+        // The next start finds these losses on record, so it would not know that they are new.
         loss::confess(disk, root)?;
+        findings.save_new_absent(disk, root)?;
         loss::write(disk, root, &kept)?;
     }
     Ok(accepted)

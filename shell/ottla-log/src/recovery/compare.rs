@@ -127,6 +127,11 @@ pub(super) fn metadata_lost(path: PathBuf, gap: &Range<i64>) -> OpenError {
 }
 
 impl Findings {
+    /// Call this before a new gap is put on record: from then on no start notes the segments in it.
+    pub(crate) fn save_new_absent<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
+        if self.has_new_absent { absent::write(disk, root, &self.absent) } else { Ok(()) }
+    }
+
     /// Returns the gaps among the known losses of a log, as the entries behind the checkpoint leave them.
     fn take_known(&mut self, losses: &[&Loss], changes: &SegmentChanges) -> Vec<Range<i64>> {
         let (mut gaps, cut) = (Vec::new(), changes.cut_from.unwrap_or(i64::MAX));

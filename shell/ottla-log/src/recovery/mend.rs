@@ -132,12 +132,12 @@ impl<E: Env> Mending<'_, E> {
 
     /// The new checkpoint forgets the missing segments, so this comes before it.
     fn save_absent(&self, entries: &[Entry]) -> Result<(), DiskError> {
-        let Findings { absent, has_new_absent, .. } = &self.findings;
-        let is_stale = absent.is_empty() && entries.iter().any(|one| one.name == absent::FILE_NAME);
-        if *has_new_absent || is_stale {
-            absent::write(self.volume.env.disk(), self.volume.path(), absent)?;
+        let (disk, root, absent) =
+            (self.volume.env.disk(), self.volume.path(), &self.findings.absent);
+        if absent.is_empty() && entries.iter().any(|one| one.name == absent::FILE_NAME) {
+            return absent::write(disk, root, absent);
         }
-        Ok(())
+        self.findings.save_new_absent(disk, root)
     }
 
     /// This only tidies, so a folder that cannot be removed stays.

@@ -268,3 +268,26 @@ fn a_copy_of_a_compacted_log_lets_an_epoch_begin_with_the_hole_before_it() {
     assert_eq!(node.log().end_offset_for_epoch(0), (0, 12));
     assert_eq!(Node::start(&node.stop(Stop::Killed)).log().end_offset_for_epoch(0), (0, 12));
 }
+
+/// Goal: only a replay finds the records around this gap, so `accept` must not take it for ended.
+#[test]
+fn accepting_other_losses_keeps_a_gap_that_was_copied_before_a_crash() {
+    let node = Node::start(&SimDisk::new(1));
+    let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    log.set_replicated(true).unwrap();
+    log.follow(0);
+    log.note_leaders_gaps(0, &gap(1..5, false)).unwrap();
+    for base_offset in [0, 5] {
+        let options = BatchOptions { base_offset, leader_epoch: 0, ..BatchOptions::default() };
+        let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+        let lsn = log.append(keyed(options, &[(0, Some(&[0]))]), &copy).unwrap().lsn;
+        node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
+    }
+    let disk = node.disk.after(&LossPlan::kill());
+    let path = Path::new("/a/ottla.losses");
+    // A replica that leads keeps the gap as its own.
+    let named = String::from_utf8(disk.read_file(path, 1 << 20).unwrap().to_vec()).unwrap();
+    disk.replace_file(path, named.replace(" named", " gap").as_bytes()).unwrap();
+    assert_eq!(inspect::accept(&disk, Path::new("/a"), Some("other")).unwrap(), []);
+    assert_eq!(Node::start(&disk).lost(), [(1, 5)]);
+}

@@ -180,6 +180,20 @@ fn accepting_one_loss_does_not_hide_a_file_that_is_back() {
     }
 }
 
+/// Goal: the end of a missing segment is noted, also if its loss is accepted before any start has seen it.
+#[test]
+fn accepting_a_new_loss_notes_its_segment() {
+    let noted = |disk: &SimDisk| {
+        let disk = Node::start(disk).stop(Stop::InOrder);
+        disk.read_file(Path::new("/a/ottla.absent"), 1 << 20).unwrap()
+    };
+    for topic in [None, Some("other")] {
+        let disk = with_gap();
+        inspect::accept(&disk, Path::new("/a"), topic).unwrap();
+        assert_eq!(noted(&disk), noted(&with_gap()), "{topic:?}");
+    }
+}
+
 #[test]
 fn an_accepted_gap_follows_a_move() {
     for is_by_hand in [true, false] {
