@@ -86,8 +86,10 @@ impl LatestLog {
         let has_same_end = |log: LogExtent| {
             (log.last_epoch, log.log_end) == (self.log.last_epoch, self.log.log_end)
         };
-        let mut all = all.filter_map(|log| Some((log, log.history?)));
-        if all.clone().any(|(log, its)| has_same_end(log) && its.standing == LogStanding::Valid) {
+        let all = all.filter_map(|log| Some((log, log.history?)));
+        let end_is =
+            |standing| all.clone().any(|(log, its)| has_same_end(log) && its.standing == standing);
+        if end_is(LogStanding::Valid) {
             return false;
         }
         // After the recovery of a lost quorum every standing is unknown, so that alone is no sign.
@@ -95,7 +97,7 @@ impl LatestLog {
             let is_valid = its.standing == LogStanding::Valid && log.log_end > 0;
             !has_same_end(log) && (is_valid || its.newest_epoch > own.newest_epoch)
         };
-        own.standing == LogStanding::PassedOver || all.any(may_have_won)
+        end_is(LogStanding::PassedOver) || all.clone().any(may_have_won)
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.

@@ -161,6 +161,7 @@ fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
             [with(unsure, long), with(unsure, of(&[(0, 0), (1, 1)], 1, 1))],
             (-1, 0),
         ),
+        ("an equal log knows it", [with(unsure, long), with(passed, long)], (-1, 0)),
         ("the quorum was recovered", [with(unsure, short), with(unsure, long)], (1, 1)),
         ("only one disk is left", [empty, with(unsure, long)], (1, 1)),
         (
