@@ -10,6 +10,9 @@ use crate::raft::Raft;
 use crate::role::RaftRole;
 use crate::role::leader::DelayedFetch;
 
+/// Delayed fetches of one replica. With only one, a node and its copy would end each other's wait without a pause.
+const DELAYED_MAX: usize = 8;
+
 impl Raft {
     pub(super) fn fetch_requested(
         &mut self,
@@ -112,8 +115,7 @@ impl Raft {
         }
     }
 
-    /// Delays the answer until there are new records, and at most for `max_wait_ms`. Each replica can have
-    /// one such fetch.
+    /// Delays the answer until there are new records, and at most for `max_wait_ms`.
     fn delay(
         &mut self,
         now_ms: i64,
@@ -125,8 +127,10 @@ impl Raft {
         let due_ms = now_ms + fetch.max_wait_ms.min(longest_ms);
         let RaftRole::Leader(leader) = &mut self.role else { return };
         let replica = fetch.replica;
-        let older = leader.delayed.insert(replica, DelayedFetch { token, fetch, due_ms });
-        if let Some(older) = older {
+        leader.delayed.insert((replica, token), DelayedFetch { token, fetch, due_ms });
+        let own = leader.delayed.range((replica, RaftToken(0))..=(replica, RaftToken(u64::MAX)));
+        let surplus = own.map(|(key, _)| *key).nth_back(DELAYED_MAX);
+        if let Some(older) = surplus.and_then(|key| leader.delayed.remove(&key)) {
             let reply = self.empty_reply(ErrorCode::None);
             out.push(RaftAction::ReplyFetch { token: older.token, reply });
         }

@@ -72,8 +72,8 @@ pub(crate) struct LeaderRole {
     contacted: BTreeSet<ReplicaKey>,
     pub(crate) check_quorum_due_ms: i64,
     pub(crate) begin_quorum_due_ms: i64,
-    /// At most one fetch per replica. A new one makes the leader answer the old one at once.
-    pub(crate) delayed: BTreeMap<ReplicaKey, DelayedFetch>,
+    /// A few fetches per replica at most. One more makes the leader answer the oldest at once.
+    pub(crate) delayed: BTreeMap<(ReplicaKey, RaftToken), DelayedFetch>,
     /// The request for the latest change of the voters, until that change is committed.
     pub(crate) changing: Option<RaftToken>,
     /// Voters as they described themselves, while only the configuration names the voters.

@@ -174,6 +174,8 @@ fn a_copy_of_a_running_broker_is_refused() {
         let copy = [("node.id", "2"), ("initial.broker.registration.timeout.ms", "20000")];
         let refusal = cluster.try_start(2, &copy).await.err().unwrap().to_string();
         assert!(refusal.contains("node.id 2") && refusal.contains("a copy"), "{refusal}");
+        let steps = cluster.sim.steps();
+        assert!(steps < 50_000, "{steps} steps: the two end each other's fetches of the metadata");
         assert_eq!(cluster.until_led(&nodes[1], 1).await, (2, 0));
         assert_eq!(cluster.write_as_new_producer(&nodes[1]).await, (0, 0));
 
