@@ -169,6 +169,9 @@ impl Follower {
         out: &mut Vec<FollowerAction>,
     ) {
         match event {
+            // Two fetchers may have asked while the partition passed between them. A second cut could remove new records.
+            FollowerEvent::Answered { .. }
+                if matches!(self.phase, FollowerPhase::Busy | FollowerPhase::WaitingForBounds) => {}
             FollowerEvent::Answered { point, answer }
                 if point == self.point(log) || planted(Plant::OldRecordsTaken) =>
             {

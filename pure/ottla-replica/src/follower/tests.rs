@@ -88,6 +88,16 @@ fn delayed_responses_are_ignored() {
     assert_eq!(out, [], "bounds that were not requested are ignored");
 }
 
+#[test]
+fn a_second_response_does_not_repeat_a_cut_that_is_under_way() {
+    let answer = LeaderResponse::Diverging { leaders: end(3, 10), own: end(3, 10) };
+    let point = follower().fetch_point(0, &LOG).unwrap();
+    let (mut follower, first) = answered(answer);
+    let mut second = Vec::new();
+    follower.handle(0, &LOG, FollowerEvent::Answered { point, answer }, &mut second);
+    assert_eq!((first.len(), second), (1, vec![]));
+}
+
 /// (the leader's epoch and its end, our end of that epoch or of the one before, the expected action)
 const TRUNCATIONS: [(EpochEnd, EpochEnd, FollowerAction); 7] = [
     // The same epoch ends earlier at the leader.
