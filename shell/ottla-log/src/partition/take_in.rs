@@ -131,7 +131,11 @@ impl<E: Env> PartitionLog<E> {
         };
         let size = file.len().map_err(DiskError::at("look at", &path))?;
         let source = FileView { file: &**file, size };
-        let (mut state, mut record) = (self.state.lock(), known);
+        // Records without a timestamp age from this write, which the checkpoint does not know.
+        let found =
+            self.volume.env.disk().metadata(&path).map_err(DiskError::at("look at", &path))?;
+        let modified_ms = known.modified_ms.max(found.modified_ms);
+        let (mut state, mut record) = (self.state.lock(), SegmentRecord { modified_ms, ..known });
         let mut take = |position: u64, header: &BatchHeader, batch: &Bytes| {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));

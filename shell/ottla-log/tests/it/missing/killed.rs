@@ -1,6 +1,6 @@
 //! Goal: a start after a kill has every entry of the write-ahead log, or refuses.
 
-use ottla_log::{FlushMode, RunStage};
+use ottla_log::{FlushMode, LogConfig, RunStage};
 
 use super::put_back::delete_before;
 use super::*;
@@ -65,4 +65,37 @@ fn an_export_leaves_no_note_of_a_killed_run() {
     assert!(has_note());
     crate::handover::export(&disk, options()).unwrap();
     assert!(!has_note());
+}
+
+/// Goal: a record without a timestamp ages from its write, not from the last checkpoint before it.
+#[test]
+fn a_kill_does_not_age_records_without_a_timestamp() {
+    let minutes = |count: u64| std::time::Duration::from_secs(60 * count);
+    for flush in [FlushMode::Wal, FlushMode::None] {
+        let sim = Sim::new(1);
+        let options = || options().into_iter().map(|one| DataDirOptions { flush, ..one }).collect();
+        let config = || LogConfig { retention_ms: 3_600_000, ..config() };
+        let write = |dirs: &DataDirs<SimEnv>| {
+            let log = dirs.partition(id("t", 1, 0).topic_id, 0).unwrap();
+            let appended = log.append(batch(&[&[0; 1000]], -1), &AppendOptions::client(0, 0));
+            sim.block_on(dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+        };
+        let dirs = DataDirs::open(&sim.node("n"), options(), false).unwrap();
+        dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        write(&dirs);
+        sim.block_on(dirs.close());
+        sim.kill("n");
+        let dirs = DataDirs::open(&sim.restart("n"), options(), false).unwrap();
+        sim.advance(minutes(50));
+        write(&dirs);
+        sim.kill("n");
+        let dirs = DataDirs::open(&sim.restart("n"), options(), false).unwrap();
+        let log = dirs.partition(id("t", 1, 0).topic_id, 0).unwrap();
+        log.set_config(config());
+        log.lead(0).unwrap();
+        for (later, log_start) in [(30, 0), (45, 2)] {
+            sim.advance(minutes(later));
+            assert_eq!(log.offsets().log_start, log_start, "{flush:?}");
+        }
+    }
 }
