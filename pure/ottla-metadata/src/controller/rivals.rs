@@ -86,18 +86,16 @@ impl LatestLog {
         let has_same_end = |log: LogExtent| {
             (log.last_epoch, log.log_end) == (self.log.last_epoch, self.log.log_end)
         };
-        let all = all.filter_map(|log| Some((log, log.history?)));
-        let end_is =
-            |standing| all.clone().any(|(log, its)| has_same_end(log) && its.standing == standing);
-        if end_is(LogStanding::Valid) {
+        let mut all = all.filter_map(|log| Some((log, log.history?)));
+        if all.clone().any(|(log, its)| has_same_end(log) && its.standing == LogStanding::Valid) {
             return false;
         }
         // After the recovery of a lost quorum every standing is unknown, so that alone is no sign.
-        let may_have_won = |(log, its): (LogExtent, LogHistory)| {
+        all.any(|(log, its)| {
             let is_valid = its.standing == LogStanding::Valid && log.log_end > 0;
-            !has_same_end(log) && (is_valid || its.newest_epoch > own.newest_epoch)
-        };
-        end_is(LogStanding::PassedOver) || all.clone().any(may_have_won)
+            let may_have_won = is_valid || its.newest_epoch > own.newest_epoch;
+            its.standing == LogStanding::PassedOver || may_have_won && !has_same_end(log)
+        })
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.

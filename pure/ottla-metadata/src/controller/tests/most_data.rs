@@ -162,6 +162,7 @@ fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
             (-1, 0),
         ),
         ("an equal log knows it", [with(unsure, long), with(passed, long)], (-1, 0)),
+        ("a shorter log knows it", [with(unsure, long), with(passed, short)], (-1, 0)),
         ("the quorum was recovered", [with(unsure, short), with(unsure, long)], (1, 1)),
         ("only one disk is left", [empty, with(unsure, long)], (1, 1)),
         (
