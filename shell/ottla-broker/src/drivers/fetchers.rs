@@ -77,10 +77,10 @@ impl<E: Env> Fetchers<E> {
         env: E,
         data_dirs: DataDirs<E>,
         config: ConfigCell,
-        node_wide: Arc<ReplicaContext<E>>,
         meters: Arc<NodeMeters>,
         registry: Arc<PartitionRegistry<E>>,
     ) -> Arc<Self> {
+        let node_wide = Arc::clone(registry.node_wide());
         let state = FetcherState {
             by_leader: BTreeMap::new(),
             fetcher_of: BTreeMap::new(),

@@ -45,12 +45,10 @@ pub(crate) struct ReplicaDriver<E: Env> {
 impl<E: Env> ReplicaDriver<E> {
     pub(crate) fn new(handles: &NodeHandles<E>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, data_dirs, meters } = handles.clone();
-        let node_wide = Arc::clone(registry.node_wide());
         let fetchers = Fetchers::new(
             env.clone(),
             data_dirs.clone(),
             config.clone(),
-            node_wide,
             meters,
             Arc::clone(&registry),
         );
