@@ -66,8 +66,10 @@ pub enum FollowerEvent {
         log_start: i64,
         log_end: i64,
     },
-    /// The actions on the log have ended, successfully or not.
+    /// The actions on the log have ended.
     Done,
+    /// A cut of the log has failed.
+    CutFailed,
     /// The leader cannot be reached, or its response is unusable.
     Unreachable,
 }
@@ -195,7 +197,9 @@ impl Follower {
                     self.phase = FollowerPhase::Fetching;
                 }
             }
-            FollowerEvent::Unreachable => self.back_off(now_ms),
+            // The fetch of another fetcher has failed, and the change of the log goes on.
+            FollowerEvent::Unreachable if self.phase == FollowerPhase::Busy => {}
+            FollowerEvent::Unreachable | FollowerEvent::CutFailed => self.back_off(now_ms),
         }
     }
 

@@ -98,6 +98,20 @@ fn a_second_response_does_not_repeat_a_cut_that_is_under_way() {
     assert_eq!((first.len(), second), (1, vec![]));
 }
 
+#[test]
+fn only_the_end_of_a_cut_lets_the_follower_fetch_again() {
+    let answer = LeaderResponse::Diverging { leaders: end(3, 10), own: end(3, 10) };
+    for (event, fetches) in [
+        (FollowerEvent::Unreachable, false),
+        (FollowerEvent::CutFailed, true),
+        (FollowerEvent::Done, true),
+    ] {
+        let (mut follower, _) = answered(answer);
+        follower.handle(0, &LOG, event, &mut Vec::new());
+        assert_eq!(follower.fetch_point(1000, &LOG).is_some(), fetches, "{event:?}");
+    }
+}
+
 /// (the leader's epoch and its end, our end of that epoch or of the one before, the expected action)
 const TRUNCATIONS: [(EpochEnd, EpochEnd, FollowerAction); 7] = [
     // The same epoch ends earlier at the leader.

@@ -198,7 +198,12 @@ impl<E: Env> HostedPartition<E> {
         self.as_follower(epoch, now_ms, FollowerEvent::Done);
     }
 
-    /// Tells the follower that the leader of `epoch` did not answer, or that an action failed.
+    /// Tells the follower that its cut in `epoch` has failed.
+    pub(crate) fn cut_failed(&self, epoch: i32, now_ms: i64) {
+        self.as_follower(epoch, now_ms, FollowerEvent::CutFailed);
+    }
+
+    /// Tells the follower that the leader of `epoch` did not answer, or that the response was of no use.
     pub(crate) fn unreachable(&self, epoch: i32, now_ms: i64) {
         self.as_follower(epoch, now_ms, FollowerEvent::Unreachable);
     }

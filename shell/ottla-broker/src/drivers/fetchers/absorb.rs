@@ -236,7 +236,7 @@ async fn cut<E: Env>(
             Ok(Err(error)) => {
                 let problem = "cannot truncate this replica to match its leader's log";
                 line.trouble.partition_failed(partition.log.id(), problem, &error, now_ms);
-                partition.unreachable(epoch, now_ms);
+                partition.cut_failed(epoch, now_ms);
                 return None;
             }
             Err(_stopped) => return None,

@@ -125,7 +125,7 @@ impl<E: Env> MoveDriver<E> {
                         partition = %copy.log.id(), %error,
                         "cannot truncate the replica's copy in its new data directory; retrying"
                     );
-                    copy.unreachable(epoch, self.registry.node_wide().now_ms());
+                    copy.cut_failed(epoch, self.registry.node_wide().now_ms());
                     return None;
                 }
                 Err(_stopped) => return None,
