@@ -376,8 +376,9 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
     let is_awaited = |one: &SurveyedLog<'_>| {
         let covers = |gap: &Range<i64>| {
             // A moved folder has lost its log start, and gets it back from the old log.
-            (gap.start <= log.offsets.start || log.reason == AsideReason::Duplicate)
-                && gap.end >= one.log_end
+            let was_moved =
+                matches!(log.reason, AsideReason::Duplicate | AsideReason::UnknownFolder);
+            (gap.start <= log.offsets.start || was_moved) && gap.end >= one.log_end
         };
         one.bytes == 0
             && losses

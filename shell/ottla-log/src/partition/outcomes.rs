@@ -54,7 +54,8 @@ impl<E: Env> PartitionLog<E> {
             }
         }
         list.sort_by_key(|segment| segment.base_offset);
-        self.rebuild_transactions(if has_transactions { &list } else { &[] }, &known)?;
+        let must_read = has_transactions || !known.returned.is_empty();
+        self.rebuild_producers(if must_read { &list } else { &[] }, &known)?;
         {
             let mut state = self.state.lock();
             let is_unlisted = |base: &i64| list.iter().all(|one| one.base_offset != *base);
@@ -118,15 +119,15 @@ impl<E: Env> PartitionLog<E> {
         Ok(Some(search))
     }
 
-    /// Takes the aborted and the open transactions from the batches of `segments`.
-    fn rebuild_transactions(
+    /// Takes the aborted and the open transactions from the batches of `segments`, and the sequences of returned files.
+    fn rebuild_producers(
         &self,
         segments: &[SegmentRecord],
         known: &KnownOutcomes<'_>,
     ) -> Result<(), DiskError> {
         let (mut read, mut aborted, mut markers) = (Producers::new(), Vec::new(), BTreeMap::new());
         let mut apply = |header: &BatchHeader, marker: Option<EndMarker>| {
-            if header.is_transactional() {
+            if header.is_transactional() || known.has_returned(header.base_offset) {
                 markers.extend(marker.map(|_| (header.producer_id, header.base_offset)));
                 let ended = read.apply(header, marker).filter(|ended| ended.aborted);
                 aborted.extend(ended.map(AbortedTransaction::from));
@@ -145,6 +146,7 @@ impl<E: Env> PartitionLog<E> {
         producers.reopen(&read, |id, first| {
             known.is_aborted(id, first) || known.has_returned(first) || known.start(id).is_some()
         });
+        producers.catch_up(&read, |offset| known.has_returned(offset));
         let mut state = self.state.lock();
         aborted.retain(|one| one.last_offset >= state.offsets.log_start);
         state.derived.set_aborted(&aborted);

@@ -13,9 +13,11 @@ impl<E: Env> PartitionLog<E> {
         if !state.config.cleanup_policy.compact || state.role.copying.is_copy {
             return false;
         }
-        // The timestamps of a producer may be in the future, and a catch-up that was interrupted has written recently.
+        // The time of the last write only limits a timestamp in the future, because a catch-up or a recovery writes old
+        // records too. So records without a timestamp count as old.
         let last = state.segments.list.iter().rfind(|segment| segment.size > 0);
-        let last_ms = last.map_or(i64::MIN, |last| last.newest_ms().min(last.modified_ms));
+        let last = last.filter(|last| last.max_timestamp >= 0);
+        let last_ms = last.map_or(i64::MIN, |last| last.max_timestamp.min(last.modified_ms));
         last_ms.saturating_add(state.config.delete_retention_ms) <= self.volume.env.wall_ms()
     }
 }

@@ -72,6 +72,23 @@ impl Producers {
         }
     }
 
+    /// Takes over the later batches that `read` has at offsets that `is_unseen` names, so that their retries are recognized.
+    pub(crate) fn catch_up(&mut self, read: &Producers, is_unseen: impl Fn(i64) -> bool) {
+        for (id, found) in &read.states {
+            for batch in found.batches.iter().filter(|batch| is_unseen(batch.last_offset)) {
+                let state = self.states.entry(*id).or_insert_with(ProducerState::unknown);
+                let is_later =
+                    state.batches.back().is_none_or(|last| last.last_offset < batch.last_offset);
+                if is_later && state.epoch <= found.epoch {
+                    state.update_epoch(found.epoch);
+                    state.last_timestamp = state.last_timestamp.max(batch.timestamp);
+                    state.batches.push_back(*batch);
+                    state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
+                }
+            }
+        }
+    }
+
     /// Copies the batches below `end` from `before`. Their retries must be recognized, also if the log has lost them.
     pub(super) fn keep_older(&mut self, before: &Producers, end: i64) {
         for (id, known) in &before.states {

@@ -296,17 +296,7 @@ impl<E: Env> Mending<'_, E> {
         let (volume, disk) = (self.volume, self.volume.env.disk());
         let folder = volume.folder(&name.topic, name.partition);
         let Some(owner) = FolderOwner::read(disk, &folder)? else { return Ok(false) };
-        let is_safe = match empty {
-            Some(log) => {
-                log.id().topic_id == owner.topic_id && log.size_in_bytes() == 0 && !log.is_copy()
-            }
-            // This directory has deleted its own log of that number.
-            None => {
-                owner.log.is_none_or(|log| log.directory != volume.directory_id)
-                    && self.registry.by_id(owner.topic_id, name.partition).is_none()
-            }
-        };
-        if !is_safe {
+        if !self.may_take_in(name, &owner, empty) {
             return Ok(false);
         }
         let mut record = match (self.readers.read_folder)(disk, volume.path(), name) {
@@ -328,7 +318,8 @@ impl<E: Env> Mending<'_, E> {
         record.number = empty.map_or_else(|| self.registry.take_number(), |log| log.number());
         // The empty log may have deleted other records than those of a folder that was set aside.
         let is_restored = read_note(disk, &folder)?.is_some();
-        if let Some(log) = empty
+        // An empty copy only gives way: the original in the other directory has the bounds.
+        if let Some(log) = empty.filter(|log| !log.is_copy())
             && (!self.continue_log(&mut record, log)
                 || is_restored && record.log_start > found.start)
         {
@@ -355,6 +346,20 @@ impl<E: Env> Mending<'_, E> {
         self.registry.insert(log);
         self.taken_in.push(number);
         Ok(true)
+    }
+
+    /// Whether the folder of `owner` may become a log, in place of `known` if the directory has one of that name.
+    fn may_take_in(&self, name: &DirName, owner: &FolderOwner, known: Option<&Log<E>>) -> bool {
+        // Otherwise this directory has deleted its own log of that number.
+        let is_foreign = owner.log.is_none_or(|log| log.directory != self.volume.directory_id);
+        match known {
+            Some(log) => {
+                log.id().topic_id == owner.topic_id
+                    && log.size_in_bytes() == 0
+                    && (is_foreign || !log.is_copy())
+            }
+            None => is_foreign && self.registry.by_id(owner.topic_id, name.partition).is_none(),
+        }
     }
 
     /// Reports the copy that reading a damaged folder has set aside.

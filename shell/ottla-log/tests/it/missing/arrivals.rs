@@ -2,7 +2,7 @@
 
 use ottla_log::LogDoubt;
 
-use super::put_back::{adopt, export, move_by_hand, with_log_aside};
+use super::put_back::{adopt, delete_before, export, move_by_hand, with_log_aside};
 use super::*;
 
 #[test]
@@ -175,4 +175,31 @@ fn an_arrival_voids_the_note_of_the_last_run_in_every_directory() {
     disk.replace_file(note, b"7").unwrap();
     inspect::restore_aside(&disk, &aside).unwrap();
     assert!(!Node::start(&disk).disk.try_exists(note).unwrap());
+}
+
+#[test]
+fn a_moved_folder_replaces_a_copy_that_has_no_records_yet() {
+    for stop in [Stop::InOrder, Stop::Killed] {
+        let node = Node::filled();
+        delete_before(&node, 4);
+        node.dirs.begin_copy(&node.log(), node.dirs.iter().nth(1).unwrap().directory_id()).unwrap();
+        let disk = Node::start(&node.stop(Stop::InOrder)).stop(stop);
+        move_by_hand(&disk);
+        let first = Node::start(&disk);
+        let node = Node::start(&first.stop(stop));
+        assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(4..12), vec![]));
+        assert_eq!(node.dirs.iter().map(|dir| dir.copies().len()).sum::<usize>(), 0);
+    }
+}
+
+#[test]
+fn an_unknown_folder_may_be_restored_beside_a_log_that_waits_with_a_later_start() {
+    let (_, mut aside) = with_log_aside();
+    (aside.reason, aside.offsets.start) = (AsideReason::UnknownFolder, 0);
+    let node = Node::filled();
+    delete_before(&node, 4);
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
 }

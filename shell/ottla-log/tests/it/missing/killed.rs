@@ -1,6 +1,8 @@
 //! Goal: a start after a kill has every entry of the write-ahead log, or refuses.
 
+use ottla_env::Env;
 use ottla_log::{FlushMode, LogConfig, RunStage};
+use ottla_protocol::records::BatchBuilder;
 
 use super::put_back::delete_before;
 use super::*;
@@ -97,5 +99,49 @@ fn a_kill_does_not_age_records_without_a_timestamp() {
             sim.advance(minutes(later));
             assert_eq!(log.offsets().log_start, log_start, "{flush:?}");
         }
+    }
+}
+
+/// Goal: no start has seen the last batch before its file is back.
+#[test]
+fn the_retry_of_a_batch_in_a_returned_file_is_stored_once() {
+    let send = |node: &Node, base_sequence: i32| {
+        let options = BatchOptions {
+            producer_id: 7,
+            producer_epoch: 0,
+            base_sequence,
+            ..BatchOptions::default()
+        };
+        let records = keyed(options, &[(0, Some(&[0; 1000]))]);
+        let appended = node.log().append(records, &AppendOptions::client(0, 5)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+        appended.base_offset
+    };
+    let node = Node::filled();
+    assert_eq!([0, 1].map(|sequence| send(&node, sequence)), [12, 13]);
+    let disk = node.stop(Stop::Killed);
+    let bytes = disk.read_file(&segment(12), 1 << 20).unwrap();
+    disk.remove_file(&segment(12)).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    disk.replace_file(&segment(12), &bytes).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!([1, 0, 2].map(|sequence| send(&node, sequence)), [13, 12, 14]);
+}
+
+/// Goal: a recovery writes records anew, which must not make a follower look recent.
+#[test]
+fn a_compacted_log_without_timestamps_may_always_miss_tombstones() {
+    for (is_dated, may_miss) in [(true, false), (false, true)] {
+        let node = Node::start(&SimDisk::new(1));
+        let config = || LogConfig { delete_retention_ms: 3_600_000, ..compacted() };
+        let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+        let mut records = BatchBuilder::new(BatchOptions::default());
+        let now_ms = node.sim.node("clock").wall_ms();
+        records.push(if is_dated { now_ms } else { -1 }, Some(b"k"), Some(b"v"), &[]);
+        let appended = log.append(records.build(), &AppendOptions::client(0, now_ms)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+        let node = Node::start(&node.stop(Stop::Killed));
+        node.log().set_config(config());
+        assert_eq!(node.log().may_miss_tombstones(), may_miss);
     }
 }
