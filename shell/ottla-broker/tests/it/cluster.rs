@@ -21,6 +21,8 @@ use crate::world::{Client, Node};
 
 mod addresses;
 
+mod deposed;
+
 mod failover;
 
 mod fetchers;

@@ -76,9 +76,6 @@ impl<E: Env> ReplicaDriver<E> {
         image: &MetadataImage,
         effects: RecordEffects,
     ) -> Result<Vec<Assigned<E>>, LogError> {
-        if effects.broker_settings {
-            self.configure_topics(image.topics.iter().map(|topic| &**topic), image);
-        }
         if effects.brokers {
             self.note_brokers(image);
         }
@@ -93,6 +90,10 @@ impl<E: Env> ReplicaDriver<E> {
             if let Some(topic) = image.topics.by_id(*id) {
                 assigned.extend(self.assign(image, topic, indexes.iter().copied()).await?);
             }
+        }
+        // Settings come after roles. A deposed leader would commit by a lower `min.insync.replicas` and its old ISR.
+        if effects.broker_settings {
+            self.configure_topics(image.topics.iter().map(|topic| &**topic), image);
         }
         let configured = effects.configured_topics.iter();
         let configured = configured.filter_map(|name| image.topics.get(name));
