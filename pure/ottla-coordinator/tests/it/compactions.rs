@@ -21,10 +21,10 @@ use ottla_protocol::{Str, Uuid};
 use crate::consumer_groups::join;
 use crate::migrations::{classic_join, share};
 use crate::offsets::{commit, commit_in_transaction, commit_request};
-use crate::random::Random;
+use crate::random::{Random, seeds};
 use crate::world::{World, settings, sync_request};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 20;
 const STEPS: usize = 120;
 const COMPACTIONS: usize = 20;
 const GROUPS: [&str; 2] = ["one", "two"];
@@ -249,7 +249,7 @@ pub(crate) fn visible(hard: &Hard) -> BTreeMap<&Str, &StoredGroup> {
 
 #[test]
 fn every_compaction_of_a_log_gives_the_same_state() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut schedule = Schedule::new(seed);
         eprintln!("seed {seed}");
         for _ in 0..STEPS {

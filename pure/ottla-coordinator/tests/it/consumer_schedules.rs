@@ -13,10 +13,10 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions 
 use ottla_protocol::messages::consumer_group_heartbeat_response::Assignment;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::random::Random;
+use crate::random::{Random, seeds};
 use crate::world::{GROUP, World, error, settings};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 15;
 const STEPS: usize = 150;
 const CONSUMERS_MAX: usize = 8;
 const HEARTBEAT_MS: i64 = 5_000;
@@ -316,7 +316,7 @@ fn partitions(assignment: &Assignment) -> TopicPartitions {
 #[test]
 fn partitions_never_have_two_owners_and_all_get_one() {
     assert!(SESSION_MS < HEARTBEAT_MS * QUIET_ROUNDS as i64);
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut schedule = Schedule::new(seed);
         for _ in 0..STEPS {
             schedule.step();

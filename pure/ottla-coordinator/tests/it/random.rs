@@ -1,5 +1,10 @@
 //! Random numbers for schedules.
 
+/// The seeds of a test: a few, or as many as the lane `long` asks for.
+pub(crate) fn seeds(few: u64) -> std::ops::Range<u64> {
+    0..std::env::var("OTTLA_SCHEDULE_SEEDS").map_or(few, |text| text.parse().unwrap())
+}
+
 /// A small random number generator. The same seed gives the same schedule.
 #[derive(Clone)]
 pub(crate) struct Random(pub(crate) u64);

@@ -14,9 +14,10 @@ use ottla_protocol::{Encoder, ErrorCode, Message, Record, Str};
 use crate::compactions::{Schedule, visible};
 use crate::consumer_groups::{self, beat, code, join, partitions};
 use crate::migrations::{classic_group, classic_join, owning};
+use crate::random::seeds;
 use crate::world::{GROUP, World, sync_request};
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 20;
 const STEPS: usize = 100;
 /// The two shards are compared for longer than any session.
 const SECONDS: i64 = 50;
@@ -107,7 +108,7 @@ fn compare(mut live: World, mut loaded: World) {
 #[test]
 fn a_loaded_shard_acts_as_the_live_one() {
     let mut compared = 0;
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         eprintln!("seed {seed}");
         let mut schedule = Schedule::new(seed);
         for _ in 0..STEPS {
@@ -127,7 +128,7 @@ fn a_loaded_shard_acts_as_the_live_one() {
             }
         }
     }
-    assert!(compared > 300, "only {compared} shards were compared");
+    assert!(compared > 3 * SEEDS, "only {compared} shards were compared");
 }
 
 /// A group whose classic member has partitions 0 and 1, and whose member `n` has 2 and 3. Returns the classic member.

@@ -12,14 +12,14 @@ use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::offsets::{commit, commit_request};
-use crate::random::Random;
+use crate::random::{Random, seeds};
 use crate::world::{
     GROUP, REBALANCE_MS, SESSION_MS, World, error, join_request, settings, sync_request,
 };
 
 const PARTITIONS: usize = 12;
 const HEARTBEAT_MS: i64 = 3_000;
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 80;
 const STEPS: usize = 250;
 const MEMBERS_MAX: usize = 9;
 const INSTANCES: [&str; 3] = ["one", "two", "three"];
@@ -381,7 +381,7 @@ fn check_replay(schedule: &mut Schedule) {
 
 #[test]
 fn random_schedules_contradict_no_response() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut schedule = Schedule::new(seed);
         eprintln!("seed {seed}");
         for _ in 0..STEPS {

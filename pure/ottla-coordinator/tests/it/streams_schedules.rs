@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::random::Random;
+use crate::random::{Random, seeds};
 use crate::streams_world::{ACTIVE, STANDBY, StreamsThread, StreamsWorld, part};
 use crate::world::error;
 
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 10;
 const STEPS: usize = 250;
 const THREADS_MAX: usize = 7;
 /// Tasks of the subtopology without state.
@@ -145,7 +145,7 @@ impl StreamsSchedule {
 
 #[test]
 fn no_active_task_has_two_owners() {
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         eprintln!("seed {seed}");
         let mut schedule = StreamsSchedule::new(seed);
         for _ in 0..STEPS {

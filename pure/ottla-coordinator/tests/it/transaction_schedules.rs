@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ottla_coordinator::{DueMarkers, TransactionCommand, TransactionState, TransactionalProducer};
 use ottla_protocol::ErrorCode;
 
-use crate::random::Random;
+use crate::random::{Random, seeds};
 use crate::transactions::{BUMPS, KEEPS, TransactionWorld};
 
 const SEEDS: u64 = 200;
@@ -194,7 +194,7 @@ impl TransactionSchedule {
 #[test]
 fn a_transaction_has_the_outcome_that_its_producer_was_told() {
     let mut told = 0;
-    for seed in 0..SEEDS {
+    for seed in seeds(SEEDS) {
         let mut schedule = TransactionSchedule::new(seed);
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             (0..STEPS).for_each(|_| schedule.step());

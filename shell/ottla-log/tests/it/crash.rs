@@ -409,10 +409,9 @@ fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
     cut_power_everywhere(&script(15, FlushMode::Wal, MIXED));
 }
 
-/// Number of random losses after each effect. On the build server it is 75, which gives more than 100,000 disks.
-fn seeds() -> u64 {
-    let few = if std::env::var_os("CI").is_some() { 75 } else { 10 };
-    std::env::var("OTTLA_CRASH_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(few)
+/// Number of random losses after each effect. The lane `long` asks for 75, which gives more than 100,000 disks.
+pub(crate) fn seeds() -> u64 {
+    std::env::var("OTTLA_CRASH_SEEDS").map_or(5, |text| text.parse().unwrap())
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn a_power_cut_at_any_moment_of_a_move_loses_nothing() {
     let script = script(21);
     let mut opened = 0;
     for prefix in 0..=script.recording.len() {
-        let seeds = if std::env::var_os("CI").is_some() { 30 } else { 4 };
+        let seeds = crate::crash::seeds();
         let seeded =
             (0..seeds).map(|seed| LossPlan::seeded(seed * 1_000_003 + prefix as u64).in_flight());
         for plan in [LossPlan::lose_all(), LossPlan::kill()].into_iter().chain(seeded) {

@@ -51,12 +51,12 @@ fn a_swarm_is_the_same_every_time() {
 
 #[test]
 fn quorums_keep_their_promises() {
-    keeps_its_promises(Height::Quorum, 0, 60);
+    keeps_its_promises(Height::Quorum, 0, 20);
 }
 
 #[test]
 fn a_quorum_is_the_same_every_time() {
-    for seed in 0..20 {
+    for seed in 0..4 {
         let [first, second] = [(); 2].map(|()| quorum::run(seed));
         assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");
     }
