@@ -149,6 +149,16 @@ impl<E: Env> PartitionLog<E> {
         Ok(found.is_some_and(|found| found.admits(self.owner())))
     }
 
+    /// Names this log in its folder, if Kafka, an export or an earlier release has left the name out.
+    pub(crate) fn claim_folder(&self) -> Result<(), DiskError> {
+        let (disk, folder, _files) = (self.volume.env.disk(), self.folder(), self.files.lock());
+        let nameless = FolderOwner { topic_id: self.id.topic_id, log: None };
+        if self.has_folder() && FolderOwner::read(disk, &folder)? == Some(nameless) {
+            self.owner().write(disk, &folder)?;
+        }
+        Ok(())
+    }
+
     /// Whether the folder with this log's name has only records of a deleted log, or of a flush after the last
     /// checkpoint.
     pub(crate) fn has_only_leftovers(&self, follows_crash: bool) -> Result<bool, DiskError> {

@@ -157,7 +157,7 @@ struct ComparedLog<'a, D> {
     follows_crash: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
-    /// A file is longer than the checkpoint says.
+    /// A file is longer than its segment.
     is_longer: Cell<bool>,
     gaps: Vec<Range<i64>>,
     absent: SegmentEnds,
@@ -561,6 +561,7 @@ impl<D: Disk> ComparedLog<'_, D> {
                 }
                 Ok(())
             })?;
+            self.is_longer.set(self.is_longer.get() || file.len()? > record.size);
             Ok(record)
         });
         Ok((read.map_err(DiskError::at("read", &path))?, end))

@@ -96,7 +96,9 @@ async fn begin<E: Env>(
         let begun = if partition.log.directory_id() == directory {
             node.data_dirs.give_up_copies(partition.log.id())
         } else {
-            node.data_dirs.begin_copy(&partition.log, directory).map(|_| ())
+            let (dirs, log) = (node.data_dirs.clone(), Arc::clone(&partition.log));
+            let begun = node.env.run_blocking(move || dirs.begin_copy(&log, directory).map(|_| ()));
+            begun.await.map_err(|_| ErrorCode::BrokerNotAvailable)?
         };
         match begun {
             Err(LogError::Busy) => node.data_dirs.wait_for_space().await,

@@ -203,3 +203,41 @@ fn an_unknown_folder_may_be_restored_beside_a_log_that_waits_with_a_later_start(
     let disk = Node::start(&disk).stop(Stop::InOrder);
     inspect::check_unrivalled(&disk, Path::new("/a"), &aside).unwrap();
 }
+
+/// Goal: an adopted folder does not pass for that of its cancelled copy, which a recovery deletes again.
+#[test]
+fn an_adopted_folder_may_be_moved_by_hand_to_the_place_of_its_copy() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    export(&disk);
+    let node = adopt(&disk);
+    let b = node.dirs.iter().nth(1).unwrap();
+    node.dirs.begin_copy(&node.log(), b.directory_id()).unwrap();
+    node.dirs.give_up_copies(node.log().id()).unwrap();
+    // This write makes the entries before it durable.
+    let other = b.create_partition(&id("u", 2, 0), config()).unwrap();
+    node.sim.block_on(write(b, &other, 0..1));
+    let disk = node.stop(Stop::Killed);
+    move_by_hand(&disk);
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(0..12), vec![]));
+}
+
+/// Goal: the file begins before the copy's first offset, and goes on behind its end.
+#[test]
+fn a_file_that_replaces_that_of_a_partial_copy_keeps_its_later_records() {
+    let node = Node::filled();
+    delete_before(&node, 10);
+    let b = node.dirs.iter().nth(1).unwrap();
+    let copy = node.dirs.begin_copy(&node.log(), b.directory_id()).unwrap();
+    copy.restart_at(10).unwrap();
+    let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 11 };
+    let first = node.log().read_blocking(10, &read).unwrap().into_bytes();
+    let options = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 0) };
+    node.sim.block_on(b.wait_durable(copy.append(first, &options).unwrap().lsn)).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    disk.remove_file(Path::new("/b/t-0/00000000000000000010.log")).unwrap();
+    disk.rename(&segment(9), Path::new("/b/t-0/00000000000000000009.log")).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::InOrder));
+    let aside = node.dirs.aside().into_iter().flat_map(|log| numbers_aside(&node.disk, &log));
+    assert_eq!(aside.filter(|number| *number == 11).count(), 1);
+}
