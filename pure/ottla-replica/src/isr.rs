@@ -29,7 +29,7 @@ impl IsrMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PendingIsr {
     pub(crate) members: SmallVec<[IsrMember; 5]>,
-    /// Time to send the proposal again; `None` while a request is in flight.
+    /// Time to send the proposal again; `None` while a request is in flight, or the metadata will bring its result.
     pub(crate) retry_at_ms: Option<i64>,
 }
 

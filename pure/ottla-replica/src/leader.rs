@@ -2,7 +2,8 @@
 //!
 //! `high_watermark <= replicated_end <= durable_end <= log_end`. The high watermark is the lowest durable position in the
 //! maximal ISR. Within an epoch it never falls. It does not rise while the ISR is smaller than `min.insync.replicas`
-//! (KIP-966), so every record acknowledged with acks=all is on at least that many replicas.
+//! (KIP-966), so every record acknowledged with acks=all is on at least that many replicas. Both come from one image of the
+//! metadata, because the controller decides by the same pair which replicas stay eligible.
 
 use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
@@ -53,8 +54,8 @@ pub enum LeaderEvent<'a> {
     Durable { durable_end: i64, log_end: i64 },
     /// A follower fetched.
     Fetched(FollowerFetch),
-    /// The controller stored a new state of the partition, in the same leader epoch.
-    Changed(PartitionState<'a>),
+    /// The controller stored a new state of the partition, in the same leader epoch. The settings are of the same image.
+    Changed(PartitionState<'a>, LeaderSettings),
     /// The response to a proposal, see [`LeaderAction::AlterPartition`].
     Altered(Altered<'a>),
     /// New settings.
@@ -148,7 +149,10 @@ impl Leader {
                 self.durable_end = self.durable_end.max(durable_end);
             }
             LeaderEvent::Fetched(fetch) => self.fetched(now_ms, &fetch, out),
-            LeaderEvent::Changed(state) => self.changed(now_ms, &state, out),
+            LeaderEvent::Changed(state, settings) => {
+                self.settings = settings;
+                self.changed(now_ms, &state, out);
+            }
             LeaderEvent::Altered(altered) => self.altered(now_ms, &altered, out),
             LeaderEvent::Configured(settings) => self.settings = settings,
             LeaderEvent::Brokers(active) => self.brokers_changed(active),

@@ -46,12 +46,10 @@ impl Leader {
         }
         match altered.outcome {
             AlterOutcome::Stored { leader_epoch, partition_epoch, isr } => {
-                // The metadata will bring the state of a later epoch. Until then the decision in this epoch is unknown.
-                if leader_epoch == self.leader_epoch && partition_epoch >= self.partition_epoch {
-                    self.partition_epoch = partition_epoch;
+                // A new state takes effect when the metadata brings it: the answer may overtake a change of
+                // `min.insync.replicas`. The proposal stays pending until then.
+                if (leader_epoch, partition_epoch) == (self.leader_epoch, self.partition_epoch) {
                     self.install(isr, out);
-                } else {
-                    self.retry_at(now_ms.saturating_add(RETRY_MS));
                 }
             }
             // An earlier request with this proposal may still be in flight, and succeed when the replica is back. So

@@ -32,6 +32,10 @@ fn fetch(replica: i32, offset: i64, log_end: i64) -> LeaderEvent<'static> {
     })
 }
 
+fn changed(state: PartitionState<'_>, min_insync: usize) -> LeaderEvent<'_> {
+    LeaderEvent::Changed(state, LeaderSettings { lag_max_ms: LAG_MS, min_insync })
+}
+
 fn step(leader: &mut Leader, now_ms: i64, event: LeaderEvent<'_>) -> Vec<LeaderAction> {
     let mut out = Vec::new();
     leader.handle(now_ms, event, &mut out);
@@ -113,8 +117,30 @@ fn nothing_is_committed_below_min_insync_replicas() {
     assert_eq!(asked, [proposal(&[(1, 11), (2, 22)])]);
     let noted = AlterOutcome::Stored { leader_epoch: 5, partition_epoch: 8, isr: &[1, 2] };
     let altered = Altered { leader_epoch: 5, partition_epoch: 7, outcome: noted };
-    let moved = step(&mut leader, 2, LeaderEvent::Altered(altered));
+    assert_eq!(step(&mut leader, 2, LeaderEvent::Altered(altered)), []);
+    let moved = step(&mut leader, 3, changed(state(&[1, 2, 3], &[1, 2], 8), 2));
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(30)]);
+}
+
+/// Goal: the controller has kept node 2 eligible, by a minimum that was raised before the proposal arrived.
+#[test]
+fn an_answer_that_overtakes_a_raised_minimum_commits_nothing() {
+    let (mut leader, _) = leader(&[1, 2], &[1, 2], 1);
+    assert_eq!(step(&mut leader, LAG_MS + 1, LeaderEvent::Tick), [proposal(&[(1, 11)])]);
+    let outcome = AlterOutcome::Stored { leader_epoch: 5, partition_epoch: 8, isr: &[1] };
+    let altered = Altered { leader_epoch: 5, partition_epoch: 7, outcome };
+    assert_eq!(step(&mut leader, LAG_MS + 2, LeaderEvent::Altered(altered)), []);
+    let moved = step(&mut leader, LAG_MS + 3, changed(state(&[1, 2], &[1], 8), 2));
+    assert_eq!(moved, [LeaderAction::IsrChanged]);
+}
+
+/// Goal: a snapshot brings both changes, and the ISR was too small at every moment between them.
+#[test]
+fn a_lower_minimum_does_not_meet_the_former_isr() {
+    let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 3);
+    assert_eq!(step(&mut leader, 1, fetch(2, 10, 10)), []);
+    let moved = step(&mut leader, 2, changed(state(&[1, 2, 3], &[1], 8), 2));
+    assert_eq!(moved, [LeaderAction::IsrChanged]);
 }
 
 /// Goal: a follower does not join at a high watermark that stands still, far behind the records of acks=1. It need not
@@ -218,7 +244,7 @@ fn a_lagging_follower_counts_until_the_controller_removes_it() {
     let again = leader.deadline_ms().unwrap();
     assert_eq!(step(&mut leader, again, LeaderEvent::Tick), [proposal(&[(1, 11), (2, 22)])]);
     // The metadata brings the decision before the second response, which is then ignored.
-    let moved = step(&mut leader, again, LeaderEvent::Changed(state(&[1, 2, 3], &[1, 2], 8)));
+    let moved = step(&mut leader, again, changed(state(&[1, 2, 3], &[1, 2], 8), 1));
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(10)]);
     let refused = Altered { leader_epoch: 5, partition_epoch: 7, outcome: AlterOutcome::Refused };
     assert_eq!(step(&mut leader, again, LeaderEvent::Altered(refused)), []);
@@ -229,13 +255,13 @@ fn a_new_partition_state_keeps_the_followers_progress() {
     let (mut leader, _) = leader(&[1, 2, 3], &[1, 2, 3], 1);
     step(&mut leader, 1, fetch(2, 7, 10));
     step(&mut leader, 1, fetch(3, 9, 10));
-    let moved = step(&mut leader, 2, LeaderEvent::Changed(state(&[1, 3, 4], &[1, 3], 8)));
+    let moved = step(&mut leader, 2, changed(state(&[1, 3, 4], &[1, 3], 8), 1));
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(9)]);
     assert_eq!(leader.position_of(3), Some(9));
     assert_eq!(leader.position_of(4), None);
     assert!(!leader.follows(2));
     // An older state is ignored.
-    assert_eq!(step(&mut leader, 3, LeaderEvent::Changed(state(&[1, 3, 4], &[1, 3, 4], 6))), []);
+    assert_eq!(step(&mut leader, 3, changed(state(&[1, 3, 4], &[1, 3, 4], 6), 1)), []);
     assert_eq!(leader.isr().committed(), [1, 3]);
 }
 
@@ -278,7 +304,7 @@ fn a_fenced_broker_does_not_count() {
     step(&mut leader, 1, fetch(2, 10, 10));
     step(&mut leader, 1, LeaderEvent::Brokers(&[]));
     step(&mut leader, 2, LeaderEvent::Durable { durable_end: 20, log_end: 20 });
-    let moved = step(&mut leader, 2, LeaderEvent::Changed(state(&[1, 2], &[1], 8)));
+    let moved = step(&mut leader, 2, changed(state(&[1, 2], &[1], 8), 1));
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(20)]);
 }
 
@@ -289,7 +315,7 @@ fn a_removed_replica_is_proposed_after_its_next_fetch() {
     let (mut leader, _) = leader(&[1, 2], &[1, 2], 1);
     step(&mut leader, 1, fetch(2, 10, 10));
     let removed = state(&[1, 2], &[1], 8);
-    step(&mut leader, 2, LeaderEvent::Changed(removed));
+    step(&mut leader, 2, changed(removed, 1));
     let active = [ME, IsrMember { id: 2, broker_epoch: 22 }];
     assert_eq!(step(&mut leader, 3, LeaderEvent::Brokers(&active)), []);
     assert_eq!(step(&mut leader, 4, LeaderEvent::Tick), []);

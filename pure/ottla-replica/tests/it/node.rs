@@ -89,14 +89,14 @@ impl Node {
         };
         let before = self.view.replace(view.clone()).map_or(-1, |view| view.leader_epoch);
         let is_new = before != view.leader_epoch;
+        let settings = LeaderSettings { lag_max_ms: LAG_MS, min_insync };
         if view.leader == self.id && view.brokers[self.id as usize].0 == self.broker_epoch {
             match &mut self.role {
                 Role::Leader(leader) if !is_new => {
-                    leader.handle(now_ms, leader::LeaderEvent::Changed(state), out);
+                    leader.handle(now_ms, leader::LeaderEvent::Changed(state, settings), out);
                 }
                 _ => {
                     self.log.begin_epoch(view.leader_epoch);
-                    let settings = LeaderSettings { lag_max_ms: LAG_MS, min_insync };
                     let me = IsrMember { id: self.id, broker_epoch: self.broker_epoch };
                     let own = self.log.own();
                     self.role = Role::Leader(Box::new(Leader::new(

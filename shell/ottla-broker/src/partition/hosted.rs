@@ -173,10 +173,8 @@ impl<E: Env> HostedPartition<E> {
         if !is_newer {
             match &mut *role {
                 ReplicaRole::Leader(leader) if !alone => {
-                    // Settings first: a smaller ISR must not commit by a `min.insync.replicas` that has been raised.
                     let settings = node_wide.settings(config.min_insync_replicas);
-                    self.step(leader, leader::LeaderEvent::Configured(settings));
-                    self.step(leader, leader::LeaderEvent::Changed(*state));
+                    self.step(leader, leader::LeaderEvent::Changed(*state, settings));
                     return Ok(());
                 }
                 ReplicaRole::Alone if alone => return Ok(()),

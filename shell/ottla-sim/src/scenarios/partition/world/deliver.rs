@@ -141,7 +141,8 @@ impl PartitionWorld {
 
     /// Handles a decision of the controller, unless the node knows a newer one.
     fn apply_decision(&mut self, id: i32, number: u64, state: &ModelState) {
-        let (now_ms, min_insync) = (self.now_ms, self.min_insync);
+        let now_ms = self.now_ms;
+        let settings = LeaderSettings { lag_max_ms: LAG_MS, min_insync: self.min_insync };
         let node = self.node(id);
         if number <= node.seen {
             return;
@@ -156,7 +157,7 @@ impl PartitionWorld {
             return;
         }
         if state.leader_epoch == known {
-            self.lead(id, leader::LeaderEvent::Changed(state.partition()));
+            self.lead(id, leader::LeaderEvent::Changed(state.partition(), settings));
             let active = state.members();
             return self.lead(id, leader::LeaderEvent::Brokers(&active));
         }
@@ -174,7 +175,6 @@ impl PartitionWorld {
             log_end: node.disk.end(),
             epoch_start: node.disk.end(),
         };
-        let settings = LeaderSettings { lag_max_ms: LAG_MS, min_insync };
         let mut actions = Vec::new();
         let leader = Leader::new(now_ms, me, &state.partition(), &log, settings, &mut actions);
         node.role = SimRole::Leader(Box::new(leader));
