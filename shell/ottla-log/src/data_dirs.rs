@@ -252,7 +252,7 @@ impl<E: Env> DataDirs<E> {
     }
 
     /// Creates a copy of a partition in another directory, or returns the existing one. Deletes copies in other
-    /// directories. Blocks.
+    /// directories.
     ///
     /// # Errors
     /// Those of [`DataDir::create_partition`]. Also if the log lacks records whose loss is not accepted.
@@ -271,12 +271,6 @@ impl<E: Env> DataDirs<E> {
             tracing::warn!("{message}");
             return Err(LogError::Refused { code: ErrorCode::KafkaStorageError, message });
         }
-        // If a person moves the folder there meanwhile, a start must not take it for that of the copy.
-        of.claim_folder().map_err(|error| {
-            let message = format!("{} cannot move to another directory: {error}", of.id());
-            tracing::warn!("{message}");
-            LogError::Refused { code: ErrorCode::KafkaStorageError, message }
-        })?;
         let _placing = self.preferred_dirs.lock();
         self.drop_copies(of.id(), |dir| dir.directory_id() != directory)?;
         let dir = self.of_partitions().find(|dir| dir.directory_id() == directory);

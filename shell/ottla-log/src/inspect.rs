@@ -152,8 +152,7 @@ fn unknown_segments<D: Disk>(
     let Surplus { files, longer } =
         Surplus::find(log_files(disk, &folder)?, &record.segments, record.log_end, gaps, !is_clean)
             .without_stand_ins(disk, &folder, gaps)?;
-    let bases =
-        longer.map(|last| last.base_offset).into_iter().chain(files.iter().map(|file| file.0));
+    let bases = longer.iter().map(|one| one.base_offset).chain(files.iter().map(|file| file.0));
     Ok(bases.map(|base_offset| folder.join(name(base_offset, SegmentFileKind::Log))).collect())
 }
 

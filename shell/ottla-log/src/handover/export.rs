@@ -115,7 +115,7 @@ fn refuse_surplus<D: Disk>(
         let files = log_files(disk, &folder)?;
         let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false)
             .without_stand_ins(disk, &folder, &gaps)?;
-        let longer = surplus.longer.map(|segment| &segment.base_offset);
+        let longer = surplus.longer.first().map(|segment| &segment.base_offset);
         if let Some(base_offset) = surplus.files.first().map(|(base, _)| base).or(longer) {
             let what = "it got records while the node ran that are not part of the log. Start Ottla, which takes \
                         them in or sets them aside, stop it, and run `ottla storage export`";

@@ -13,6 +13,7 @@ use ottla_protocol::records::BATCH_HEADER_SIZE;
 
 use super::PartitionLog;
 use crate::aside::{self, AsideNote, AsideReason, NOTE, TAIL};
+use crate::checkpoint::SegmentRecord;
 use crate::error::{DiskError, SYNC, if_there};
 use crate::kafka_dir::dir_name::{DirName, DirRole, suffixed};
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
@@ -112,12 +113,23 @@ impl<E: Env> PartitionLog<E> {
         if last.size == 0 && !there.map_err(DiskError::at("look at", &path))? {
             return Ok(());
         }
+        self.cut_to(&last, written)?;
+        self.state.lock().file_work.must_cut = false;
+        Ok(())
+    }
+
+    /// Gives a segment's file the size of the segment.
+    pub(super) fn cut_to(
+        &self,
+        segment: &SegmentRecord,
+        written: &mut Lazy<Unsynced>,
+    ) -> Result<(), DiskError> {
+        let path = self.log_path(segment.base_offset);
         // A file that has vanished must not come back full of zeroes.
         let file = self.volume.handles.existing(&path)?;
-        file.forget_from(last.size);
-        file.set_len(last.size).map_err(DiskError::at("cut", &path))?;
+        file.forget_from(segment.size);
+        file.set_len(segment.size).map_err(DiskError::at("cut", &path))?;
         written.note_file(&path);
-        self.state.lock().file_work.must_cut = false;
         Ok(())
     }
 
@@ -151,7 +163,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Names this log in its folder, if Kafka, an export or an earlier release has left the name out.
     pub(crate) fn claim_folder(&self) -> Result<(), DiskError> {
-        let (disk, folder, _files) = (self.volume.env.disk(), self.folder(), self.files.lock());
+        let (disk, folder) = (self.volume.env.disk(), self.folder());
         let nameless = FolderOwner { topic_id: self.id.topic_id, log: None };
         if self.has_folder() && FolderOwner::read(disk, &folder)? == Some(nameless) {
             self.owner().write(disk, &folder)?;

@@ -21,12 +21,12 @@ use crate::segment::names::{SegmentFileKind, name};
 pub(crate) struct Surplus<'a> {
     /// Base offset and length of whole files.
     pub(crate) files: Vec<(i64, u64)>,
-    /// The last segment, if its file goes on behind it.
-    pub(crate) longer: Option<&'a SegmentRecord>,
+    /// The segments whose files go on behind them.
+    pub(crate) longer: Vec<&'a SegmentRecord>,
 }
 
 impl<'a> Surplus<'a> {
-    /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind the log's end. After a crash, only
+    /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind a segment's end. After a crash, only
     /// those in the gaps count: the others are the node's own, and were replaced or never acknowledged.
     pub(crate) fn find(
         mut files: Vec<(i64, u64)>,
@@ -35,10 +35,11 @@ impl<'a> Surplus<'a> {
         gaps: &[Range<i64>],
         follows_crash: bool,
     ) -> Self {
-        let longer = listed.last().filter(|last| {
-            !follows_crash
-                && files.iter().any(|(base, size)| *base == last.base_offset && *size > last.size)
+        let longer = files.iter().filter(|_| !follows_crash).filter_map(|(base, size)| {
+            let at = listed.binary_search_by_key(base, |one| one.base_offset).ok()?;
+            Some(&listed[at]).filter(|one| !one.is_swap && *size > one.size)
         });
+        let longer = longer.collect();
         // The files that a cleaned segment replaces are there until it has its final name.
         let from =
             if listed.iter().any(|one| one.is_swap) { listed.last() } else { listed.first() };
@@ -91,12 +92,15 @@ impl<E: Env> PartitionLog<E> {
         let files = log_files(disk, &self.folder())?;
         let Surplus { files, longer } = Surplus::find(files, &listed, log_end, gaps, follows_crash)
             .without_stand_ins(disk, &self.folder(), gaps)?;
-        if files.is_empty() && longer.is_none() {
+        if files.is_empty() && longer.is_empty() {
             return Ok(());
         }
         let shelved = self.in_new_folder(|folder| {
-            let whole = longer.map_or(Ok(None), |last| self.copy_behind(last, folder))?;
-            self.shelve_surplus(folder, &[&files[..], whole.as_slice()].concat())
+            let mut whole = files.clone();
+            for segment in &longer {
+                whole.extend(self.copy_behind(segment, folder)?);
+            }
+            self.shelve_surplus(folder, &whole)
         })?;
         let Some(note) = shelved else { return Ok(()) };
         // The files move last, because a start removes the folder under its first name.
@@ -112,7 +116,7 @@ impl<E: Env> PartitionLog<E> {
             disk.sync_dir(folder).map_err(DiskError::at(SYNC, folder))?;
         }
         self.volume.shelf.add(note.log, 0, None);
-        longer.map_or(Ok(()), |_| self.cut_file(&mut self.files.lock()))
+        longer.into_iter().try_for_each(|segment| self.cut_to(segment, &mut self.files.lock()))
     }
 
     /// Sets `folder` aside with a note that also covers the `files` that are no segments in it. Removes it if there are no records.

@@ -108,6 +108,10 @@ pub(crate) fn apply<E: Env>(
         crate::aside::forget_note(disk, &log.folder())?;
         log.owner().write(disk, &log.folder())?;
     }
+    // A person may move a folder, and one without a name would pass for that of a copy or of a deleted log.
+    for log in findings.nameless.iter().filter_map(|number| registry.by_number(*number)) {
+        log.claim_folder()?;
+    }
     losses.map_or(Ok(()), |losses| crate::loss::write(disk, root, &losses))?;
     *volume.taken_in.lock() = taken_in;
     volume.is_recovering.store(false, Ordering::Release);

@@ -42,6 +42,8 @@ pub(crate) struct Findings {
     pub(crate) cuts: BTreeMap<u64, i64>,
     /// Numbers of the logs whose folders may have records that the log does not list.
     pub(crate) with_surplus: BTreeSet<u64>,
+    /// Numbers of the logs whose folders name no log.
+    pub(crate) nameless: Vec<u64>,
     /// The checkpoint's file does not describe the segments.
     pub(crate) differs: bool,
     /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
@@ -101,11 +103,13 @@ pub(crate) fn compare<D: Disk>(
             has_entries: changes.is_some(),
             follows_crash,
             files: Vec::new(),
+            is_nameless: false,
             is_longer: Cell::new(false),
             gaps,
             absent: ends.clone(),
         };
         log.compare(record, directory, &mut findings)?;
+        findings.nameless.extend(log.is_nameless.then_some(record.number));
         findings.has_new_absent |= log.absent != ends;
         findings.absent.extend((!log.absent.is_empty()).then(|| (key, log.absent.clone())));
         if let Some(gap) = log.gaps.first().filter(|_| record.id.topic_id == Uuid::ONE) {
@@ -157,6 +161,7 @@ struct ComparedLog<'a, D> {
     follows_crash: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
+    is_nameless: bool,
     /// A file is longer than its segment.
     is_longer: Cell<bool>,
     gaps: Vec<Range<i64>>,
@@ -253,7 +258,9 @@ impl<D: Disk> ComparedLog<'_, D> {
         };
         let own = FolderOwner::of(record.id.topic_id, directory, record.number);
         let is_empty = !self.has_entries && record.segments.iter().all(|one| one.size == 0);
-        let is_own = match FolderOwner::read(self.disk, &self.folder)? {
+        let found = FolderOwner::read(self.disk, &self.folder)?;
+        self.is_nameless = own.topic_id != Uuid::ONE && found.is_some_and(|one| one.log.is_none());
+        let is_own = match found {
             _ if own.topic_id == Uuid::ONE => true,
             Some(found) if found == own => true,
             // A set-aside log has replaced the folder of an empty log, and is to be taken in.

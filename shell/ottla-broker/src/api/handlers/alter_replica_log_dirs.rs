@@ -96,9 +96,7 @@ async fn begin<E: Env>(
         let begun = if partition.log.directory_id() == directory {
             node.data_dirs.give_up_copies(partition.log.id())
         } else {
-            let (dirs, log) = (node.data_dirs.clone(), Arc::clone(&partition.log));
-            let begun = node.env.run_blocking(move || dirs.begin_copy(&log, directory).map(|_| ()));
-            begun.await.map_err(|_| ErrorCode::BrokerNotAvailable)?
+            node.data_dirs.begin_copy(&partition.log, directory).map(|_| ())
         };
         match begun {
             Err(LogError::Busy) => node.data_dirs.wait_for_space().await,

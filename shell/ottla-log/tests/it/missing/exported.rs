@@ -179,3 +179,20 @@ fn an_exported_metadata_log_without_its_end_is_refused() {
     disk.replace_file(Path::new(end), b"").unwrap();
     assert!(refusal(&disk).contains("segments of the metadata log are missing"));
 }
+
+#[test]
+fn an_export_keeps_the_batches_behind_the_damage_in_a_returned_file() {
+    let disk = Node::filled().stop(Stop::InOrder);
+    let mut bytes = disk.read_file(&segment(3), 1 << 20).unwrap();
+    disk.remove_file(&segment(3)).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    disk.replace_file(&segment(3), &bytes).unwrap();
+    let disk = Node::start(&disk).stop(Stop::InOrder);
+    export(&disk);
+    let node = adopt(&disk);
+    let aside = node.dirs.aside().remove(0).path.join(format!("{:020}.log", 4));
+    assert_eq!(node.disk.read_file(&aside, 1 << 20).unwrap(), bytes[bytes.len() / 3..]);
+    assert_eq!(numbers(&node.log()), all_but(12, &[(4, 6)]));
+}
