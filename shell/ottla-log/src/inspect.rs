@@ -77,9 +77,17 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), O
     }
     let mut findings = compare(disk, root, directory, &mut found, &recorded, !inventory.is_clean)?;
     let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
-    for record in records.filter(|record| findings.with_surplus.contains(&record.number)) {
+    for record in records {
+        let Some(broken) = findings.with_surplus.get(&record.number) else { continue };
         let gaps = findings.gaps.get(&record.number).map_or(&[][..], Vec::as_slice);
-        inventory.unknown.extend(unknown_segments(disk, root, record, gaps, inventory.is_clean)?);
+        inventory.unknown.extend(unknown_segments(
+            disk,
+            root,
+            record,
+            gaps,
+            inventory.is_clean,
+            broken,
+        )?);
     }
     let unshared = recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned();
     inventory.losses = findings.fetching.drain(..).chain(unshared).collect();
@@ -144,14 +152,21 @@ fn unknown_segments<D: Disk>(
     record: &PartitionRecord,
     gaps: &[Range<i64>],
     is_clean: bool,
+    broken: &[i64],
 ) -> Result<Vec<PathBuf>, DiskError> {
     if !record.has_folder || record.id.topic_id == Uuid::ONE {
         return Ok(Vec::new());
     }
     let folder = root.join(record.id.to_string());
-    let Surplus { files, longer } =
-        Surplus::find(log_files(disk, &folder)?, &record.segments, record.log_end, gaps, !is_clean)
-            .without_stand_ins(disk, &folder, gaps)?;
+    let Surplus { files, longer } = Surplus::find(
+        log_files(disk, &folder)?,
+        &record.segments,
+        record.log_end,
+        gaps,
+        !is_clean,
+        broken,
+    )
+    .without_stand_ins(disk, &folder, gaps)?;
     let bases = longer.iter().map(|one| one.base_offset).chain(files.iter().map(|file| file.0));
     Ok(bases.map(|base_offset| folder.join(name(base_offset, SegmentFileKind::Log))).collect())
 }

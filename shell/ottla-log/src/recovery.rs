@@ -8,13 +8,15 @@
 mod absent;
 mod apply;
 mod compare;
+mod findings;
 mod mend;
 mod plan;
 mod stored;
 mod survey;
 
 pub(crate) use apply::{SessionStart, apply};
-pub(crate) use compare::{Findings, compare};
+pub(crate) use compare::compare;
+pub(crate) use findings::Findings;
 pub(crate) use mend::{FolderReaders, keep_start};
 pub(crate) use plan::{RecoveryCase, RecoveryPlan, plan};
 pub(crate) use survey::{Survey, survey};

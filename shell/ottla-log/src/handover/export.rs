@@ -113,7 +113,7 @@ fn refuse_surplus<D: Disk>(
         let folder = root.join(record.id.to_string());
         let gaps = gaps.remove(&record.id).unwrap_or_default();
         let files = log_files(disk, &folder)?;
-        let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false)
+        let surplus = Surplus::find(files, &record.segments, record.log_end, &gaps, false, &[])
             .without_stand_ins(disk, &folder, &gaps)?;
         let longer = surplus.longer.first().map(|segment| &segment.base_offset);
         if let Some(base_offset) = surplus.files.first().map(|(base, _)| base).or(longer) {

@@ -27,15 +27,18 @@ pub(crate) struct Surplus<'a> {
 
 impl<'a> Surplus<'a> {
     /// Finds unlisted `files` in the `gaps` and between the segments, and the records behind a segment's end. After a crash, only
-    /// those in the gaps count: the others are the node's own, and were replaced or never acknowledged.
+    /// those in the gaps count, and the ends of the `broken` files, which reach into a gap. The others are the node's own, and
+    /// were replaced or never acknowledged.
     pub(crate) fn find(
         mut files: Vec<(i64, u64)>,
         listed: &'a [SegmentRecord],
         log_end: i64,
         gaps: &[Range<i64>],
         follows_crash: bool,
+        broken: &[i64],
     ) -> Self {
-        let longer = files.iter().filter(|_| !follows_crash).filter_map(|(base, size)| {
+        let counted = files.iter().filter(|(base, _)| !follows_crash || broken.contains(base));
+        let longer = counted.filter_map(|(base, size)| {
             let at = listed.binary_search_by_key(base, |one| one.base_offset).ok()?;
             Some(&listed[at]).filter(|one| !one.is_swap && *size > one.size)
         });
@@ -80,6 +83,7 @@ impl<E: Env> PartitionLog<E> {
         &self,
         gaps: &[Range<i64>],
         follows_crash: bool,
+        broken: &[i64],
     ) -> Result<(), DiskError> {
         if !self.has_folder() || self.id.topic_id == Uuid::ONE || follows_crash && gaps.is_empty() {
             return Ok(());
@@ -90,8 +94,12 @@ impl<E: Env> PartitionLog<E> {
         };
         let disk = self.volume.env.disk();
         let files = log_files(disk, &self.folder())?;
-        let Surplus { files, longer } = Surplus::find(files, &listed, log_end, gaps, follows_crash)
-            .without_stand_ins(disk, &self.folder(), gaps)?;
+        let Surplus { files, longer } =
+            Surplus::find(files, &listed, log_end, gaps, follows_crash, broken).without_stand_ins(
+                disk,
+                &self.folder(),
+                gaps,
+            )?;
         if files.is_empty() && longer.is_empty() {
             return Ok(());
         }

@@ -3,8 +3,8 @@
 //!
 //! A log that fits costs one listing, one small read and a stat(2) for each segment. A log without a folder costs nothing.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -25,36 +25,10 @@ use crate::owner::FolderOwner;
 use crate::partition::stands_in;
 use crate::producers::{Producers, end_marker};
 use crate::recovery::absent::{self, AbsentSegments, SegmentEnds};
+use crate::recovery::findings::Findings;
 use crate::recovery::survey::{SegmentChanges, Survey};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 use crate::segment::{HeaderWalk, scan};
-
-/// The differences between a checkpoint and the files.
-#[derive(Debug, Default)]
-pub(crate) struct Findings {
-    /// The gaps of each log that has any, by its number.
-    pub(crate) gaps: BTreeMap<u64, Vec<Range<i64>>>,
-    /// The losses of the last session that are no gaps.
-    pub(crate) fetching: Vec<Loss>,
-    /// The gaps of the last session. Files may have filled them since.
-    pub(crate) earlier: Vec<Loss>,
-    /// The lowest offset at which an entry behind the checkpoint cuts a log, by its number.
-    pub(crate) cuts: BTreeMap<u64, i64>,
-    /// Numbers of the logs whose folders may have records that the log does not list.
-    pub(crate) with_surplus: BTreeSet<u64>,
-    /// Numbers of the logs whose folders name no log.
-    pub(crate) nameless: Vec<u64>,
-    /// The checkpoint's file does not describe the segments.
-    pub(crate) differs: bool,
-    /// The logs whose segments are gone or back, by number. Each has the gaps whose batches its state has never seen.
-    pub(crate) changed: BTreeMap<u64, Vec<Range<i64>>>,
-    /// The segments in these gaps and in the earlier ones.
-    pub(super) absent: AbsentSegments,
-    /// The file of the absent segments lacks some.
-    pub(super) has_new_absent: bool,
-    /// Segments without fitting indexes: the log's number and the base offset.
-    pub(crate) unindexed: Vec<(u64, i64)>,
-}
 
 /// Compares all logs. `known` are the losses of earlier starts.
 ///
@@ -105,6 +79,7 @@ pub(crate) fn compare<D: Disk>(
             files: Vec::new(),
             is_nameless: false,
             is_longer: Cell::new(false),
+            read_in_part: RefCell::default(),
             gaps,
             absent: ends.clone(),
         };
@@ -116,7 +91,9 @@ pub(crate) fn compare<D: Disk>(
             return Err(metadata_lost(log.folder, gap));
         }
         if log.may_have_surplus(record) {
-            findings.with_surplus.insert(record.number);
+            let in_gap = |read: &Range<i64>| log.gaps.iter().any(|gap| gap.start == read.end);
+            let broken = log.read_in_part.take().into_iter().filter(in_gap).map(|read| read.start);
+            findings.with_surplus.insert(record.number, broken.collect());
         }
         if !log.gaps.is_empty() {
             findings.gaps.insert(record.number, log.gaps);
@@ -128,28 +105,6 @@ pub(crate) fn compare<D: Disk>(
 pub(super) fn metadata_lost(path: PathBuf, gap: &Range<i64>) -> OpenError {
     let path = path.parent().unwrap_or(&path).to_path_buf();
     OpenError::MetadataMissing { path, offsets: gap.clone() }
-}
-
-impl Findings {
-    /// Call this before a new gap is put on record: from then on no start notes the segments in it.
-    pub(crate) fn save_new_absent<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
-        if self.has_new_absent { absent::write(disk, root, &self.absent) } else { Ok(()) }
-    }
-
-    /// Returns the gaps among the known losses of a log, as the entries behind the checkpoint leave them.
-    fn take_known(&mut self, losses: &[&Loss], changes: &SegmentChanges) -> Vec<Range<i64>> {
-        let (mut gaps, cut) = (Vec::new(), changes.cut_from.unwrap_or(i64::MAX));
-        for loss in losses.iter().filter(|loss| loss.offsets.end > changes.start) {
-            if loss.stage == LossStage::Fetching || cut <= loss.offsets.start {
-                self.fetching.push(Loss { stage: LossStage::Fetching, ..(*loss).clone() });
-            } else {
-                let offsets = loss.offsets.start.max(changes.start)..loss.offsets.end.min(cut);
-                self.earlier.push(Loss { offsets: offsets.clone(), ..(*loss).clone() });
-                gaps.push(offsets);
-            }
-        }
-        merged(gaps)
-    }
 }
 
 struct ComparedLog<'a, D> {
@@ -164,6 +119,8 @@ struct ComparedLog<'a, D> {
     is_nameless: bool,
     /// A file is longer than its segment.
     is_longer: Cell<bool>,
+    /// The offsets that were read from each file that goes on behind them.
+    read_in_part: RefCell<Vec<Range<i64>>>,
     gaps: Vec<Range<i64>>,
     absent: SegmentEnds,
 }
@@ -568,7 +525,12 @@ impl<D: Disk> ComparedLog<'_, D> {
                 }
                 Ok(())
             })?;
-            self.is_longer.set(self.is_longer.get() || file.len()? > record.size);
+            if file.len()? > record.size {
+                self.is_longer.set(true);
+                self.read_in_part
+                    .borrow_mut()
+                    .extend((end > offsets.start).then_some(offsets.start..end));
+            }
             Ok(record)
         });
         Ok((read.map_err(DiskError::at("read", &path))?, end))

@@ -20,7 +20,8 @@ use crate::loss::{self, Loss, LossStage, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::{PartitionLog, is_stand_in, remove_if_empty, set_unknown_aside};
 use crate::recovery::absent;
-use crate::recovery::compare::{Findings, metadata_lost};
+use crate::recovery::compare::metadata_lost;
+use crate::recovery::findings::Findings;
 use crate::registry::LogRegistry;
 use crate::segment::HeaderWalk;
 use crate::segment::names::{self, SegmentFileKind};
@@ -108,11 +109,10 @@ impl<E: Env> Mending<'_, E> {
         *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
         let unshared = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
         *self.volume.earlier_unshared.lock() = unshared.cloned().collect();
-        for log in
-            self.findings.with_surplus.iter().filter_map(|number| self.registry.by_number(*number))
-        {
-            let gaps = self.findings.gaps.get(&log.number());
-            log.set_surplus_aside(gaps.map_or(&[], Vec::as_slice), self.follows_crash)?;
+        for (number, broken) in &self.findings.with_surplus {
+            let Some(log) = self.registry.by_number(*number) else { continue };
+            let gaps = self.findings.gaps.get(number).map_or(&[][..], Vec::as_slice);
+            log.set_surplus_aside(gaps, self.follows_crash, broken)?;
         }
         self.reindex()?;
         Ok(later)

@@ -13,7 +13,7 @@ use ottla_env::Env;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::partition::{EntryError, PartitionLog, moved_at};
-use crate::recovery::compare::Findings;
+use crate::recovery::findings::Findings;
 use crate::recovery::survey::StoredRecords;
 use crate::registry::LogRegistry;
 use crate::wal::{EntryKind, WalEntry, end_offset};

@@ -145,3 +145,18 @@ fn a_compacted_log_without_timestamps_may_always_miss_tombstones() {
         assert_eq!(node.log().may_miss_tombstones(), may_miss);
     }
 }
+
+#[test]
+fn a_recovery_keeps_the_batches_behind_the_damage_in_the_last_file() {
+    let disk = Node::filled().stop(Stop::Killed);
+    let mut bytes = disk.read_file(&segment(9), 1 << 20).unwrap();
+    let (second, middle) = (bytes.len() / 3, bytes.len() / 2);
+    bytes[middle] ^= 1;
+    bytes.pop();
+    disk.replace_file(&segment(9), &bytes).unwrap();
+    let node = Node::start(&disk);
+    assert_eq!(node.lost(), [(10, 12)]);
+    let aside = node.dirs.aside().remove(0).path.join(format!("{:020}.log.damaged", 9));
+    assert_eq!(node.disk.read_file(&aside, 1 << 20).unwrap(), bytes);
+    assert_eq!(node.disk.read_file(&segment(9), 1 << 20).unwrap(), bytes[..second]);
+}
