@@ -10,7 +10,7 @@ use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::offsets::{TOPIC_ID, commit, commit_request};
-use crate::world::{GROUP, World, error, join_request, settings};
+use crate::world::{GROUP, World, error, join_request, protocol, settings};
 
 fn delete_offset(world: &mut World, topic: &'static str) -> OffsetDeleteResponse {
     let token = world.token();
@@ -80,6 +80,18 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
     world.leave(&[(&ids[0], None)]);
     assert_eq!(delete_offset(&mut world, "t").topics[0].partitions[0].error_code, 0);
     assert!(world.shard.hard().offsets().committed().of_group(GROUP).is_none());
+}
+
+#[test]
+fn a_restarted_static_member_protects_the_offsets_of_its_new_topic() {
+    let mut world = World::new(settings());
+    crate::statics::group(&mut world);
+    let mut request = join_request("", Some("b"));
+    request.protocols = vec![protocol("range", b"\0\0\0\0\0\x01\0\x01u\0\0\0\0")];
+    world.join(5, request);
+    assert_eq!(world.state(), Some(GroupState::Stable));
+    let refused = delete_offset(&mut world, "u").topics[0].partitions[0].error_code;
+    assert_eq!(error(refused), ErrorCode::GroupSubscribedToTopic);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::group::ClassicGroup;
 use super::join::{self, Join};
 use super::state::GroupState;
+use super::subscription::subscribed_topics;
 use crate::group::command::GroupReply;
 use crate::group::hard::Hard;
 use crate::group::records;
@@ -28,6 +29,7 @@ impl ClassicGroup {
         self.hold_join(step, &new_id, update);
         match self.state {
             GroupState::Stable if self.select_protocol() == self.protocol => {
+                self.subscribed_topics = subscribed_topics(self);
                 let metadata = self.to_metadata();
                 step.append(records::group_metadata(&self.group_id, &metadata));
                 self.answer_replaced(step, join.version, &new_id, former_leader);
