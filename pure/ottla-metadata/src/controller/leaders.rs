@@ -33,8 +33,11 @@ impl TopicRules {
         // The node's own configuration follows the image only after the commit. Eligibility must not lag behind.
         let name = "min.insync.replicas";
         let of_cluster = image.configs.all_brokers().get(name);
-        let written = overrides.get(name).or(of_cluster).and_then(|text| text.trim().parse().ok());
-        let min_isr = written.or_else(|| text(name)?.trim().parse().ok());
+        let min_isr = match overrides.get(name).or(of_cluster) {
+            // Each node resolves a placeholder by itself, so it counts as 1, by which nobody stays eligible.
+            Some(written) => written.trim().parse().ok(),
+            None => text(name).and_then(|text| text.trim().parse().ok()),
+        };
         let unclean = text("unclean.leader.election.enable");
         let features = &image.features;
         Self {

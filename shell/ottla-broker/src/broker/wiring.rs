@@ -144,7 +144,7 @@ pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
             {
                 return Err(ErrorCode::RequestTimedOut);
             }
-            channel.call(request, ISR_ANSWER_MAX).await
+            channel.call_noting_retries(request, ISR_ANSWER_MAX).await
         })
     });
     let (env, config) = (node.env.clone(), node.config.clone());

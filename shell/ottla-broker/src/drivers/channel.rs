@@ -43,6 +43,13 @@ pub(crate) struct ControllerChannel<E: Env> {
     lines: Lines<E>,
 }
 
+/// The controller's response.
+pub(crate) struct Answered<T> {
+    pub(crate) response: T,
+    /// An earlier attempt got no response, and may still be on its way.
+    pub(crate) follows_silence: bool,
+}
+
 /// The destination of a request.
 enum Destination {
     Local,
@@ -75,8 +82,17 @@ impl<E: Env> ControllerChannel<E> {
         request: R,
         limit: Duration,
     ) -> Result<R::Response, ErrorCode> {
+        Ok(self.call_noting_retries(request, limit).await?.response)
+    }
+
+    /// Like [`ControllerChannel::call`], for a caller that must know whether an earlier attempt may still take effect.
+    pub(crate) async fn call_noting_retries<R: ControllerRequest>(
+        &self,
+        request: R,
+        limit: Duration,
+    ) -> Result<Answered<R::Response>, ErrorCode> {
         let deadline = self.env.now() + limit;
-        let mut back_off = BACK_OFF_MIN;
+        let (mut back_off, mut follows_silence) = (BACK_OFF_MIN, false);
         let is_heartbeat = request.heartbeat_of().is_some();
         let line = if is_heartbeat { &self.lines.heartbeats } else { &self.lines.own };
         loop {
@@ -89,14 +105,16 @@ impl<E: Env> ControllerChannel<E> {
                 }
                 Destination::Remote(address) => {
                     let answer_deadline = deadline.min(self.env.now() + ANSWER_MAX);
-                    self.ask(line, &address, &request, answer_deadline).await
+                    let answer = self.ask(line, &address, &request, answer_deadline).await;
+                    follows_silence |= answer.is_none();
+                    answer
                 }
                 Destination::Unknown => None,
             };
-            if let Some(answer) = answer
-                && R::outcome(&answer) != ErrorCode::NotController
+            if let Some(response) = answer
+                && R::outcome(&response) != ErrorCode::NotController
             {
-                return Ok(answer);
+                return Ok(Answered { response, follows_silence });
             }
             self.pause(&mut back_off, deadline).await?;
         }

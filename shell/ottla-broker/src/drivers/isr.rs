@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 
+use super::channel::Answered;
 use crate::identity::ConfigCell;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::PartitionKey;
@@ -26,14 +27,9 @@ mod changes;
 use changes::{IsrBefore, IsrChanges};
 
 /// Sends a request to the active controller. After an error it is unknown whether the change was made.
-pub(crate) type Ask = Arc<
-    dyn Fn(
-            AlterPartitionRequest,
-        )
-            -> Pin<Box<dyn Future<Output = Result<AlterPartitionResponse, ErrorCode>> + Send>>
-        + Send
-        + Sync,
->;
+pub(crate) type Ask = Arc<dyn Fn(AlterPartitionRequest) -> Asking + Send + Sync>;
+type Asking =
+    Pin<Box<dyn Future<Output = Result<Answered<AlterPartitionResponse>, ErrorCode>> + Send>>;
 
 /// Limit for partitions in a request.
 const PARTITIONS_MAX: usize = 2000;
@@ -160,8 +156,9 @@ impl<E: Env> IsrDriver<E> {
                 }
             }
         }
-        let response = (self.ask)(request).await;
-        let response = match response {
+        let answered = (self.ask)(request).await;
+        let follows_silence = answered.as_ref().is_ok_and(|answered| answered.follows_silence);
+        let response = match answered.map(|answered| answered.response) {
             Ok(response) if response.error_code == 0 => Some(response),
             Ok(response) => {
                 let error = ErrorCode::from_code_or_unknown(response.error_code);
@@ -186,7 +183,9 @@ impl<E: Env> IsrDriver<E> {
         let answers: BTreeMap<PartitionKey, _> = answers.collect();
         for (key, proposal) in proposals {
             let Some(partition) = self.partition(*key) else { continue };
-            let outcome = answers.get(key).map_or(AlterOutcome::Unknown, |answer| outcome(answer));
+            let outcome = answers
+                .get(key)
+                .map_or(AlterOutcome::Unknown, |answer| outcome(answer, follows_silence));
             if let (AlterOutcome::Stored { isr, .. }, Some(isr_before)) =
                 (&outcome, isr_before.get(key))
             {
@@ -232,14 +231,33 @@ fn partition_request(index: i32, proposal: &Proposal) -> PartitionData {
     }
 }
 
-fn outcome(answer: &alter_partition_response::PartitionData) -> AlterOutcome<'_> {
+/// A refusal that `follows_silence` decides nothing: the attempt without an answer may yet succeed.
+fn outcome(
+    answer: &alter_partition_response::PartitionData,
+    follows_silence: bool,
+) -> AlterOutcome<'_> {
     match ErrorCode::from_code_or_unknown(answer.error_code) {
         ErrorCode::None => AlterOutcome::Stored {
             leader_epoch: answer.leader_epoch,
             partition_epoch: answer.partition_epoch,
             isr: &answer.isr,
         },
-        ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => AlterOutcome::Refused,
+        ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted if !follows_silence => {
+            AlterOutcome::Refused
+        }
         _ => AlterOutcome::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_after_an_unanswered_attempt_leaves_the_outcome_unknown() {
+        let error_code = ErrorCode::IneligibleReplica.code();
+        let refusal = alter_partition_response::PartitionData { error_code, ..Default::default() };
+        assert_eq!(outcome(&refusal, false), AlterOutcome::Refused);
+        assert_eq!(outcome(&refusal, true), AlterOutcome::Unknown);
     }
 }

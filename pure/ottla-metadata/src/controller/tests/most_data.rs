@@ -59,7 +59,7 @@ impl World {
     }
 
     /// Sets `min.insync.replicas` of a topic, or of the cluster if the name is empty.
-    pub(super) fn set_min_isr(&mut self, topic: &str, value: usize) {
+    pub(super) fn set_min_isr(&mut self, topic: &str, value: impl ToString) {
         let config = AlterableConfig {
             name: "min.insync.replicas".into(),
             value: Some(Str::from(value.to_string())),
@@ -479,6 +479,20 @@ fn a_lower_min_isr_keeps_the_eligible_replicas_until_there_is_a_leader() {
         assert_eq!((partition.leader, partition.leader_recovery_state), (1, 0));
         assert_eq!(partition.eligible_leader_replicas, [0; 0], "the leader commits alone");
     }
+}
+
+#[test]
+fn nobody_stays_eligible_by_a_min_isr_that_each_node_resolves() {
+    let mut world = World::cluster_with(2, 1);
+    world.topic_on("t", &[&[0, 1]]);
+    world.set_min_isr("", 2);
+    world.lose(&[1]);
+    assert_eq!(world.partition("t", 0).eligible_leader_replicas, [1]);
+    let stored = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
+    let config = BrokerConfig::defaults().with_dynamic(Default::default(), stored).unwrap();
+    world.soft.config = Arc::new(config);
+    world.set_min_isr("", "${env:MIN_ISR}");
+    assert_eq!(world.partition("t", 0).eligible_leader_replicas, [0; 0]);
 }
 
 #[test]
