@@ -32,7 +32,7 @@ pub enum RemovalReason {
     Moved,
     /// The log is a copy for a move that has ended.
     CopyCancelled,
-    /// A crash has left records that were never acknowledged, or that the write-ahead log has too.
+    /// A crash has left records that were never acknowledged, that the write-ahead log has too, or that follow lost ones without flush.
     TornTail,
     /// The log has no records, so there is nothing to set aside.
     Empty,

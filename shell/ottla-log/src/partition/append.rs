@@ -102,12 +102,8 @@ impl<E: Env> PartitionLog<E> {
         };
         let replica = options.origin == BatchOrigin::Replica;
         let first = first_offset(state, validated, options)?;
-        let head = EntryHead {
-            kind: EntryKind::Append,
-            number: self.number,
-            offset: first,
-            extra: i64::from(options.leader_epoch),
-        };
+        let head =
+            EntryHead::append(self.number, first, options.leader_epoch, state.offsets.log_end);
         let records = &validated.records;
         let fill = |room: &mut [u8]| {
             room.copy_from_slice(records);

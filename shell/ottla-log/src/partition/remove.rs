@@ -97,7 +97,7 @@ impl<E: Env> PartitionLog<E> {
         DeletedFolder { lsn, id: self.id.clone(), number: self.number }
     }
 
-    pub(super) fn note_removed(&self, offsets: Range<i64>, why: RemovalReason) {
+    pub(crate) fn note_removed(&self, offsets: Range<i64>, why: RemovalReason) {
         self.volume.ledger.note(&self.id, offsets, why, self.volume.env.wall_ms());
     }
 

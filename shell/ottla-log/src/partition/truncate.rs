@@ -20,9 +20,10 @@ use crate::checkpoint::{CopyState, SegmentRecord};
 use crate::error::DiskError;
 use crate::fault::{AppendError, LogError};
 use crate::ledger::RemovalReason;
-use crate::options::{DeletedRecords, TopicIdPartition};
+use crate::options::{DeletedRecords, FlushMode, TopicIdPartition};
 use crate::producers::{KnownProducers, Producers, RollbackFacts, end_marker};
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
+use crate::unsynced::Unsynced;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
 /// Value of `expired_lsn` until recovery has written its checkpoint.
@@ -56,7 +57,8 @@ impl<E: Env> PartitionLog<E> {
     }
 
     fn truncate_in(self: &Arc<Self>, epoch: Option<i32>, offset: i64) -> Result<u64, LogError> {
-        let _files = self.files.lock();
+        let files = self.files.lock();
+        self.sync_before_cut(offset, &files)?;
         {
             let mut state = self.state.lock();
             check_exists(&state)?;
@@ -96,6 +98,25 @@ impl<E: Env> PartitionLog<E> {
         self.truncate_state(&mut state, prefix, lsn);
         self.mark_dirty(&mut state);
         Ok(lsn)
+    }
+
+    /// Without flush, a power cut could keep a truncation and take the records below it. Its replay would leave a hole.
+    fn sync_before_cut(&self, offset: i64, written: &Unsynced) -> Result<(), LogError> {
+        let has_effect = {
+            let state = self.state.lock();
+            let (end, latest) = (state.offsets.log_end, state.derived.epochs.latest());
+            offset < end || latest.is_some_and(|latest| latest.start_offset >= end)
+        };
+        if self.volume.options.flush == FlushMode::Wal || !has_effect {
+            return Ok(());
+        }
+        self.volume.sync(&written.work()).map_err(|error| {
+            if !error.passes() {
+                self.volume.wal.fail(&error);
+            }
+            let message = format!("records before the truncation cannot be synced: {error}");
+            LogError::Refused { code: ErrorCode::KafkaStorageError, message }
+        })
     }
 
     /// Removes epochs without records. A new leader notes its epoch at the log end before it appends; another leader

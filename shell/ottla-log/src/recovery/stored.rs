@@ -12,6 +12,7 @@ use ottla_env::Env;
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::ledger::RemovalReason;
 use crate::partition::{EntryError, PartitionLog, moved_at};
 use crate::recovery::findings::Findings;
 use crate::recovery::survey::StoredRecords;
@@ -179,7 +180,17 @@ impl Progress {
             self.settle(partition)?;
             if self.records.is_open {
                 // Earlier records may have no entry of their own.
-                partition.take_in(entry.head.offset.min(self.records.end), false)?;
+                let log_end = partition.take_in(entry.head.offset.min(self.records.end), false)?;
+                // A power cut has taken some of them. The log ends there, because a hole would go unnoticed.
+                if entry
+                    .head
+                    .log_end_before()
+                    .is_some_and(|had| log_end < had.min(self.records.end))
+                {
+                    partition.note_removed(entry.head.offset..end, RemovalReason::TornTail);
+                    partition.note_applied(entry.lsn);
+                    return Ok(true);
+                }
             }
             is_stored = is_stored && partition.take_in(end, !self.records.is_open)? >= end;
         }

@@ -12,6 +12,7 @@ pub(crate) const HEAD_BYTES: usize = 32;
 #[repr(u8)]
 pub(crate) enum EntryKind {
     /// Adds records. The payload has whole batches with their final offsets. `offset` is the first one's base offset.
+    /// For `extra`, see [`EntryHead::append`].
     Append = 1,
     /// Creates a partition. The payload has its name, see `checkpoint::encode_name`. `offset` and `extra` are as in
     /// `Move`.
@@ -72,6 +73,19 @@ pub(crate) struct EntryHead {
 }
 
 impl EntryHead {
+    /// The head of an append of records from `offset` on to a log that ends at `log_end`.
+    pub(crate) fn append(number: u64, offset: i64, leader_epoch: i32, log_end: i64) -> EntryHead {
+        let step = i32::try_from((offset - log_end).saturating_add(1)).unwrap_or(0);
+        let extra = i64::from(step) << 32 | i64::from(leader_epoch.cast_unsigned());
+        EntryHead { kind: EntryKind::Append, number, offset, extra }
+    }
+
+    /// The end of the log before an append, if the entry says it.
+    pub(crate) fn log_end_before(&self) -> Option<i64> {
+        let step = self.extra >> 32;
+        (step > 0).then(|| self.offset - (step - 1))
+    }
+
     /// Writes the head to the beginning of `into`.
     pub(crate) fn encode(&self, payload_len: usize, into: &mut [u8]) {
         let length = u32::try_from(payload_len).expect("an entry is smaller than a file");

@@ -1,6 +1,6 @@
 //! Goal: a start after a kill has every entry of the write-ahead log, or refuses.
 
-use ottla_env::Env;
+use ottla_env::{Env, File, OpenOptions};
 use ottla_log::{FlushMode, LogConfig, RunStage};
 use ottla_protocol::records::BatchBuilder;
 
@@ -159,4 +159,30 @@ fn a_recovery_keeps_the_batches_behind_the_damage_in_the_last_file() {
     let aside = node.dirs.aside().remove(0).path.join(format!("{:020}.log.damaged", 9));
     assert_eq!(node.disk.read_file(&aside, 1 << 20).unwrap(), bytes);
     assert_eq!(node.disk.read_file(&segment(9), 1 << 20).unwrap(), bytes[..second]);
+}
+
+/// Goal: a power cut keeps the write-ahead log and takes records that only a segment had. Later entries leave no hole.
+#[test]
+fn a_log_without_flush_ends_at_its_first_lost_record() {
+    for (is_truncated, kept) in [(false, 1..12), (true, 0..16)] {
+        let start = |disk: &SimDisk| {
+            Node::start_with(disk, |one| DataDirOptions { flush: FlushMode::None, ..one })
+        };
+        let node = start(&Node::filled().stop(Stop::InOrder));
+        node.write(12..15);
+        if is_truncated {
+            node.log().truncate_to(14).unwrap();
+            node.write(14..16);
+        } else {
+            node.log().delete_records_before(1).unwrap();
+            node.write(15..16);
+        }
+        for entry in node.disk.read_dir(Path::new("/a/wal")).unwrap() {
+            let path = Path::new("/a/wal").join(entry.name);
+            node.disk.open(&path, &OpenOptions::read_write()).unwrap().sync_data().unwrap();
+        }
+        let node = start(&node.disk.after(&LossPlan::lose_all()));
+        assert_eq!(node.log().offsets().log_end, i64::from(kept.end));
+        assert_eq!(numbers(&node.log()), Vec::from_iter(kept));
+    }
 }
