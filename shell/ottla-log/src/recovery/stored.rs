@@ -182,11 +182,7 @@ impl Progress {
                 // Earlier records may have no entry of their own.
                 let log_end = partition.take_in(entry.head.offset.min(self.records.end), false)?;
                 // A power cut has taken some of them. The log ends there, because a hole would go unnoticed.
-                if entry
-                    .head
-                    .log_end_before()
-                    .is_some_and(|had| log_end < had.min(self.records.end))
-                {
+                if entry.head.log_end_before().is_some_and(|had| log_end < had) {
                     partition.note_removed(entry.head.offset..end, RemovalReason::TornTail);
                     partition.note_applied(entry.lsn);
                     return Ok(true);

@@ -4,7 +4,7 @@
 use ottla_env::sim::{LossPlan, Random};
 use ottla_log::{FlushMode, RemovalReason};
 
-use super::{DiskWay, IN_LOG, MIXED, Scenario, Script, sweep};
+use super::{DiskWay, IN_LOG, IN_SEGMENTS, MIXED, Scenario, Script, open, seeds, sweep, values};
 use crate::world::{batch, id};
 
 /// Random appends and removals behind one checkpoint. Each log has several segments in that checkpoint.
@@ -54,5 +54,25 @@ fn a_long_replay_passes_removals_that_the_files_have_already() {
         sweep(&durable, |_| LossPlan::kill(), 1);
         sweep(&durable, |seed| LossPlan::seeded(seed).in_flight(), 1);
         sweep(&script(seed, FlushMode::None, way), |_| LossPlan::kill(), 1);
+    }
+}
+
+/// Goal: without flush a power cut may take the end of a log, but nothing from its middle.
+#[test]
+fn a_power_cut_without_flush_leaves_no_hole() {
+    // With the last two seeds, the segments also lack a record that the write-ahead log has.
+    for seed in (0..seeds()).chain([22, 38]) {
+        let script = script(seed, FlushMode::None, IN_SEGMENTS);
+        for prefix in 0..=script.recording.len() {
+            let plan = LossPlan::seeded(seed * 1_000_003 + prefix as u64);
+            let case = format!("seed {seed}, effect {prefix}");
+            let disk = script.recording.state_at(prefix, &plan);
+            let (_sim, dir) = open(disk, &script.options).expect(&case);
+            for log in dir.partitions() {
+                let offsets = log.offsets();
+                let count = values(&log).len() as i64;
+                assert_eq!(count, offsets.log_end - offsets.log_start, "{case}, {}", log.id());
+            }
+        }
     }
 }
