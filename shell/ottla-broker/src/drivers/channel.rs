@@ -44,7 +44,7 @@ pub(crate) struct ControllerChannel<E: Env> {
 }
 
 /// The controller's response.
-pub(crate) struct Answered<T> {
+pub(crate) struct RetriedResponse<T> {
     pub(crate) response: T,
     /// An earlier attempt got no response, and may still be on its way.
     pub(crate) follows_silence: bool,
@@ -90,7 +90,7 @@ impl<E: Env> ControllerChannel<E> {
         &self,
         request: R,
         limit: Duration,
-    ) -> Result<Answered<R::Response>, ErrorCode> {
+    ) -> Result<RetriedResponse<R::Response>, ErrorCode> {
         let deadline = self.env.now() + limit;
         let (mut back_off, mut follows_silence) = (BACK_OFF_MIN, false);
         let is_heartbeat = request.heartbeat_of().is_some();
@@ -114,7 +114,7 @@ impl<E: Env> ControllerChannel<E> {
             if let Some(response) = answer
                 && R::outcome(&response) != ErrorCode::NotController
             {
-                return Ok(Answered { response, follows_silence });
+                return Ok(RetriedResponse { response, follows_silence });
             }
             self.pause(&mut back_off, deadline).await?;
         }

@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 
-use super::channel::Answered;
+use super::channel::RetriedResponse;
 use crate::identity::ConfigCell;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::PartitionKey;
@@ -27,9 +27,10 @@ mod changes;
 use changes::{IsrBefore, IsrChanges};
 
 /// Sends a request to the active controller. After an error it is unknown whether the change was made.
-pub(crate) type Ask = Arc<dyn Fn(AlterPartitionRequest) -> Asking + Send + Sync>;
-type Asking =
-    Pin<Box<dyn Future<Output = Result<Answered<AlterPartitionResponse>, ErrorCode>> + Send>>;
+pub(crate) type Ask = Arc<dyn Fn(AlterPartitionRequest) -> PendingAnswer + Send + Sync>;
+type PendingAnswer = Pin<
+    Box<dyn Future<Output = Result<RetriedResponse<AlterPartitionResponse>, ErrorCode>> + Send>,
+>;
 
 /// Limit for partitions in a request.
 const PARTITIONS_MAX: usize = 2000;

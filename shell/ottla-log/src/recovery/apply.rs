@@ -103,15 +103,7 @@ pub(crate) fn apply<E: Env>(
         replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();
         replay.finish(begin, directory, &findings.changed)?;
     }
-    // Until the checkpoint has these logs, their folders must look unknown to the next start.
-    for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
-        crate::aside::forget_note(disk, &log.folder())?;
-        log.owner().write(disk, &log.folder())?;
-    }
-    // A person may move a folder, and one without a name would pass for that of a copy or of a deleted log.
-    for log in findings.nameless.iter().filter_map(|number| registry.by_number(*number)) {
-        log.claim_folder()?;
-    }
+    name_folders(disk, registry, &taken_in, &findings.nameless)?;
     losses.map_or(Ok(()), |losses| crate::loss::write(disk, root, &losses))?;
     *volume.taken_in.lock() = taken_in;
     volume.is_recovering.store(false, Ordering::Release);
@@ -119,6 +111,22 @@ pub(crate) fn apply<E: Env>(
     begin_session(volume, begin)?;
     volume.wal.adopt(files.into_iter().map(|file| file.path).collect())?;
     Ok(recovered)
+}
+
+/// Names each log in its folder. A person may move a folder, and one without a name would pass for that of a copy or of a
+/// deleted log. Until the checkpoint has the logs that were `taken_in`, their folders must look unknown to the next start.
+fn name_folders<E: Env>(
+    disk: &E::Disk,
+    registry: &LogRegistry<E>,
+    taken_in: &[u64],
+    nameless: &[u64],
+) -> Result<(), DiskError> {
+    for log in taken_in.iter().filter_map(|number| registry.by_number(*number)) {
+        crate::aside::forget_note(disk, &log.folder())?;
+        log.owner().write(disk, &log.folder())?;
+    }
+    let mut others = nameless.iter().filter_map(|number| registry.by_number(*number));
+    others.try_for_each(|log| log.claim_folder())
 }
 
 /// Syncs the groups that will be replayed. After a killed process they may be in the page cache only, and a power cut

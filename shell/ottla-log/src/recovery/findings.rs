@@ -1,4 +1,4 @@
-//! What the comparison of a checkpoint with the files has found.
+//! The differences between a checkpoint and the files.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use crate::loss::{Loss, LossStage, merged};
 use crate::recovery::absent::{self, AbsentSegments};
 use crate::recovery::survey::SegmentChanges;
 
-/// The differences between a checkpoint and the files.
+/// The result of the comparison.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// The gaps of each log that has any, by its number.
