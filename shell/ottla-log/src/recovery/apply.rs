@@ -79,7 +79,7 @@ pub(crate) fn apply<E: Env>(
         volume,
         registry,
         written: Unsynced::default(),
-        stored: StoredReplay::new(stored),
+        stored: StoredReplay::new(stored, &findings),
         in_memory: 0,
         ended,
         cut,

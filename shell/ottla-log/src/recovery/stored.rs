@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_env::Env;
+use ottla_protocol::records::batches;
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
@@ -71,6 +72,8 @@ struct Progress {
     records: StoredRecords,
     /// The log end after the replayed entries, if the log has yet to take their records in.
     wanted: Option<i64>,
+    /// Files are missing that the checkpoint lists.
+    lacks_files: bool,
     /// Offsets whose files are missing.
     gaps: Vec<Range<i64>>,
     /// A log start that lay behind the log's end when its entry was replayed, as within a batch that no entry names.
@@ -83,9 +86,13 @@ pub(super) struct StoredReplay {
 }
 
 impl StoredReplay {
-    pub(super) fn new(stored: BTreeMap<u64, StoredRecords>) -> StoredReplay {
+    pub(super) fn new(stored: BTreeMap<u64, StoredRecords>, findings: &Findings) -> StoredReplay {
         let begin = |(number, records)| {
-            (number, Progress { records, wanted: None, gaps: Vec::new(), owed_start: None })
+            let lacks_files = findings.gaps.contains_key(&number);
+            (
+                number,
+                Progress { records, lacks_files, wanted: None, gaps: Vec::new(), owed_start: None },
+            )
         };
         StoredReplay { partitions: stored.into_iter().map(begin).collect() }
     }
@@ -173,30 +180,59 @@ impl Progress {
         let end = end_offset(&entry.payload).ok_or_else(|| {
             EntryReplayError::Malformed("an append has a malformed batch".to_owned())
         })?;
-        let mut is_stored = end <= self.records.end;
-        if is_stored && !self.records.is_open {
-            self.wanted = Some(end);
-        } else {
-            self.settle(partition)?;
-            if self.records.is_open {
-                // Earlier records may have no entry of their own.
-                let log_end = partition.take_in(entry.head.offset.min(self.records.end), false)?;
-                // A power cut has taken some of them. The log ends there, because a hole would go unnoticed.
-                if entry.head.log_end_before().is_some_and(|had| log_end < had) {
-                    partition.note_removed(entry.head.offset..end, RemovalReason::TornTail);
-                    partition.note_applied(entry.lsn);
-                    return Ok(true);
-                }
-            }
-            is_stored = is_stored && partition.take_in(end, !self.records.is_open)? >= end;
+        if self.records.is_open {
+            return self.append_behind_open_end(partition, entry, end);
         }
+        let is_stored = end <= self.records.end;
         if is_stored {
+            self.wanted = Some(end);
             partition.note_applied(entry.lsn);
         } else {
+            self.settle(partition)?;
             // These records will be written again, so the segments have nothing behind them.
             self.records.end = self.records.end.min(entry.head.offset);
         }
         Ok(is_stored)
+    }
+
+    /// Replays an append that ends at `end`, and that may follow records without an entry of their own.
+    fn append_behind_open_end<E: Env>(
+        &mut self,
+        partition: &Arc<PartitionLog<E>>,
+        entry: &WalEntry,
+        end: i64,
+    ) -> Result<bool, EntryReplayError> {
+        let first = entry.head.offset;
+        let had = entry.head.log_end_before().unwrap_or(i64::MIN);
+        let mut log_end = partition.take_in(first.min(self.records.end), false)?;
+        while self.lacks_files
+            && (log_end + 1..=self.records.end).contains(&had)
+            && let Some(gap) = partition.skip_missing(had, Some(had))?
+        {
+            self.gaps.push(gap);
+            log_end = partition.take_in(first.min(self.records.end), false)?;
+        }
+        // A power cut has taken earlier records. The log ends there, because a hole would go unnoticed.
+        if log_end < had {
+            partition.note_removed(first..end, RemovalReason::TornTail);
+            partition.note_applied(entry.lsn);
+            return Ok(true);
+        }
+        let taken = if end <= self.records.end { partition.take_in(end, false)? } else { log_end };
+        if taken >= end {
+            partition.note_applied(entry.lsn);
+            return Ok(true);
+        }
+        // The other records will be written again, so the segments have nothing behind them.
+        self.records.end = self.records.end.min(first.max(taken));
+        if taken == log_end {
+            return Ok(false);
+        }
+        let stored =
+            batches(&entry.payload).flatten().take_while(|(one, _)| one.base_offset < taken);
+        let payload = entry.payload.slice(stored.map(|(_, batch)| batch.len()).sum::<usize>()..);
+        partition.replay(&WalEntry { payload, ..*entry })?;
+        Ok(true)
     }
 
     /// Brings the log to its state before an entry of another kind.

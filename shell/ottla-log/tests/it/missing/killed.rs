@@ -4,7 +4,7 @@ use ottla_env::{Env, File, OpenOptions};
 use ottla_log::{FlushMode, LogConfig, RunStage};
 use ottla_protocol::records::BatchBuilder;
 
-use super::put_back::delete_before;
+use super::put_back::{delete_before, move_by_hand};
 use super::*;
 
 #[test]
@@ -161,14 +161,49 @@ fn a_recovery_keeps_the_batches_behind_the_damage_in_the_last_file() {
     assert_eq!(node.disk.read_file(&segment(9), 1 << 20).unwrap(), bytes[..second]);
 }
 
+fn start_without_flush(disk: &SimDisk) -> Node {
+    Node::start_with(disk, |one| DataDirOptions { flush: FlushMode::None, ..one })
+}
+
+/// Goal: only the write-ahead log has the last record, and only the folder has those before it.
+#[test]
+fn a_folder_may_be_moved_by_hand_after_a_kill_without_flush() {
+    let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
+    node.write(12..15);
+    node.log().delete_records_before(1).unwrap();
+    node.write(15..16);
+    let disk = node.disk.after(&LossPlan::kill());
+    move_by_hand(&disk);
+    let node = start_without_flush(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(1..16), vec![]));
+}
+
+/// Goal: the kill comes while the flusher writes the batches of one append to a segment.
+#[test]
+fn a_start_completes_an_append_of_which_a_segment_has_a_part() {
+    let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
+    node.write(12..13);
+    node.log().delete_records_before(1).unwrap();
+    let fetched = [13, 14].map(|number: u8| {
+        let options =
+            BatchOptions { base_offset: number.into(), leader_epoch: 0, ..Default::default() };
+        let mut batch = BatchBuilder::new(options);
+        batch.push(5, None, Some(&[number; 100]), &[]);
+        batch.build()
+    });
+    let options = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+    node.log().append(fetched.concat().into(), &options).unwrap();
+    let disk = node.disk.after(&LossPlan::kill());
+    let stored = disk.read_file(&segment(12), 1 << 20).unwrap();
+    disk.replace_file(&segment(12), &[&stored[..], &fetched[0]].concat()).unwrap();
+    assert_eq!(numbers(&start_without_flush(&disk).log()), Vec::from_iter(1..15));
+}
+
 /// Goal: a power cut keeps the write-ahead log and takes records that only a segment had. Later entries leave no hole.
 #[test]
 fn a_log_without_flush_ends_at_its_first_lost_record() {
     for (is_truncated, kept) in [(false, 1..12), (true, 0..16)] {
-        let start = |disk: &SimDisk| {
-            Node::start_with(disk, |one| DataDirOptions { flush: FlushMode::None, ..one })
-        };
-        let node = start(&Node::filled().stop(Stop::InOrder));
+        let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
         node.write(12..15);
         if is_truncated {
             node.log().truncate_to(14).unwrap();
@@ -181,7 +216,7 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
             let path = Path::new("/a/wal").join(entry.name);
             node.disk.open(&path, &OpenOptions::read_write()).unwrap().sync_data().unwrap();
         }
-        let node = start(&node.disk.after(&LossPlan::lose_all()));
+        let node = start_without_flush(&node.disk.after(&LossPlan::lose_all()));
         assert_eq!(node.log().offsets().log_end, i64::from(kept.end));
         assert_eq!(numbers(&node.log()), Vec::from_iter(kept));
     }
