@@ -83,6 +83,14 @@ impl<E: Env> PartitionLog<E> {
         Ok(entry.payload.len())
     }
 
+    /// Forgets the epochs that begin behind the log's end. Without flush, a power cut may keep their entries and take the
+    /// records before them, and a follower would then reject those records.
+    pub(crate) fn end_replay(&self) {
+        let mut state = self.state.lock();
+        let behind = state.offsets.log_end.saturating_add(1);
+        state.derived.epochs.truncate_from_end(behind);
+    }
+
     /// Raises the log start, at most to the log end.
     pub(crate) fn replay_start(self: &Arc<Self>, offset: i64) {
         let mut state = self.state.lock();

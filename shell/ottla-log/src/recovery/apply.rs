@@ -88,7 +88,10 @@ pub(crate) fn apply<E: Env>(
     sync_groups(disk, root, &files, &found[..groups])?;
     let recovered = replay.groups(&files, &found[..groups])?;
     replay.stored.end(registry, &mut findings).map_err(|error| error.at(root))?;
-    registry.all().iter().try_for_each(|partition| partition.adopt_swaps())?;
+    for partition in registry.all() {
+        partition.end_replay();
+        partition.adopt_swaps()?;
+    }
     aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
     let mut mending =
         Mending { volume, registry, readers, findings, follows_crash, taken_in: Vec::new() };

@@ -205,8 +205,8 @@ impl Progress {
         let first = entry.head.offset;
         let had = entry.head.log_end_before().unwrap_or(i64::MIN);
         let mut log_end = partition.take_in(first.min(self.records.end), false)?;
-        while self.lacks_files
-            && (log_end + 1..=self.records.end).contains(&had)
+        while (log_end + 1..=self.records.end).contains(&had)
+            && (self.lacks_files || !partition.owns_folder()?)
             && let Some(gap) = partition.skip_missing(had, Some(had))?
         {
             self.gaps.push(gap);

@@ -168,14 +168,36 @@ fn start_without_flush(disk: &SimDisk) -> Node {
 /// Goal: only the write-ahead log has the last record, and only the folder has those before it.
 #[test]
 fn a_folder_may_be_moved_by_hand_after_a_kill_without_flush() {
+    for start in [1, 13] {
+        let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
+        node.write(12..15);
+        node.log().delete_records_before(start.into()).unwrap();
+        node.write(15..16);
+        let disk = node.disk.after(&LossPlan::kill());
+        move_by_hand(&disk);
+        let node = start_without_flush(&disk);
+        assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(start..16), vec![]));
+    }
+}
+
+fn cut_power_but_keep_the_write_ahead_log(node: &Node) -> SimDisk {
+    for entry in node.disk.read_dir(Path::new("/a/wal")).unwrap() {
+        let path = Path::new("/a/wal").join(entry.name);
+        node.disk.open(&path, &OpenOptions::read_write()).unwrap().sync_data().unwrap();
+    }
+    node.disk.after(&LossPlan::lose_all())
+}
+
+/// Goal: a follower can fetch the lost records again, although they are of an earlier epoch.
+#[test]
+fn a_power_cut_without_flush_leaves_no_epoch_behind_the_end() {
     let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
     node.write(12..15);
-    node.log().delete_records_before(1).unwrap();
-    node.write(15..16);
-    let disk = node.disk.after(&LossPlan::kill());
-    move_by_hand(&disk);
-    let node = start_without_flush(&disk);
-    assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(1..16), vec![]));
+    let before = node.log().leader_epoch();
+    node.log().lead(7).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(node.dirs.main().staged())).unwrap();
+    let log = start_without_flush(&cut_power_but_keep_the_write_ahead_log(&node)).log();
+    assert_eq!((log.offsets().log_end, log.leader_epoch()), (12, before));
 }
 
 /// Goal: the kill comes while the flusher writes the batches of one append to a segment.
@@ -212,11 +234,7 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
             node.log().delete_records_before(1).unwrap();
             node.write(15..16);
         }
-        for entry in node.disk.read_dir(Path::new("/a/wal")).unwrap() {
-            let path = Path::new("/a/wal").join(entry.name);
-            node.disk.open(&path, &OpenOptions::read_write()).unwrap().sync_data().unwrap();
-        }
-        let node = start_without_flush(&node.disk.after(&LossPlan::lose_all()));
+        let node = start_without_flush(&cut_power_but_keep_the_write_ahead_log(&node));
         assert_eq!(node.log().offsets().log_end, i64::from(kept.end));
         assert_eq!(numbers(&node.log()), Vec::from_iter(kept));
     }
