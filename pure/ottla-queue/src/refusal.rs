@@ -26,6 +26,10 @@ impl QueueRefusal {
                 NotLeaderOrFollower,
                 "The partition has a newer leader, or the group's offsets were changed.",
             ),
+            OffsetNotAvailable => Self::new(
+                NotLeaderOrFollower,
+                "The new leader does not know the end of the committed records yet.",
+            ),
             UnknownTopicOrPartition => {
                 Self::new(code, "The share coordinator does not know the partition.")
             }

@@ -496,3 +496,55 @@ fn a_queue_that_cannot_be_confirmed_delivers_nothing() {
         assert_eq!(bob.fetch(&[]).await, [(6, 7, 1)]);
     });
 }
+
+/// Goal: after a kill of both replicas, the leader's high watermark stays behind until its follower is back.
+#[test]
+fn a_new_group_does_not_begin_at_a_high_watermark_that_lags() {
+    Cluster::new(32, &["broker,controller", "broker", "broker"]).run(async |cluster| {
+        // Only this node has the internal topics.
+        let keeper = cluster.start_one(0).await;
+        let mut client = keeper.connect().await;
+        for (key_type, key) in [(0, GROUP.to_owned()), (2, format!("{GROUP}:{}:0", Uuid::ONE))] {
+            let coordinator_keys = vec![key.into()];
+            client
+                .call(
+                    6,
+                    &FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() },
+                )
+                .await;
+        }
+        let before = [cluster.start_one(1).await, cluster.start_one(2).await];
+        let mut create = create_request("jobs", -1, -1);
+        create.topics[0].assignments = vec![create_topics_request::CreatableReplicaAssignment {
+            broker_ids: vec![2, 3],
+            ..Default::default()
+        }];
+        assert_eq!(client.call(7, &create).await.topics[0].error_code, 0);
+        client.call(1, &crate::metadata::set(2, "jobs", "min.insync.replicas", "2")).await;
+        join(std::slice::from_ref(&keeper)).await;
+        produce(&before[0], &[("old", None); 3]).await;
+        for at in [2, 1] {
+            cluster.kill(at);
+            cluster.revive(at);
+        }
+        cluster.until_live(&keeper, &[1]).await;
+
+        let leader = cluster.start_one(1).await;
+        cluster.until_live(&leader, &[1, 2]).await;
+        let mut early = QueueWorker::new(&leader, "early").await;
+        let posted = early.post(&[]).await;
+        let refusal = early.answer(posted).await;
+        let retry = ErrorCode::NotLeaderOrFollower.code();
+        assert_eq!((refusal.error_code, refusal.current_leader.leader_id), (retry, 2));
+        let _follower = cluster.start_one(2).await;
+        let mut worker = QueueWorker::new(&leader, "late").await;
+        while metadata(&mut worker.client, &["jobs"]).await.topics[0].partitions[0].isr_nodes.len()
+            < 2
+        {
+            leader.env.sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(worker.fetch(&[]).await, []);
+        produce(&leader, &[("new", None)]).await;
+        assert_eq!(worker.fetch(&[]).await, [(3, 3, 1)]);
+    });
+}

@@ -92,9 +92,11 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
 /// Applies `share.auto.offset.reset`.
 async fn first_offset<E: Env>(queue: &LedQueue<E>) -> Result<i64, ErrorCode> {
     let log = Arc::clone(&queue.partition.log);
-    let offsets = log.offsets();
+    let (knows_end, offsets) = (queue.partition.knows_committed_end(), log.offsets());
     match queue.settings().offset_reset {
         ShareOffsetReset::Earliest => Ok(offsets.log_start),
+        // A new leader's high watermark may lie below records that are older than the group.
+        _ if !knows_end => Err(ErrorCode::OffsetNotAvailable),
         ShareOffsetReset::Latest => Ok(offsets.high_watermark),
         ShareOffsetReset::ByDuration { ms } => {
             let (since_ms, upper) =

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_client::{Client, ConsumedRecord, Consumer, ConsumerOptions, Error, TopicPartition};
+use ottla_client::{
+    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, OffsetSpec,
+    TopicPartition,
+};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
@@ -39,11 +42,10 @@ impl OriginalRecords {
             return Ok(Some(record));
         }
         match self.poll_from(partition, offset).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
             Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::OffsetOutOfRange | ErrorCode::UnknownTopicOrPartition)
-                ) =>
+                if error.code() == Some(ErrorCode::OffsetOutOfRange)
+                    && self.is_outside(partition, offset).await? =>
             {
                 Ok(None)
             }
@@ -56,6 +58,19 @@ impl OriginalRecords {
             &self.recent[self.recent.binary_search_by_key(&offset, |one| one.offset).ok()?];
         (record.topic == partition.topic && record.partition == partition.partition)
             .then(|| record.clone())
+    }
+
+    /// Whether the log has no such offset. A fetch does not prove it: a new leader's high watermark may lag, and only
+    /// ListOffsets waits for it.
+    async fn is_outside(&self, partition: &TopicPartition, offset: i64) -> Result<bool, Error> {
+        let admin = Admin::new(self.client.clone());
+        let find = async |spec| {
+            let wanted = [(partition.clone(), spec)];
+            Ok::<_, Error>(
+                admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?[partition].offset,
+            )
+        };
+        Ok(offset < find(OffsetSpec::Earliest).await? || find(OffsetSpec::Latest).await? <= offset)
     }
 
     async fn poll_from(&mut self, partition: &TopicPartition, offset: i64) -> Result<(), Error> {
@@ -75,7 +90,8 @@ impl OriginalRecords {
         while env.now() <= deadline {
             self.recent = self.consumer.poll(POLL).await?;
             let is_past = self.consumer.position(partition).is_some_and(|at| at > offset);
-            if is_past || self.consumer.end_offset(partition).is_some_and(|end| end <= offset) {
+            let is_at_end = self.consumer.end_offset(partition).is_some_and(|end| end <= offset);
+            if is_past || is_at_end && self.is_outside(partition, offset).await? {
                 return Ok(());
             }
         }
