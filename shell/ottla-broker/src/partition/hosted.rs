@@ -129,12 +129,13 @@ impl<E: Env> HostedPartition<E> {
         self.replica.has_enough_in_sync()
     }
 
-    /// Whether this leader knows how far earlier leaders have committed. Until then its high watermark may be lower
-    /// than one that consumers have already seen.
+    /// Whether this node leads, and knows how far earlier leaders have committed. Until then its high watermark
+    /// may be lower than one that consumers have already seen.
     pub(crate) fn knows_committed_end(&self) -> bool {
         match &*self.replica.role.lock() {
             ReplicaRole::Leader(leader) => leader.knows_committed_end(),
-            _ => true,
+            ReplicaRole::Alone => true,
+            ReplicaRole::Follower(_) | ReplicaRole::Nothing => false,
         }
     }
 
