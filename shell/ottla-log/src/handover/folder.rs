@@ -11,6 +11,7 @@ use crate::error::{DiskError, SYNC};
 use crate::fault::OpenError;
 use crate::kafka_dir::PARTITION_METADATA;
 use crate::kafka_dir::dir_name::{self, DirRole};
+use crate::owner::FolderOwner;
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 
 /// Largest file that is read as a whole.
@@ -47,6 +48,11 @@ impl<'a, D: Disk> DiskFolder<'a, D> {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the folder names a log of Ottla as its owner.
+    pub(super) fn has_owner(&self) -> Result<bool, DiskError> {
+        Ok(FolderOwner::read(self.disk, &self.path)?.is_some_and(|owner| owner.log.is_some()))
     }
 
     pub(super) fn join(&self, name: &str) -> Self {

@@ -22,13 +22,27 @@ pub(super) fn clear<D: Disk>(folder: &DiskFolder<'_, D>) -> Result<(), DiskError
         })?;
     }
     folder.remove_where(|file| matches!(file.stage, FileStage::Cleaned | FileStage::Deleted))?;
+    let is_ours = folder.has_owner()?;
     for base_offset in folder.offsets(SegmentFileKind::Log, FileStage::Swap)? {
-        swap_log(folder, base_offset)?;
+        match is_ours && folder.has(&name(base_offset, SegmentFileKind::Log))? {
+            true => drop_swap(folder, base_offset)?,
+            false => swap_log(folder, base_offset)?,
+        }
     }
     for file in folder.files()?.iter().filter(|file| file.stage == FileStage::Swap) {
         folder.rename(&file.name(), &name(file.base_offset, file.kind))?;
     }
     folder.sync()
+}
+
+/// Drops a swap of Ottla that has not removed its first old segment yet. Ottla has several at once, and only its checkpoint
+/// knows their ranges: a later swap could remove the tombstone of a value that an earlier one leaves behind.
+fn drop_swap<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<(), DiskError> {
+    folder.remove_where(|file| {
+        (file.base_offset, file.stage) == (base_offset, FileStage::Swap)
+            && file.kind != SegmentFileKind::Log
+    })?;
+    folder.remove(&staged(base_offset, SegmentFileKind::Log, FileStage::Swap))
 }
 
 /// Removes the segments that a cleaned one replaces. Its log gets the final name before its indexes, as in Kafka: so

@@ -339,9 +339,17 @@ impl<E: Env> PartitionLog<E> {
         // A deleted partition may have left its folder to a new one with the same name.
         if self.owns_folder()? {
             let (disk, folder) = (self.volume.env.disk(), self.folder());
-            for entry in disk.read_dir(&folder).map_err(DiskError::at("list", &folder))? {
-                let Some((found, _, FileStage::Live)) = parse(&entry.name) else { continue };
-                let is_replaced = |(from, to): &(i64, i64)| (*from + 1..*to).contains(&found);
+            let entries = disk.read_dir(&folder).map_err(DiskError::at("list", &folder))?;
+            // In the flusher's order: the first old segment goes first, which shows that a swap has begun.
+            for entry in &entries {
+                let Some((found, kind, FileStage::Live)) = parse(&entry.name) else { continue };
+                let is_first = || {
+                    let swap = staged(found, kind, FileStage::Swap);
+                    kind == SegmentFileKind::Log && entries.iter().any(|one| one.name == swap)
+                };
+                let is_replaced = |(from, to): &(i64, i64)| {
+                    (*from + 1..*to).contains(&found) || *from == found && is_first()
+                };
                 if swapped.iter().any(is_replaced) {
                     let path = folder.join(&entry.name);
                     disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;

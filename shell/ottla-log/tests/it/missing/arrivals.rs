@@ -241,3 +241,21 @@ fn a_file_that_replaces_that_of_a_partial_copy_keeps_its_later_records() {
     let aside = node.dirs.aside().into_iter().flat_map(|log| numbers_aside(&node.disk, &log));
     assert_eq!(aside.filter(|number| *number == 11).count(), 1);
 }
+
+/// Goal: no checkpoint tells the ranges of the swaps in a moved folder, so only those count that have begun.
+#[test]
+fn a_moved_folder_keeps_the_segments_of_swaps_that_have_not_begun() {
+    for (has_begun, cleaned) in [(false, (0, 0)), (true, (1, 3))] {
+        let disk = Node::filled().stop(Stop::Killed);
+        for base_offset in [0, 6] {
+            let bytes = disk.read_file(&segment(base_offset), 1 << 20).unwrap();
+            let swap = segment(base_offset).with_extension("log.swap");
+            disk.replace_file(&swap, &bytes[..bytes.len() / 3]).unwrap();
+        }
+        if has_begun {
+            disk.remove_file(&segment(0)).unwrap();
+        }
+        move_by_hand(&disk);
+        assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[cleaned]));
+    }
+}
