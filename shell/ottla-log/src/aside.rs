@@ -15,8 +15,8 @@ use ottla_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub(crate) use folder::{
-    AsideWriter, TAIL, copy_file, doomed_path, finish, forget_note, keep_damaged, list, log_files,
-    read_note, segments, shelve, unique_path,
+    AsideWriter, TAIL, copy_file, doomed_path, finish, forget_note, has_records, keep_damaged,
+    list, log_files, read_note, segments, shelve, unique_path,
 };
 pub(crate) use note::{AsideNote, KeptSegment, NOTE};
 

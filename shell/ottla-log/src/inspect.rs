@@ -135,10 +135,7 @@ fn unknown_folders<D: Disk>(
         let is_partition =
             dir_name::parse(&entry.name).is_ok_and(|name| name.role == DirRole::Current);
         let folder = root.join(&entry.name);
-        if is_partition
-            && !known.contains(&entry.name)
-            && log_files(disk, &folder)?.iter().any(|(_, size)| *size > 0)
-        {
+        if is_partition && !known.contains(&entry.name) && aside::has_records(disk, &folder)? {
             unknown.push(folder);
         }
     }
@@ -403,9 +400,9 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
         |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0 && !is_awaited(one);
     let found = survey(disk, root, Uuid::ZERO)?;
     if logs(&found).iter().any(is_used)
-        || log_files(disk, &root.join(&name))?
-            .iter()
-            .any(|(base_offset, size)| *size > 0 || *base_offset > 0 && found.checkpoint.is_none())
+        || aside::has_records(disk, &root.join(&name))?
+        || found.checkpoint.is_none()
+            && log_files(disk, &root.join(&name))?.iter().any(|(base_offset, _)| *base_offset > 0)
         || handover::log_start(disk, root, &name)? > 0
     {
         return Err(OpenError::Foreign { path: log.path.clone(), what: TAKEN.to_owned() });

@@ -159,14 +159,28 @@ impl AsideNote {
 
 /// Base offset and length of each `.log` file in a folder, by rising offset. None if the folder does not exist.
 pub(crate) fn log_files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<(i64, u64)>, DiskError> {
+    files_in_stages(disk, folder, &[FileStage::Live])
+}
+
+/// Whether a folder has records. After a crash, a cleaned segment may have them all under the name of a swap.
+pub(crate) fn has_records<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+    let files = files_in_stages(disk, folder, &[FileStage::Live, FileStage::Swap])?;
+    Ok(files.iter().any(|(_, size)| *size > 0))
+}
+
+fn files_in_stages<D: Disk>(
+    disk: &D,
+    folder: &Path,
+    stages: &[FileStage],
+) -> Result<Vec<(i64, u64)>, DiskError> {
     let entries = match disk.read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries.map_err(DiskError::at("list", folder))?,
     };
     let mut files = Vec::new();
     for entry in entries {
-        if let Some((base_offset, SegmentFileKind::Log, FileStage::Live)) =
-            names::parse(&entry.name)
+        if let Some((base_offset, SegmentFileKind::Log, stage)) = names::parse(&entry.name)
+            && stages.contains(&stage)
         {
             let path = folder.join(&entry.name);
             files.push((

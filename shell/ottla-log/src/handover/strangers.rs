@@ -10,7 +10,7 @@ use super::adopt::folders;
 use super::folder::DiskFolder;
 use super::refusal;
 use super::starts::{folder_of, has_final_offsets, read};
-use crate::aside::log_files;
+use crate::aside::has_records;
 use crate::checkpoint::{Checkpoint, FILE_NAME};
 use crate::fault::OpenError;
 use crate::kafka_dir::dir_name::DirRole;
@@ -104,7 +104,7 @@ fn strangers<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<String>,
         }
         let folder = root.path().join(name);
         let is_named = FolderOwner::read(disk, &folder)?.is_some_and(|owner| owner.log.is_some());
-        if !is_named && log_files(disk, &folder)?.iter().any(|(_, size)| *size > 0) {
+        if !is_named && has_records(disk, &folder)? {
             found.push(name.to_owned());
         }
     }

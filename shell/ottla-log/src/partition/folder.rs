@@ -192,7 +192,7 @@ impl<E: Env> PartitionLog<E> {
         if is_own || self.id.topic_id == Uuid::ONE || is_deleted && !volume.was_put_back(&folder)? {
             return Ok(true);
         }
-        Ok(aside::log_files(volume.env.disk(), &folder)?.iter().all(|(_, size)| *size == 0))
+        Ok(!aside::has_records(volume.env.disk(), &folder)?)
     }
 
     /// Whether the records in memory include the first batch in `folder`.
@@ -347,7 +347,7 @@ pub(crate) fn remove_if_empty<E: Env>(volume: &Volume<E>, folder: &Path) -> Resu
             return Ok(());
         }
     }
-    if aside::log_files(disk, folder)?.iter().any(|(_, size)| *size > 0) {
+    if aside::has_records(disk, folder)? {
         return Ok(());
     }
     disk.remove_dir_all(folder).map_err(DiskError::at("remove", folder))?;

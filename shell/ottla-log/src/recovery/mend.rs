@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_env::{Disk, Entry, Env, FileKind, OpenOptions};
 use ottla_protocol::Uuid;
 
-use crate::aside::{log_files, read_note};
+use crate::aside::{has_records, read_note};
 use crate::checkpoint::PartitionRecord;
 use crate::error::{DiskError, SYNC};
 use crate::fault::{OpenError, ReadError};
@@ -279,7 +279,7 @@ impl<E: Env> Mending<'_, E> {
                     {
                         continue;
                     }
-                    let is_empty = log_files(disk, &folder)?.iter().all(|(_, size)| *size == 0);
+                    let is_empty = !has_records(disk, &folder)?;
                     empty.extend((is_empty && entry.kind == FileKind::Dir).then_some(folder));
                     is_empty
                 }

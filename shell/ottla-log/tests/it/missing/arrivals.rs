@@ -259,3 +259,18 @@ fn a_moved_folder_keeps_the_segments_of_swaps_that_have_not_begun() {
         assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[cleaned]));
     }
 }
+
+#[test]
+fn a_moved_folder_is_taken_in_if_a_swap_has_all_its_records() {
+    let disk = Node::filled().stop(Stop::Killed);
+    let mut cleaned = Vec::new();
+    for base_offset in [0, 3, 6, 9] {
+        cleaned.extend(disk.read_file(&segment(base_offset), 1 << 20).unwrap());
+        disk.remove_file(&segment(base_offset)).unwrap();
+    }
+    disk.replace_file(&segment(0).with_extension("log.swap"), &cleaned).unwrap();
+    disk.replace_file(&segment(12), b"").unwrap();
+    move_by_hand(&disk);
+    let node = Node::start(&disk);
+    assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(0..12), vec![]));
+}
