@@ -237,10 +237,12 @@ impl Leader {
         })
     }
 
-    /// Lowest log start of this leader (`own`) and of the followers that `is_alive`.
+    /// Lowest log start of this leader (`own`) and of the followers that `is_alive`. Those in the ISR or in a pending proposal
+    /// count too, because they may be elected without another fetch.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
-        let alive = self.followers.iter().filter(|follower| is_alive(follower.id));
-        alive.map(|follower| follower.log_start).chain([own]).min().unwrap_or(own)
+        let counts = |id: i32| is_alive(id) || self.isr.maximal_contains(id);
+        let counted = self.followers.iter().filter(|follower| counts(follower.id));
+        counted.map(|follower| follower.log_start).chain([own]).min().unwrap_or(own)
     }
 
     /// Raises the high watermark to the lowest durable position of all replicas that count.

@@ -325,9 +325,19 @@ fn a_removed_replica_is_proposed_after_its_next_fetch() {
 
 #[test]
 fn the_low_watermark_is_the_lowest_log_start_of_live_replicas() {
-    let (mut leader, _) = leader(&[1, 2, 3], &[1, 2, 3], 1);
-    step(&mut leader, 1, fetch(2, 10, 10));
+    let (mut leader, _) = leader(&[1, 2, 3], &[1], 1);
+    step(&mut leader, 1, fetch(2, 8, 10));
     assert_eq!(leader.low_watermark(6, |_| true), -1);
     assert_eq!(leader.low_watermark(6, |id| id == 2), 0);
+    assert_eq!(leader.low_watermark(6, |_| false), 6);
+}
+
+#[test]
+fn a_deletion_waits_for_a_fenced_replica_in_a_pending_proposal() {
+    let (mut leader, _) = leader(&[1, 2], &[1], 1);
+    assert_eq!(step(&mut leader, 1, fetch(2, 10, 10)), [proposal(&[(1, 11), (2, 22)])]);
+    step(&mut leader, 2, LeaderEvent::Brokers(&[ME]));
+    assert_eq!(leader.low_watermark(6, |_| false), 0);
+    step(&mut leader, 3, changed(state(&[1, 2], &[1], 8), 1));
     assert_eq!(leader.low_watermark(6, |_| false), 6);
 }

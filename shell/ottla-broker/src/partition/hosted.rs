@@ -176,6 +176,7 @@ impl<E: Env> HostedPartition<E> {
                 ReplicaRole::Leader(leader) if !alone => {
                     let settings = node_wide.settings(config.min_insync_replicas);
                     self.step(leader, leader::LeaderEvent::Changed(*state, settings));
+                    replica.followers_moved();
                     return Ok(());
                 }
                 ReplicaRole::Alone if alone => return Ok(()),
@@ -309,7 +310,7 @@ impl<E: Env> HostedPartition<E> {
         self.replica.followers_moved();
     }
 
-    /// Completes when a follower fetches.
+    /// Completes when a follower fetches, or the ISR or its pending proposal may have changed.
     pub(crate) fn follower_moved(&self) -> Notified<'_> {
         self.replica.followers.get_or_init(Box::default).notified()
     }
@@ -317,6 +318,7 @@ impl<E: Env> HostedPartition<E> {
     /// Applies the controller's answer to this leader's request to change the ISR.
     pub(crate) fn altered(&self, altered: Altered<'_>) {
         self.as_leader(|leader| self.step(leader, leader::LeaderEvent::Altered(altered)));
+        self.replica.followers_moved();
     }
 
     /// Updates the brokers that may be in the ISR.

@@ -1,8 +1,8 @@
 //! DeleteRecords (key 21): v0-2. Moves the log start offset forward. Offset -1 stands for the high watermark.
 //!
 //! - The answer waits until all live replicas have moved their log start offsets, and returns the lowest of them. It
-//!   also waits for replicas that are down, if they could become leader: in-sync and eligible replicas (KIP-966). Kafka
-//!   does not wait for those.
+//!   also waits for replicas that are down, if they could become leader: in-sync and eligible replicas (KIP-966), and
+//!   those that the leader has proposed for the ISR. Kafka does not wait for those.
 //! - As in Kafka: INVALID_TOPIC_EXCEPTION for internal topics, POLICY_VIOLATION for topics that are only compacted.
 
 use std::sync::Arc;
