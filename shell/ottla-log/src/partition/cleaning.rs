@@ -5,6 +5,7 @@
 //! names. A crash finds either the old segments or all of the new ones, whatever is done by then.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -325,41 +326,47 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Finishes the swaps of a checkpoint, at a start. A cleaned segment stands for all segments in its range.
-    pub(crate) fn adopt_swaps(&self) -> Result<(), DiskError> {
+    /// Whether the last segment has the name of a swap, because the files behind it are missing.
+    pub(crate) fn ends_with_swap(&self) -> bool {
+        self.state.lock().segments.list.last().is_some_and(|last| last.is_swap)
+    }
+
+    /// Finishes the swaps of a checkpoint, at a start that has found them in the log's own folder. A cleaned segment stands
+    /// for all segments up to the next one, except those in the `gaps`.
+    pub(crate) fn adopt_swaps(&self, gaps: &[Range<i64>]) -> Result<(), DiskError> {
         let mut written = self.files.lock();
         let swapped: Vec<(i64, i64)> = {
             let state = self.state.lock();
-            let pairs = state.segments.list.windows(2).filter(|pair| pair[0].is_swap);
-            pairs.map(|pair| (pair[0].base_offset, pair[1].base_offset)).collect()
+            let list = &state.segments.list;
+            let ends = list.iter().skip(1).map(|next| next.base_offset);
+            let all = list.iter().zip(ends.chain([state.offsets.log_end]));
+            all.filter(|(one, _)| one.is_swap).map(|(one, end)| (one.base_offset, end)).collect()
         };
         if swapped.is_empty() {
             return Ok(());
         }
-        // A deleted partition may have left its folder to a new one with the same name.
-        if self.owns_folder()? {
-            let (disk, folder) = (self.volume.env.disk(), self.folder());
-            let entries = disk.read_dir(&folder).map_err(DiskError::at("list", &folder))?;
-            // In the flusher's order: the first old segment goes first, which shows that a swap has begun.
-            for entry in &entries {
-                let Some((found, kind, FileStage::Live)) = parse(&entry.name) else { continue };
-                let is_first = || {
-                    let swap = staged(found, kind, FileStage::Swap);
-                    kind == SegmentFileKind::Log && entries.iter().any(|one| one.name == swap)
-                };
-                let is_replaced = |(from, to): &(i64, i64)| {
-                    (*from + 1..*to).contains(&found) || *from == found && is_first()
-                };
-                if swapped.iter().any(is_replaced) {
-                    let path = folder.join(&entry.name);
-                    disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
-                }
+        let (disk, folder) = (self.volume.env.disk(), self.folder());
+        let entries = disk.read_dir(&folder).map_err(DiskError::at("list", &folder))?;
+        // In the flusher's order: the first old segment goes first, which shows that a swap has begun.
+        for entry in &entries {
+            let Some((found, kind, FileStage::Live)) = parse(&entry.name) else { continue };
+            let is_first = || {
+                let swap = staged(found, kind, FileStage::Swap);
+                kind == SegmentFileKind::Log && entries.iter().any(|one| one.name == swap)
+            };
+            let is_replaced = |(from, to): &(i64, i64)| {
+                (*from + 1..*to).contains(&found) && !gaps.iter().any(|gap| gap.contains(&found))
+                    || *from == found && is_first()
+            };
+            if swapped.iter().any(is_replaced) {
+                let path = folder.join(&entry.name);
+                disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
             }
-            for (base_offset, _) in &swapped {
-                self.rename_files(*base_offset, FileStage::Swap, FileStage::Live)?;
-            }
-            written.note_folder(&folder);
         }
+        for (base_offset, _) in &swapped {
+            self.rename_files(*base_offset, FileStage::Swap, FileStage::Live)?;
+        }
+        written.note_folder(&folder);
         let mut state = self.state.lock();
         state.segments.list.iter_mut().for_each(|one| one.is_swap = false);
         state.cleaning.free_after = 1;

@@ -83,7 +83,10 @@ impl<E: Env> PartitionLog<E> {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
             // The cleaner begins after this, so files of an other stage are left over from an earlier process.
             let is_live = stage == FileStage::Live;
-            if is_live && (kind == SegmentFileKind::Snapshot || is_kept(base_offset)) {
+            let is_back = stage == FileStage::Swap && !known.contains(&base_offset);
+            if is_live && kind == SegmentFileKind::Snapshot
+                || (is_live || is_back) && is_kept(base_offset)
+            {
                 continue;
             }
             let path = folder.join(&entry.name);

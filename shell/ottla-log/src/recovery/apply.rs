@@ -83,14 +83,15 @@ pub(crate) fn apply<E: Env>(
         in_memory: 0,
         ended,
         cut,
-        with_gaps: findings.gaps.keys().copied().collect(),
+        gaps: findings.gaps.clone(),
     };
     sync_groups(disk, root, &files, &found[..groups])?;
     let recovered = replay.groups(&files, &found[..groups])?;
     replay.stored.end(registry, &mut findings).map_err(|error| error.at(root))?;
+    replay.gaps.clone_from(&findings.gaps);
     for partition in registry.all() {
         partition.end_replay();
-        partition.adopt_swaps()?;
+        replay.adopt_swaps(&partition)?;
     }
     aside.iter().try_for_each(|note| crate::aside::finish(disk, note))?;
     let mut mending =
@@ -103,7 +104,8 @@ pub(crate) fn apply<E: Env>(
     }
     *volume.unsettled.lock() = unsettled;
     if follows_crash || lists_ended || findings.differs || !taken_in.is_empty() {
-        replay.with_gaps = findings.gaps.into_keys().chain(taken_in.iter().copied()).collect();
+        // The logs that were taken in are among them.
+        replay.gaps = findings.gaps;
         replay.finish(begin, directory, &findings.changed)?;
     }
     name_folders(disk, registry, &taken_in, &findings.nameless)?;
@@ -169,17 +171,29 @@ struct Replay<'a, E: Env> {
     ended: BTreeSet<u64>,
     /// See [`Survey::cut_logs`].
     cut: BTreeSet<u64>,
-    /// Numbers of logs whose files may be missing.
-    with_gaps: BTreeSet<u64>,
+    /// The offsets whose files are missing, by the number of each log that may lack files.
+    gaps: BTreeMap<u64, Vec<Range<i64>>>,
 }
 
 impl<E: Env> Replay<'_, E> {
+    /// Finishes the swaps of a log, unless a later entry deletes it: its folder may belong to a newer one.
+    fn adopt_swaps(&self, log: &PartitionLog<E>) -> Result<(), DiskError> {
+        if self.stored.is_doomed(log.number()) {
+            return Ok(());
+        }
+        log.adopt_swaps(self.gaps.get(&log.number()).map_or(&[], Vec::as_slice))
+    }
+
     /// Replays the entries of groups.
     fn groups(
         &mut self,
         files: &[WalFile],
         mut groups: &[FoundGroup],
     ) -> Result<ReplayTotals, OpenError> {
+        // The replay reads the last segment and goes on behind it.
+        for log in self.registry.all().iter().filter(|log| log.ends_with_swap()) {
+            self.adopt_swaps(log)?;
+        }
         let mut totals = ReplayTotals::default();
         while !groups.is_empty() {
             let payloads = read_payloads(self.volume.env.disk(), files, groups)?;
@@ -225,9 +239,9 @@ impl<E: Env> Replay<'_, E> {
             // The partition was deleted before the checkpoint was written, or the entry belongs to no single one.
             (_, None) => {}
             (kind, Some(partition)) => {
-                if kind == EntryKind::Truncate && !self.stored.is_doomed(number) {
+                if kind == EntryKind::Truncate {
                     // The truncation reads the segments that the checkpoint lists.
-                    partition.adopt_swaps()?;
+                    self.adopt_swaps(&partition)?;
                 }
                 if !self.stored.replay(&partition, entry)? {
                     self.in_memory += partition.replay(entry)?;
@@ -252,7 +266,7 @@ impl<E: Env> Replay<'_, E> {
             if self.stored.needs_segments(&partition)
                 || partition.flush_would_remove()
                 || self.cut.contains(&number)
-                || self.with_gaps.contains(&number)
+                || self.gaps.contains_key(&number)
             {
                 self.volume.dirty.lock().push(number);
                 continue;
@@ -275,7 +289,7 @@ impl<E: Env> Replay<'_, E> {
         self.volume.dirty.lock().clear();
         let mut builder = Builder::new();
         for partition in self.registry.all() {
-            if self.with_gaps.contains(&partition.number()) {
+            if self.gaps.contains_key(&partition.number()) {
                 flushed(partition.close_gaps().map(|()| 0))?;
             }
             if let Some(unseen) = changed.get(&partition.number()) {

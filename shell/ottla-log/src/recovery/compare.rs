@@ -440,13 +440,13 @@ impl<D: Disk> ComparedLog<'_, D> {
         segments: &mut Vec<SegmentRecord>,
         present: &mut Vec<Range<i64>>,
     ) -> Result<(), DiskError> {
-        let logs = self
-            .files
-            .iter()
-            .filter(|file| (file.1, file.2) == (SegmentFileKind::Log, FileStage::Live));
+        let logs = self.files.iter().filter(|file| file.1 == SegmentFileKind::Log);
         let (mut producers, mut last_read) = (Producers::new(), None);
         let log_end = record.log_end;
-        for base_offset in logs.map(|file| file.0).filter(|base| *base < log_end) {
+        for &(base_offset, _, stage) in logs.filter(|file| file.0 < log_end) {
+            if stage != FileStage::Live && !self.is_returned_swap(base_offset, stage)? {
+                continue;
+            }
             let at = segments.partition_point(|one| one.base_offset < base_offset);
             let limit = segments.get(at).map_or(record.log_end, |next| next.base_offset);
             let is_wanted =
@@ -465,14 +465,15 @@ impl<D: Disk> ComparedLog<'_, D> {
             if before.map_or(Ok(None), |before| self.find_batch(before, reaches))?.is_some() {
                 continue;
             }
-            let (found, end) = self.read(base_offset..limit, &mut producers, record)?;
+            let (found, end) = self.read(base_offset..limit, stage, &mut producers, record)?;
             let is_same =
                 |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
             if found.size > 0 {
                 if !record.segments.iter().any(|one| is_same(&one)) && end > base_offset {
                     clean_again_from(record, base_offset);
                 }
-                segments.insert(at, record.segments.iter().find(is_same).copied().unwrap_or(found));
+                let known = record.segments.iter().find(is_same).copied().unwrap_or(found);
+                segments.insert(at, SegmentRecord { is_swap: stage == FileStage::Swap, ..known });
                 // A stand-in may have the same name and size.
                 let listed_end =
                     self.absent.get(&(base_offset, found.size)).filter(|_| end > base_offset);
@@ -483,14 +484,27 @@ impl<D: Disk> ComparedLog<'_, D> {
         Ok(())
     }
 
+    /// Whether a file is a cleaned segment that a checkpoint has listed and an earlier start has missed. It counts only once its
+    /// first old segment is gone: a swap that has not begun must not come before an earlier one.
+    fn is_returned_swap(&self, base_offset: i64, stage: FileStage) -> Result<bool, DiskError> {
+        if stage != FileStage::Swap || self.has(base_offset, SegmentFileKind::Log, FileStage::Live)
+        {
+            return Ok(false);
+        }
+        let path = self.folder.join(names::staged(base_offset, SegmentFileKind::Log, stage));
+        let size = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
+        Ok(self.absent.contains_key(&(base_offset, size)))
+    }
+
     /// Reads the valid batches of a segment within `offsets`. Returns it with the offset after its last record.
     fn read(
         &self,
         offsets: Range<i64>,
+        stage: FileStage,
         producers: &mut Producers,
         PartitionRecord { aborted, epochs, .. }: &mut PartitionRecord,
     ) -> Result<(SegmentRecord, i64), DiskError> {
-        let path = self.folder.join(names::name(offsets.start, SegmentFileKind::Log));
+        let path = self.folder.join(names::staged(offsets.start, SegmentFileKind::Log, stage));
         let (mut next, mut end) = (offsets.start, offsets.start);
         let read = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
             let mut record =

@@ -20,6 +20,7 @@ mod followers;
 mod killed;
 mod mixed;
 mod put_back;
+mod swaps;
 mod transactions;
 
 use crate::aside::{Log, numbers, numbers_aside, write};
