@@ -177,6 +177,12 @@ pub trait Disk: Clone + Send + Sync + 'static {
         LARGE_WRITE_BYTES
     }
 
+    /// Always `None`.
+    #[deprecated = "every write of a segment goes through the page cache"]
+    fn direct_write_bytes(&self) -> Option<usize> {
+        None
+    }
+
     /// The time at which a file was made, in nanoseconds since 1970. `None` if the file system does not keep it.
     ///
     /// # Errors
@@ -344,7 +350,20 @@ pub trait File: Send + Sync + 'static {
     /// Gives the operating system advice about a range. It may be ignored.
     fn advise(&self, position: u64, len: u64, advice: Advice);
     /// Whether anybody else can still read this file.
-    fn other_users(&self) -> OtherUsers;
+    fn other_users(&self) -> OtherUsers {
+        OtherUsers::Possible
+    }
+    /// Always `None`.
+    ///
+    /// # Errors
+    /// None.
+    #[deprecated = "every write of a segment goes through the page cache"]
+    fn reopen_direct(&self) -> io::Result<Option<Self>>
+    where
+        Self: Sized,
+    {
+        Ok(None)
+    }
 
     /// Reads exactly `buf.len()` bytes.
     ///

@@ -114,10 +114,6 @@ fn settle<E: Env>(
     let lost = old
         .missing()
         .filter(|lost| is_comparable && lost.end <= had.log_start && lost.start < has.log_end);
-    // Without a flush, only the folder knows the records behind the checkpoint of a killed node.
-    let goes_on = had.log_start == had.log_end
-        && !old.has_folder()
-        && (has.log_start..has.log_end).contains(&had.log_end);
     match lost.and_then(|lost| Some((continue_with(old, new, &lost)?, lost))) {
         Some((kept_end, lost)) => {
             let mut earlier = from.earlier_gaps(id);
@@ -137,8 +133,8 @@ fn settle<E: Env>(
             end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
         }
         // The replica has begun empty in another directory than the one that has its records.
-        None if (had.log_end == 0 || goes_on) && !old.has_losses() => {
-            delete_before(new, had.log_start.max(old.replayed_start()))?;
+        None if had.log_end == 0 && !old.has_losses() => {
+            delete_before(new, old.replayed_start())?;
             end_old(from, to, id, Some(RemovalReason::Empty))
         }
         None => to.set_aside(id.topic_id, id.partition, AsideReason::Duplicate),

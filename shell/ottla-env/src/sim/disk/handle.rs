@@ -119,6 +119,10 @@ impl SimDisk {
         self.live.lock().large_write_bytes = bytes;
     }
 
+    /// Does nothing.
+    #[deprecated = "every write of a segment goes through the page cache"]
+    pub fn set_direct_write_bytes(&self, _bytes: Option<usize>) {}
+
     /// Number of files and locks the process has open.
     pub fn open_files(&self) -> usize {
         self.live.lock().open_files()

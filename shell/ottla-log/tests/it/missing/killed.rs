@@ -239,18 +239,3 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
         assert_eq!(numbers(&node.log()), Vec::from_iter(kept));
     }
 }
-
-/// Goal: the old directory knows no record that is left, and only the folder has the log's end.
-#[test]
-fn a_moved_folder_goes_on_behind_deleted_records_without_flush() {
-    for start in [11, 12, 13] {
-        let node = start_without_flush(&Node::filled().stop(Stop::InOrder));
-        node.write(12..17);
-        node.log().delete_records_before(start.into()).unwrap();
-        node.sim.block_on(node.dirs.main().wait_durable(node.dirs.main().staged())).unwrap();
-        let disk = node.stop(Stop::Killed);
-        super::put_back::move_by_hand(&disk);
-        let node = start_without_flush(&disk);
-        assert_eq!((numbers(&node.log()), node.lost()), (Vec::from_iter(start..17), vec![]));
-    }
-}
