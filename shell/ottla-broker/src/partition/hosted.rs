@@ -176,7 +176,6 @@ impl<E: Env> HostedPartition<E> {
                 ReplicaRole::Leader(leader) if !alone => {
                     let settings = node_wide.settings(config.min_insync_replicas);
                     self.step(leader, leader::LeaderEvent::Changed(*state, settings));
-                    replica.followers_moved();
                     return Ok(());
                 }
                 ReplicaRole::Alone if alone => return Ok(()),
@@ -310,7 +309,7 @@ impl<E: Env> HostedPartition<E> {
         self.replica.followers_moved();
     }
 
-    /// Completes when a follower fetches, or the ISR or its pending proposal may have changed.
+    /// Completes when a follower fetches, or the controller has answered a proposal.
     pub(crate) fn follower_moved(&self) -> Notified<'_> {
         self.replica.followers.get_or_init(Box::default).notified()
     }

@@ -15,6 +15,7 @@ use ottla_protocol::messages::delete_records_response::{
 };
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_replica::leader::Leader;
 
 use crate::api::context::RequestContext;
 use crate::api::named_topic::{ANY_EPOCH, led_partition};
@@ -71,24 +72,27 @@ async fn low_watermark<E: Env>(
     log_start: i64,
     deadline: MonoTime,
 ) -> Result<i64, ErrorCode> {
-    let mut timer = node.env.sleep_until(deadline);
+    let (mut timer, mut images) = (node.env.sleep_until(deadline), node.metadata.watch_image());
     loop {
         let moved = partition.follower_moved();
         tokio::pin!(moved);
         // Enabled before the check: otherwise a follower that moves in between would be missed.
         moved.as_mut().enable();
-        let image = node.metadata.image();
+        let image = Arc::clone(&images.borrow_and_update());
         let known = image.topics.partition(partition.topic_id(), partition.index());
         let is_alive = |id: i32| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
         // Such a replica could become leader without another fetch, and would return the deleted records.
         let may_lead = |id: i32| known.is_some_and(|known| known.may_lead(id));
         let least = partition.low_watermark(|id| is_alive(id) || may_lead(id))?;
-        if least >= log_start {
+        // The leader learns of a change before the image shows it, and does not know the eligible replicas.
+        let epoch = partition.with_leader(Leader::partition_epoch);
+        if least >= log_start && epoch <= known.map(|known| known.partition_epoch) {
             return Ok(least);
         }
         tokio::select! {
             biased;
             () = &mut moved => {}
+            Ok(()) = images.changed() => {}
             () = &mut timer => return Err(ErrorCode::RequestTimedOut),
         }
     }
