@@ -114,7 +114,9 @@ impl CleaningRules {
         if kept.is_empty() {
             return Ok(self.without_records(header));
         }
-        let needs_horizon = has_tombstone && horizon_ms.is_none();
+        // Unlike in Kafka, the time of a tombstone begins only in the round that removes its value.
+        let is_mapped = header.last_offset() < self.mapped_end;
+        let needs_horizon = has_tombstone && horizon_ms.is_none() && is_mapped;
         if kept.len() == header.records_count.max(0) as usize && !needs_horizon {
             return Ok(CleanedBatch::Unchanged);
         }

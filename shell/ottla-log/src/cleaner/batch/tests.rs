@@ -112,6 +112,8 @@ fn a_batch_of_last_values_is_unchanged() {
 #[test]
 fn a_tombstone_gets_a_horizon_and_goes_after_it() {
     let before = batch(options(), &[(100, Some("a"), None), (101, Some("b"), Some("2"))]);
+    let full_map = CleaningRules { mapped_end: 100, ..rules(&[]) };
+    assert_eq!(clean(&full_map, &before, &[]), CleanedBatch::Unchanged);
     let first = rules(&[("a", 100), ("b", 101)]);
     let (header, marked) = rewritten(clean(&first, &before, &[]));
     assert_eq!((header.delete_horizon_ms(), header.records_count), (Some(NOW + 500), 2));
