@@ -180,11 +180,16 @@ impl<E: Env> PartitionLog<E> {
         self.volume.epochs_with_gaps.lock().entry(self.number).or_insert(epochs);
         self.roll_behind_gap()?;
         self.flush(None)?;
+        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
         let (last, log_end) = {
             let mut state = self.state.lock();
-            let (mut filled, log_end) =
-                (state.segments.list.iter().filter(|one| one.size > 0), state.offsets.log_end);
-            let (first, last) = (filled.clone().next().copied(), filled.next_back().copied());
+            let (list, log_end) = (&state.segments.list, state.offsets.log_end);
+            let last = list.iter().rfind(|one| one.size > 0).copied();
+            // A start beyond a segment that the cleaner has emptied would pass for a deletion of the gaps before it.
+            let is_there = |base: i64| !gaps.iter().any(|gap| gap.contains(&base));
+            let first = last
+                .and(list.iter().find(|one| one.size > 0 || is_there(one.base_offset)))
+                .copied();
             let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
             self.expire_segments(&mut state, &expired, 0);
             (last, log_end)

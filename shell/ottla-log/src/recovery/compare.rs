@@ -15,20 +15,19 @@ use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
 
 use crate::aside::{NOTE, read_note};
 use crate::checkpoint::{PartitionRecord, SegmentRecord};
-use crate::epochs::{self, EpochCache};
-use crate::error::{Corruption, DiskError};
+use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
-use crate::loss::{Loss, LossStage, merged, without};
+use crate::loss::{Loss, LossStage, without};
 use crate::owner::FolderOwner;
-use crate::partition::stands_in;
-use crate::producers::{Producers, end_marker};
 use crate::recovery::absent::{self, AbsentSegments, SegmentEnds};
 use crate::recovery::findings::Findings;
 use crate::recovery::survey::{SegmentChanges, Survey};
+use crate::segment::HeaderWalk;
 use crate::segment::names::{self, FileStage, SegmentFileKind};
-use crate::segment::{HeaderWalk, scan};
+
+mod relist;
 
 /// Compares all logs. `known` are the losses of earlier starts.
 ///
@@ -84,6 +83,9 @@ pub(crate) fn compare<D: Disk>(
             absent: ends.clone(),
         };
         log.compare(record, directory, &mut findings)?;
+        let sealed = record.segments.iter().rev().skip(1);
+        let fileless = sealed.filter(|one| one.size == 0 && log.path_of(one).is_none());
+        findings.fileless.extend(fileless.map(|one| (record.number, one.base_offset)));
         findings.nameless.extend(log.is_nameless.then_some(record.number));
         findings.has_new_absent |= log.absent != ends;
         findings.absent.extend((!log.absent.is_empty()).then(|| (key, log.absent.clone())));
@@ -340,214 +342,6 @@ impl<D: Disk> ComparedLog<'_, D> {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             walked => walked.map_err(DiskError::at("read", &path)),
         }
-    }
-
-    /// Lists the segments that are there, and notes the offsets that none of them has.
-    fn relist(&mut self, record: &mut PartitionRecord, has_folder: bool) -> Result<(), DiskError> {
-        let (mut segments, mut present) = (Vec::new(), Vec::new());
-        let cut = self.changes.cut_from.unwrap_or(i64::MAX);
-        let start = record.log_start.max(self.changes.start);
-        for (at, segment) in record.segments.iter().enumerate() {
-            // A stand-in is read again, because the missing file may be back.
-            let is_in_gap = self.gaps.iter().any(|gap| {
-                let is_inside = gap.contains(&segment.base_offset) && end_of(record, at) <= gap.end;
-                is_inside && segment.size > 0 && !segment.is_swap
-                    || segment.size <= BATCH_HEADER_SIZE as u64
-                        && gap.end - 1 == segment.base_offset
-            });
-            let is_useful = segment.size > 0 || at + 1 < record.segments.len();
-            if has_folder && !is_in_gap && self.fits(record, at)? && !self.has_grown(record, at)? {
-                segments.push(*segment);
-                // A cleaned segment may go on behind a gap.
-                let later = self.gaps.partition_point(|gap| gap.start <= segment.base_offset);
-                let mut from = segment.base_offset;
-                // A move begins a segment where the one before it ends, also in a gap.
-                if let Some(gap) = self.gaps[..later].last().filter(|gap| gap.contains(&from)) {
-                    let is_real = |header: &BatchHeader| {
-                        header.base_offset >= gap.end
-                            || header.records_count > 0 && !header.is_control()
-                    };
-                    let first = self.find_batch(segment, is_real)?.map(|first| first.base_offset);
-                    from = first.unwrap_or(if segment.size > 0 { gap.end } else { from });
-                }
-                // A deletion has shortened this gap, so its file may begin earlier.
-                if self.gaps.get(later).is_some_and(|gap| gap.start == start) {
-                    from = start;
-                }
-                let offsets = is_useful.then_some(from..end_of(record, at));
-                present.extend(without(offsets.as_slice(), &self.gaps[later..]));
-            } else if !is_in_gap && segment.size > 0 {
-                self.note_absent(segment, end_of(record, at).min(cut));
-            }
-        }
-        let first = record.segments.first().map_or(record.log_end, |first| first.base_offset);
-        let mut wanted = self.gaps.clone();
-        wanted.push(start.max(first)..record.log_end.min(cut));
-        let wanted = merged(wanted);
-        self.read_others(record, &wanted, &mut segments, &mut present)?;
-        // Files that are back may begin below the log start, which a loss had raised. Only a deletion leaves it within a
-        // segment. After an adoption, the list has the files below it too.
-        let below = record.segments.partition_point(|one| one.base_offset < record.log_start);
-        let was_deleted = below.checked_sub(1).is_some_and(|at| {
-            record.segments[at].size > 0 && record.log_start < end_of(record, at)
-        });
-        let front = wanted
-            .iter()
-            .filter(|_| !was_deleted)
-            .find(|range| range.start < record.log_start && record.log_start <= range.end);
-        if let (Some(front), Some(first)) = (front, segments.first()) {
-            record.log_start = record.log_start.min(front.start.max(first.base_offset));
-        }
-        // A segment that was read may begin with deleted records.
-        if let Some(mut cache) = EpochCache::from_entries(record.epochs.clone()) {
-            cache.truncate_from_start(record.log_start);
-            record.epochs = cache.entries().to_vec();
-        }
-        (record.segments, self.gaps) = (segments, without(&wanted, &merged(present)));
-        Ok(())
-    }
-
-    /// The offsets of a gap before the next segment belong to other files.
-    fn note_absent(&mut self, segment: &SegmentRecord, next: i64) {
-        let gap = self.gaps.iter().find(|gap| gap.end > segment.base_offset);
-        let end = gap.map_or(next, |gap| gap.start.min(next));
-        if end > segment.base_offset {
-            self.absent.insert((segment.base_offset, segment.size), end);
-        }
-    }
-
-    /// Whether a segment has records of the gap behind it. Its whole file is back, and an adoption has listed that.
-    fn has_grown(&self, record: &PartitionRecord, at: usize) -> Result<bool, DiskError> {
-        let (segment, end) = (&record.segments[at], end_of(record, at));
-        let is_behind = |gap: &&Range<i64>| segment.base_offset < gap.start && gap.start < end;
-        let Some(gap) = self.gaps.iter().rfind(is_behind).filter(|_| may_be_adopted(record)) else {
-            return Ok(false);
-        };
-        let is_back = |header: &BatchHeader| {
-            let overlaps = header.base_offset < gap.end && gap.start <= header.last_offset();
-            // A copy has the markers of a stand-in here, but at the end of the gap.
-            let is_real = !header.is_control() || header.base_offset == gap.start;
-            overlaps && is_real && header.records_count > 0
-        };
-        Ok(self.find_batch(segment, is_back)?.is_some())
-    }
-
-    /// Reads the files that lie between the `segments`, and adds those with wanted offsets.
-    fn read_others(
-        &self,
-        record: &mut PartitionRecord,
-        wanted: &[Range<i64>],
-        segments: &mut Vec<SegmentRecord>,
-        present: &mut Vec<Range<i64>>,
-    ) -> Result<(), DiskError> {
-        let logs = self.files.iter().filter(|file| file.1 == SegmentFileKind::Log);
-        let (mut producers, mut last_read) = (Producers::new(), None);
-        let log_end = record.log_end;
-        for &(base_offset, _, stage) in logs.filter(|file| file.0 < log_end) {
-            if stage != FileStage::Live && !self.is_returned_swap(base_offset, stage)? {
-                continue;
-            }
-            let at = segments.partition_point(|one| one.base_offset < base_offset);
-            let limit = segments.get(at).map_or(record.log_end, |next| next.base_offset);
-            let is_wanted =
-                wanted.iter().any(|range| base_offset < range.end && range.start < limit);
-            if limit == base_offset
-                || !is_wanted
-                || present.iter().any(|range| range.contains(&base_offset))
-            {
-                continue;
-            }
-            let listed = record.segments.binary_search_by_key(&base_offset, |one| one.base_offset);
-            let before = segments[..at].last();
-            let before = before.filter(|one| listed.is_err() && Some(one.base_offset) != last_read);
-            // The cleaner joins the segments on both sides of a gap.
-            let reaches = |header: &BatchHeader| header.last_offset() >= base_offset;
-            if before.map_or(Ok(None), |before| self.find_batch(before, reaches))?.is_some() {
-                continue;
-            }
-            let (found, end) = self.read(base_offset..limit, stage, &mut producers, record)?;
-            let is_same =
-                |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
-            if found.size > 0 {
-                if !record.segments.iter().any(|one| is_same(&one)) && end > base_offset {
-                    clean_again_from(record, base_offset);
-                }
-                let known = record.segments.iter().find(is_same).copied().unwrap_or(found);
-                segments.insert(at, SegmentRecord { is_swap: stage == FileStage::Swap, ..known });
-                // A stand-in may have the same name and size.
-                let listed_end =
-                    self.absent.get(&(base_offset, found.size)).filter(|_| end > base_offset);
-                present.push(base_offset..listed_end.map_or(end, |was| end.max(limit.min(*was))));
-                last_read = Some(base_offset);
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a file is a cleaned segment that a checkpoint has listed and an earlier start has missed. It counts only once its
-    /// first old segment is gone: a swap that has not begun must not come before an earlier one.
-    fn is_returned_swap(&self, base_offset: i64, stage: FileStage) -> Result<bool, DiskError> {
-        if stage != FileStage::Swap || self.has(base_offset, SegmentFileKind::Log, FileStage::Live)
-        {
-            return Ok(false);
-        }
-        let path = self.folder.join(names::staged(base_offset, SegmentFileKind::Log, stage));
-        let size = self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len;
-        Ok(self.absent.contains_key(&(base_offset, size)))
-    }
-
-    /// Reads the valid batches of a segment within `offsets`. Returns it with the offset after its last record.
-    fn read(
-        &self,
-        offsets: Range<i64>,
-        stage: FileStage,
-        producers: &mut Producers,
-        PartitionRecord { aborted, epochs, .. }: &mut PartitionRecord,
-    ) -> Result<(SegmentRecord, i64), DiskError> {
-        let path = self.folder.join(names::staged(offsets.start, SegmentFileKind::Log, stage));
-        let (mut next, mut end) = (offsets.start, offsets.start);
-        let read = self.disk.open(&path, &OpenOptions::read_only()).and_then(|file| {
-            let mut record =
-                SegmentRecord::empty(offsets.start, self.disk.metadata(&path)?.modified_ms);
-            scan(&FileView { file: &file, size: file.len()? }, 0, |position, header, batch| {
-                if header.base_offset < next || header.next_offset() > offsets.end {
-                    return Err(Corruption::new(position, "another segment has these offsets"));
-                }
-                let begun = epochs.partition_point(|one| one.start_offset <= header.base_offset);
-                let epoch = epochs[..begun].last().map_or(0, |one| one.epoch);
-                if header.records_count > 0 && (0..epoch).contains(&header.partition_leader_epoch) {
-                    return Err(Corruption::new(
-                        position,
-                        "a later leader has replaced this batch",
-                    ));
-                }
-                let marker = end_marker(header, batch)?;
-                // The log start and the cleaner may have dropped these transactions from the checkpoint.
-                if let Some(ended) = producers.apply(header, marker).filter(|ended| ended.aborted)
-                    && let Err(at) =
-                        aborted.binary_search_by_key(&ended.last_offset, |one| one.last_offset)
-                {
-                    aborted.insert(at, ended.into());
-                }
-                record.note(header.last_offset(), header.max_timestamp, batch.len());
-                next = header.next_offset();
-                if (header.records_count > 0 || header.has_producer_id())
-                    && !stands_in(header, marker)
-                {
-                    end = next;
-                    epochs::restore(epochs, header.partition_leader_epoch, header.base_offset);
-                }
-                Ok(())
-            })?;
-            if file.len()? > record.size {
-                self.is_longer.set(true);
-                self.read_in_part
-                    .borrow_mut()
-                    .extend((end > offsets.start).then_some(offsets.start..end));
-            }
-            Ok(record)
-        });
-        Ok((read.map_err(DiskError::at("read", &path))?, end))
     }
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct Findings {
     pub(super) has_new_absent: bool,
     /// Segments without fitting indexes: the log's number and the base offset.
     pub(crate) unindexed: Vec<(u64, i64)>,
+    /// Likewise the segments that the cleaner has emptied, and whose files are missing.
+    pub(super) fileless: Vec<(u64, i64)>,
 }
 
 impl Findings {

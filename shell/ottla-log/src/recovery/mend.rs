@@ -114,8 +114,23 @@ impl<E: Env> Mending<'_, E> {
             let gaps = self.findings.gaps.get(number).map_or(&[][..], Vec::as_slice);
             log.set_surplus_aside(gaps, self.follows_crash, broken)?;
         }
+        self.make_emptied_files()?;
         self.reindex()?;
         Ok(later)
+    }
+
+    /// Readers open the file of each segment, also of one without records.
+    fn make_emptied_files(&self) -> Result<(), DiskError> {
+        let disk = self.volume.env.disk();
+        for (number, base_offset) in &self.findings.fileless {
+            let log = self.registry.by_number(*number).filter(|log| log.is_sealed(*base_offset));
+            let Some(log) = log.filter(|log| log.has_folder()) else { continue };
+            let path = log.folder().join(names::name(*base_offset, SegmentFileKind::Log));
+            if !disk.try_exists(&path).map_err(DiskError::at("look at", &path))? {
+                self.volume.handles.fresh(&path)?;
+            }
+        }
+        Ok(())
     }
 
     fn reindex(&self) -> Result<(), OpenError> {

@@ -15,12 +15,12 @@ use ottla_log::{
 use ottla_protocol::records::BatchOptions;
 
 mod arrivals;
+mod compacted;
 mod exported;
 mod followers;
 mod killed;
 mod mixed;
 mod put_back;
-mod swaps;
 mod transactions;
 
 use crate::aside::{Log, numbers, numbers_aside, write};

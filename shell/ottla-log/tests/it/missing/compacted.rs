@@ -1,81 +1,144 @@
-//! Goal: a node is killed while the cleaner's segments replace the old ones, and an operator touches its files before the start.
+//! Goal: a compacted log has all its values once the files are back that an operator has taken away. The cleaner has emptied
+//! segments and their ends, transactions cross them, and the node may have been killed in the middle of its swaps.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use ottla_env::sim::Random;
+use ottla_log::LogConfig;
+use ottla_protocol::records::control;
 
-use ottla_env::Disk;
-use ottla_env::sim::{LossPlan, SimDisk};
-use ottla_log::{AppendOptions, CleaningLimits, LogConfig};
-use ottla_protocol::records::BatchOptions;
+use super::*;
+use crate::cleaner::{consume, table};
 
-use super::{Node, Stop, segment};
-use crate::cleaner::{clean, compacted, consume, keyed, table};
-use crate::world::id;
+const LIMITS: CleaningLimits = CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 };
+/// The key of a transaction is this plus its producer id.
+const TRANSACTION_KEYS: u8 = 100;
+const FOLDER: &str = "/a/t-0";
 
-type Values = BTreeMap<Vec<u8>, Vec<u8>>;
-
-fn put(node: &Node, key: u8, value: Option<&[u8]>) {
-    let batch = keyed(BatchOptions::default(), &[(key, value)]);
-    let appended = node.log().append(batch, &AppendOptions::client(0, 1)).unwrap();
-    node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+/// A log in its second round of cleaning.
+struct CleanedLog {
+    /// The disk after each step of the round at which the folder has a swap.
+    in_swaps: Vec<SimDisk>,
+    stopped: SimDisk,
+    values: std::collections::BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-fn values(node: &Node) -> Values {
-    table(&consume(&node.log()).0)
-}
-
-/// The disk after each step of a round at which the folder has a swap, and the log's values. The last segment begins at 12.
-fn killed_in_swaps(segment_bytes: u32) -> (Vec<SimDisk>, Values) {
-    let node = Node::start(&SimDisk::new(1));
-    node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
-    for (number, key) in (0..).zip([1, 2, 1, 3, 4, 3, 5, 6, 5, 7, 8, 7, 9]) {
-        put(&node, key, Some(&[number; 240]));
+impl CleanedLog {
+    fn new(random: &mut Random) -> CleanedLog {
+        let node = Node::start(&SimDisk::new(1));
+        let log = node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
+        let mut clean_after_writes = |producer_id| {
+            log.set_config(compacted());
+            write_values(&node, random, producer_id);
+            // With the larger size, the cleaner joins segments.
+            let segment_bytes = 1 << (10 + random.below(2));
+            log.set_config(LogConfig { segment_bytes, ..compacted() });
+            node.sim.advance(Duration::from_secs(3));
+            let recording = node.disk.record();
+            while clean(&log, &LIMITS).is_none() {
+                node.sim.advance(Duration::from_secs(3));
+            }
+            node.sim.advance(Duration::from_secs(5));
+            recording
+        };
+        drop(clean_after_writes(1));
+        let recording = clean_after_writes(2);
+        let states = (0..=recording.len()).map(|at| recording.state_at(at, &LossPlan::kill()));
+        let in_swaps = states.filter(|disk| !files(disk, ".log.swap").is_empty()).collect();
+        let values = table(&consume(&log).0);
+        CleanedLog { in_swaps, values, stopped: node.stop(Stop::InOrder) }
     }
-    put(&node, 2, None);
-    let node = Node::start(&node.stop(Stop::InOrder));
-    assert!(node.disk.try_exists(&segment(12)).unwrap());
-    node.log().set_config(LogConfig { segment_bytes, ..compacted() });
-    let limits = CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 };
-    assert!(
-        clean(&node.log(), &limits).is_none(),
-        "the first round after a start asks for a flush"
-    );
-    node.sim.advance(Duration::from_secs(3));
-    let recording = node.disk.record();
-    clean(&node.log(), &limits).unwrap();
-    node.sim.advance(Duration::from_secs(5));
-    let has_swap = |disk: &SimDisk| {
-        let files = disk.read_dir(Path::new("/a/t-0")).unwrap();
-        files.iter().any(|file| file.name.ends_with(".log.swap"))
-    };
-    let states = (0..=recording.len()).map(|at| recording.state_at(at, &LossPlan::kill()));
-    let states: Vec<SimDisk> = states.filter(has_swap).collect();
-    assert!(states.len() > 10);
-    (states, values(&node))
+
+    /// Starts the node once without each set of paths in turn; each later set is a part of the one before it.
+    fn check(&self, disk: &SimDisk, sets: &[&[PathBuf]], case: &str) {
+        let mut disk = disk.after(&LossPlan::kill());
+        let away = |path: &PathBuf| Path::new("/").join(path.file_name().unwrap());
+        sets[0].iter().for_each(|path| disk.rename(path, &away(path)).unwrap());
+        for (at, set) in sets.iter().enumerate() {
+            let node = Node::start(&disk);
+            let mut keys = table(&consume(&node.log()).0).into_keys();
+            let aborted =
+                keys.find(|key| key[0] > TRANSACTION_KEYS && !self.values.contains_key(key));
+            assert_eq!(aborted, None, "{case}, without {set:?}");
+            disk = node.stop(Stop::InOrder);
+            for path in
+                set.iter().filter(|path| sets.get(at + 1).is_none_or(|next| !next.contains(path)))
+            {
+                disk.rename(&away(path), path).unwrap();
+            }
+        }
+        for stop in [Stop::Killed, Stop::InOrder] {
+            let node = Node::start(&disk);
+            let found = (table(&consume(&node.log()).0), node.lost());
+            assert_eq!(found, (self.values.clone(), vec![]), "{case}, without {sets:?}");
+            disk = node.stop(stop);
+        }
+    }
+}
+
+/// Writes values and tombstones of a few keys, and one transaction across them.
+fn write_values(node: &Node, random: &mut Random, producer_id: i64) {
+    let (begin, end) = (random.below(4), 6 + random.below(6));
+    for step in 0..14 {
+        let options = BatchOptions { producer_id, producer_epoch: 0, ..BatchOptions::default() };
+        let value = vec![step as u8; 300 + random.below(300) as usize];
+        let (batch, origin) = if step == begin {
+            let options = BatchOptions { transactional: true, base_sequence: 0, ..options };
+            (
+                keyed(options, &[(TRANSACTION_KEYS + producer_id as u8, Some(&value))]),
+                BatchOrigin::Client,
+            )
+        } else if step == end {
+            let marker = control::end_transaction(options, 5, random.below(3) > 0, 0);
+            (marker.unwrap(), BatchOrigin::Coordinator)
+        } else {
+            let value = (random.below(6) > 0).then_some(&value[..]);
+            (keyed(BatchOptions::default(), &[(random.below(6) as u8, value)]), BatchOrigin::Client)
+        };
+        let appended =
+            node.log().append(batch, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
+        node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+        node.sim.advance(Duration::from_millis(500));
+    }
+}
+
+fn files(disk: &SimDisk, suffix: &str) -> Vec<PathBuf> {
+    let entries = disk.read_dir(Path::new(FOLDER)).unwrap();
+    let named = entries.iter().filter(|entry| entry.name.ends_with(suffix));
+    named.map(|entry| Path::new(FOLDER).join(&entry.name)).collect()
 }
 
 #[test]
 fn swaps_survive_files_that_are_away_for_one_start() {
-    let away: [PathBuf; 3] = [segment(12), "/a/t-0".into(), "/a/t-0/partition.metadata".into()];
-    // Each cleaned segment replaces one old segment, or two.
-    for segment_bytes in [1 << 10, 2 << 10] {
-        let (states, expected) = killed_in_swaps(segment_bytes);
-        for (step, state) in states.iter().enumerate() {
-            for path in &away {
-                let case = format!("{segment_bytes} bytes, step {step}, without {path:?}");
-                let disk = state.after(&LossPlan::kill());
-                disk.rename(path, Path::new("/away")).unwrap();
-                let disk = Node::start(&disk).stop(Stop::InOrder);
-                if disk.try_exists(path).unwrap() {
-                    disk.remove_dir_all(path).unwrap();
-                }
-                disk.rename(Path::new("/away"), path).unwrap();
-                let node = Node::start(&disk);
-                assert_eq!((values(&node), node.lost()), (expected.clone(), vec![]), "{case}");
-                let node = Node::start(&node.stop(Stop::Killed));
-                assert_eq!((values(&node), node.lost()), (expected.clone(), vec![]), "{case}");
+    for seed in 0..4 {
+        let log = CleanedLog::new(&mut Random::new(seed));
+        assert!(log.in_swaps.len() > 10);
+        for (step, disk) in
+            log.in_swaps.iter().enumerate().filter(|(step, _)| step % 4 == seed as usize % 4)
+        {
+            let last = files(disk, ".log").pop().unwrap();
+            for path in [last, FOLDER.into(), Path::new(FOLDER).join("partition.metadata")] {
+                log.check(disk, &[&[path]], &format!("seed {seed}, step {step}"));
             }
         }
     }
+}
+
+#[test]
+fn emptied_segments_hide_no_file_that_comes_back() {
+    let mut emptied = 0;
+    for seed in 0..40 {
+        let mut random = Random::new(seed);
+        let log = CleanedLog::new(&mut random);
+        let (disk, case) = (&log.stopped, format!("seed {seed}"));
+        let all = files(disk, ".log");
+        emptied +=
+            all.iter().rev().skip(1).filter(|path| disk.metadata(path).unwrap().len == 0).count();
+        log.check(disk, &[&[FOLDER.into()]], &case);
+        log.check(disk, &[&all[..1]], &case);
+        let mut part =
+            |of: &[PathBuf]| Vec::from_iter(of.iter().filter(|_| random.below(2) == 0).cloned());
+        let some = part(&all);
+        log.check(disk, &[&all, &some], &case);
+        log.check(disk, &[&some, &part(&some)], &case);
+    }
+    assert!(emptied > 10);
 }
