@@ -19,6 +19,7 @@ use crate::kafka_dir::dir_name::{DirName, DirRole, suffixed};
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::lazy::Lazy;
 use crate::ledger::RemovalReason;
+use crate::loss::{Loss, offsets_where};
 use crate::owner::FolderOwner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
 use crate::unsynced::Unsynced;
@@ -70,7 +71,10 @@ impl<E: Env> PartitionLog<E> {
         };
         // A person may have put a missing file back since the start. The next one takes it in.
         let mut gaps = self.volume.losses.of(&self.id);
-        gaps.retain(|loss| loss.is_gap() && !self.volume.is_recovering());
+        gaps.retain(Loss::is_gap);
+        // A swap may have the only copy of such records.
+        let awaited = offsets_where(&gaps, Loss::is_awaited);
+        gaps.retain(|_| !self.volume.is_recovering());
         let log_start = self.offsets().log_start;
         // The first file may begin below the offsets that are missing, with deleted records.
         let fills = |base: i64, gap: &Range<i64>| {
@@ -83,10 +87,10 @@ impl<E: Env> PartitionLog<E> {
             let Some((base_offset, kind, stage)) = names::parse(&entry.name) else { continue };
             // The cleaner begins after this, so files of an other stage are left over from an earlier process.
             let is_live = stage == FileStage::Live;
-            let is_back = stage == FileStage::Swap && !known.contains(&base_offset);
-            if is_live && kind == SegmentFileKind::Snapshot
-                || (is_live || is_back) && is_kept(base_offset)
-            {
+            let is_back = stage == FileStage::Swap
+                && !known.contains(&base_offset)
+                && awaited.iter().any(|gap| fills(base_offset, gap));
+            if is_back || is_live && (kind == SegmentFileKind::Snapshot || is_kept(base_offset)) {
                 continue;
             }
             let path = folder.join(&entry.name);

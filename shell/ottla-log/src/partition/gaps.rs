@@ -11,6 +11,7 @@ use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions};
 
 use super::{FlushError, PartitionLog};
 use crate::aside::log_files;
+use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::FileView;
 use crate::loss::{Loss, LossStage, offsets_where};
@@ -183,6 +184,9 @@ impl<E: Env> PartitionLog<E> {
         let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
         let (last, log_end) = {
             let mut state = self.state.lock();
+            // Files that are back may lie below the log start.
+            let deleted = state.remove_expired();
+            self.expire_segments(&mut state, &deleted, 0);
             let (list, log_end) = (&state.segments.list, state.offsets.log_end);
             let last = list.iter().rfind(|one| one.size > 0).copied();
             // A start beyond a segment that the cleaner has emptied would pass for a deletion of the gaps before it.
@@ -192,6 +196,11 @@ impl<E: Env> PartitionLog<E> {
                 .copied();
             let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
             self.expire_segments(&mut state, &expired, 0);
+            // Such a segment must not take appends across the gap.
+            let is_emptied = |one: &mut SegmentRecord| last.is_none() && one.base_offset < log_end;
+            while state.segments.list.pop_if(is_emptied).is_some() {
+                state.segments.active = None;
+            }
             (last, log_end)
         };
         let Some(last) = last else { return Ok(()) };

@@ -67,7 +67,7 @@ pub(crate) fn keyed(options: BatchOptions, records: &[(u8, Option<&[u8]>)]) -> B
 }
 
 /// A record: offset, key and value.
-type Seen = (i64, Vec<u8>, Option<Vec<u8>>);
+pub(crate) type Seen = (i64, Vec<u8>, Option<Vec<u8>>);
 
 /// All committed records, as a `read_committed` consumer sees them, and the headers of all batches.
 pub(crate) fn consume(log: &Log) -> (Vec<Seen>, Vec<BatchHeader>) {

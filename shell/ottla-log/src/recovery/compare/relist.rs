@@ -193,9 +193,10 @@ impl<D: Disk> ComparedLog<'_, D> {
                 }
                 let known = record.segments.iter().find(is_same).copied().unwrap_or(found);
                 segments.insert(at, SegmentRecord { is_swap, ..known });
-                // A stand-in may have the same name and size.
+                // A stand-in may have the same name and size. It hides nothing if that is the size of a batch without records.
                 let listed_end = self.absent.get(&(base_offset, found.size));
-                let listed_end = listed_end.filter(|_| end > base_offset || is_emptied);
+                let listed_end = listed_end
+                    .filter(|_| end > base_offset || found.size <= BATCH_HEADER_SIZE as u64);
                 present.push(base_offset..listed_end.map_or(end, |was| end.max(limit.min(*was))));
                 last_read = Some(base_offset);
                 stand_ins.extend((end == base_offset).then_some(base_offset));
@@ -204,17 +205,18 @@ impl<D: Disk> ComparedLog<'_, D> {
         Ok(stand_ins)
     }
 
-    /// The base offsets of the swaps that a checkpoint has listed and an earlier start has missed. None counts without those
-    /// before it: it may lack the tombstone of a value that they replace.
+    /// The base offsets of the swaps that a checkpoint has listed and an earlier start has missed.
     fn returned_swaps(&self) -> Result<Vec<i64>, DiskError> {
+        let logs = self.files.iter().filter(|file| file.1 == SegmentFileKind::Log);
         let mut swaps = Vec::new();
-        for &(base_offset, kind, stage) in &self.files {
-            if (kind, stage) == (SegmentFileKind::Log, FileStage::Swap) {
-                if !self.absent.contains_key(&(base_offset, self.length(base_offset, stage)?)) {
-                    break;
-                }
-                swaps.push(base_offset);
-            }
+        for &(base_offset, ..) in logs.clone().filter(|file| file.2 == FileStage::Swap) {
+            let size = self.length(base_offset, FileStage::Swap)?;
+            let Some(end) = self.absent.get(&(base_offset, size)) else { continue };
+            // The first old segment may have the same size. It was the listed one, unless another begins before that end.
+            let is_old = self.has(base_offset, SegmentFileKind::Log, FileStage::Live)
+                && self.length(base_offset, FileStage::Live)? == size
+                && !logs.clone().any(|file| (base_offset + 1..*end).contains(&file.0));
+            swaps.extend((!is_old).then_some(base_offset));
         }
         Ok(swaps)
     }

@@ -1,12 +1,13 @@
 //! Goal: a compacted log has all its values once the files are back that an operator has taken away. The cleaner has emptied
 //! segments and their ends, transactions cross them, and the node may have been killed in the middle of its swaps.
 
+use bytes::Bytes;
 use ottla_env::sim::Random;
 use ottla_log::LogConfig;
 use ottla_protocol::records::control;
 
 use super::*;
-use crate::cleaner::{consume, table};
+use crate::cleaner::{Seen, consume, table};
 
 const LIMITS: CleaningLimits = CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 };
 /// The key of a transaction is this plus its producer id.
@@ -18,16 +19,26 @@ struct CleanedLog {
     /// The disk after each step of the round at which the folder has a swap.
     in_swaps: Vec<SimDisk>,
     stopped: SimDisk,
-    values: std::collections::BTreeMap<Vec<u8>, Vec<u8>>,
+    records: Vec<Seen>,
+}
+
+/// The work of clients while files are away.
+#[derive(Debug, Clone, Copy)]
+enum Meanwhile {
+    Nothing,
+    Append,
+    DeleteBefore(i64),
 }
 
 impl CleanedLog {
     fn new(random: &mut Random) -> CleanedLog {
         let node = Node::start(&SimDisk::new(1));
         let log = node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
+        // With records of one size, a cleaned segment often has the size of an old one.
+        let spread = [1, 300][random.below(2) as usize];
         let mut clean_after_writes = |producer_id| {
             log.set_config(compacted());
-            write_values(&node, random, producer_id);
+            write_values(&node, random, producer_id, spread);
             // With the larger size, the cleaner joins segments.
             let segment_bytes = 1 << (10 + random.below(2));
             log.set_config(LogConfig { segment_bytes, ..compacted() });
@@ -43,60 +54,72 @@ impl CleanedLog {
         let recording = clean_after_writes(2);
         let states = (0..=recording.len()).map(|at| recording.state_at(at, &LossPlan::kill()));
         let in_swaps = states.filter(|disk| !files(disk, ".log.swap").is_empty()).collect();
-        let values = table(&consume(&log).0);
-        CleanedLog { in_swaps, values, stopped: node.stop(Stop::InOrder) }
+        CleanedLog { in_swaps, records: consume(&log).0, stopped: node.stop(Stop::InOrder) }
     }
 
     /// Starts the node once without each set of paths in turn; each later set is a part of the one before it.
-    fn check(&self, disk: &SimDisk, sets: &[&[PathBuf]], case: &str) {
-        let mut disk = disk.after(&LossPlan::kill());
+    fn check(&self, disk: &SimDisk, sets: &[&[PathBuf]], meanwhile: Meanwhile, case: &str) {
+        let case = format!("{case}, {meanwhile:?} without {sets:?}");
+        let (mut disk, mut records) = (disk.after(&LossPlan::kill()), self.records.clone());
         let away = |path: &PathBuf| Path::new("/").join(path.file_name().unwrap());
         sets[0].iter().for_each(|path| disk.rename(path, &away(path)).unwrap());
         for (at, set) in sets.iter().enumerate() {
             let node = Node::start(&disk);
-            let mut keys = table(&consume(&node.log()).0).into_keys();
-            let aborted =
-                keys.find(|key| key[0] > TRANSACTION_KEYS && !self.values.contains_key(key));
-            assert_eq!(aborted, None, "{case}, without {set:?}");
+            let is_aborted = |one: &Seen| one.1[0] > TRANSACTION_KEYS && !records.contains(one);
+            assert_eq!(consume(&node.log()).0.into_iter().find(is_aborted), None, "{case}");
+            match meanwhile {
+                Meanwhile::Nothing => {}
+                Meanwhile::Append => {
+                    let key = 50 + at as u8;
+                    records.push((node.log().offsets().log_end, vec![key], Some(vec![1])));
+                    let batch = keyed(BatchOptions::default(), &[(key, Some(&[1]))]);
+                    append(&node, batch, BatchOrigin::Client);
+                }
+                Meanwhile::DeleteBefore(offset) => {
+                    node.log().delete_records_before(offset).unwrap();
+                    records.retain(|one| one.0 >= offset);
+                }
+            }
             disk = node.stop(Stop::InOrder);
-            for path in
-                set.iter().filter(|path| sets.get(at + 1).is_none_or(|next| !next.contains(path)))
-            {
+            let stays = |path| sets.get(at + 1).is_some_and(|next| next.contains(path));
+            for path in set.iter().filter(|path| !stays(*path)) {
                 disk.rename(&away(path), path).unwrap();
             }
         }
         for stop in [Stop::Killed, Stop::InOrder] {
             let node = Node::start(&disk);
             let found = (table(&consume(&node.log()).0), node.lost());
-            assert_eq!(found, (self.values.clone(), vec![]), "{case}, without {sets:?}");
+            assert_eq!(found, (table(&records), vec![]), "{case}");
             disk = node.stop(stop);
         }
     }
 }
 
+fn append(node: &Node, batch: Bytes, origin: BatchOrigin) {
+    let appended =
+        node.log().append(batch, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
+    node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
+    node.sim.advance(Duration::from_millis(500));
+}
+
 /// Writes values and tombstones of a few keys, and one transaction across them.
-fn write_values(node: &Node, random: &mut Random, producer_id: i64) {
+fn write_values(node: &Node, random: &mut Random, producer_id: i64, spread: u64) {
     let (begin, end) = (random.below(4), 6 + random.below(6));
     for step in 0..14 {
         let options = BatchOptions { producer_id, producer_epoch: 0, ..BatchOptions::default() };
-        let value = vec![step as u8; 300 + random.below(300) as usize];
-        let (batch, origin) = if step == begin {
+        let value = vec![step as u8; 400 + random.below(spread) as usize];
+        if step == begin {
             let options = BatchOptions { transactional: true, base_sequence: 0, ..options };
-            (
-                keyed(options, &[(TRANSACTION_KEYS + producer_id as u8, Some(&value))]),
-                BatchOrigin::Client,
-            )
+            let key = TRANSACTION_KEYS + producer_id as u8;
+            append(node, keyed(options, &[(key, Some(&value))]), BatchOrigin::Client);
         } else if step == end {
             let marker = control::end_transaction(options, 5, random.below(3) > 0, 0);
-            (marker.unwrap(), BatchOrigin::Coordinator)
+            append(node, marker.unwrap(), BatchOrigin::Coordinator);
         } else {
             let value = (random.below(6) > 0).then_some(&value[..]);
-            (keyed(BatchOptions::default(), &[(random.below(6) as u8, value)]), BatchOrigin::Client)
-        };
-        let appended =
-            node.log().append(batch, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
-        node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
-        node.sim.advance(Duration::from_millis(500));
+            let batch = keyed(BatchOptions::default(), &[(random.below(6) as u8, value)]);
+            append(node, batch, BatchOrigin::Client);
+        }
     }
 }
 
@@ -108,16 +131,18 @@ fn files(disk: &SimDisk, suffix: &str) -> Vec<PathBuf> {
 
 #[test]
 fn swaps_survive_files_that_are_away_for_one_start() {
-    for seed in 0..4 {
-        let log = CleanedLog::new(&mut Random::new(seed));
+    for seed in 0..3 {
+        let mut random = Random::new(seed);
+        let log = CleanedLog::new(&mut random);
         assert!(log.in_swaps.len() > 10);
-        for (step, disk) in
-            log.in_swaps.iter().enumerate().filter(|(step, _)| step % 4 == seed as usize % 4)
-        {
-            let last = files(disk, ".log").pop().unwrap();
-            for path in [last, FOLDER.into(), Path::new(FOLDER).join("partition.metadata")] {
-                log.check(disk, &[&[path]], &format!("seed {seed}, step {step}"));
+        for (step, disk) in log.in_swaps.iter().enumerate().skip(seed as usize % 9).step_by(9) {
+            let (case, last) = (format!("seed {seed}, step {step}"), files(disk, ".log").pop());
+            for path in [last.unwrap(), FOLDER.into(), Path::new(FOLDER).join("partition.metadata")]
+            {
+                log.check(disk, &[&[path]], Meanwhile::Nothing, &case);
             }
+            let deletion = Meanwhile::DeleteBefore(random.below(20) as i64);
+            log.check(disk, &[&[FOLDER.into()]], deletion, &case);
         }
     }
 }
@@ -125,20 +150,23 @@ fn swaps_survive_files_that_are_away_for_one_start() {
 #[test]
 fn emptied_segments_hide_no_file_that_comes_back() {
     let mut emptied = 0;
-    for seed in 0..40 {
+    for seed in 0..16 {
         let mut random = Random::new(seed);
         let log = CleanedLog::new(&mut random);
         let (disk, case) = (&log.stopped, format!("seed {seed}"));
         let all = files(disk, ".log");
-        emptied +=
-            all.iter().rev().skip(1).filter(|path| disk.metadata(path).unwrap().len == 0).count();
-        log.check(disk, &[&[FOLDER.into()]], &case);
-        log.check(disk, &[&all[..1]], &case);
+        let is_empty = |path: &&PathBuf| disk.metadata(path).unwrap().len == 0;
+        emptied += all.iter().rev().skip(1).filter(is_empty).count();
+        log.check(disk, &[&[FOLDER.into()]], Meanwhile::Nothing, &case);
+        let deletion = Meanwhile::DeleteBefore(random.below(20) as i64);
         let mut part =
             |of: &[PathBuf]| Vec::from_iter(of.iter().filter(|_| random.below(2) == 0).cloned());
-        let some = part(&all);
-        log.check(disk, &[&all, &some], &case);
-        log.check(disk, &[&some, &part(&some)], &case);
+        for meanwhile in [Meanwhile::Nothing, Meanwhile::Append, deletion] {
+            let some = part(&all);
+            log.check(disk, &[&all[..1]], meanwhile, &case);
+            log.check(disk, &[&all, &some], meanwhile, &case);
+            log.check(disk, &[&some, &part(&some)], meanwhile, &case);
+        }
     }
     assert!(emptied > 10);
 }
