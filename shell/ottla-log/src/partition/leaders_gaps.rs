@@ -44,6 +44,11 @@ impl<E: Env> PartitionLog<E> {
         gaps
     }
 
+    /// The offset below which the records were deleted. Missing files may have raised the log start further.
+    pub fn deleted_to(&self) -> i64 {
+        LogGap::deleted_to(&self.gaps(), self.offsets().log_start)
+    }
+
     /// Whether [`PartitionLog::note_leaders_gaps`] has nothing to do. Reads no file.
     pub fn knows_leaders_gaps(&self, gaps: &[LogGap]) -> bool {
         if !self.volume.losses.are_named(&self.id, gaps) {

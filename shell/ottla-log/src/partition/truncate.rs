@@ -197,8 +197,8 @@ impl<E: Env> PartitionLog<E> {
         }
         let is_missing =
             || self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < offset);
-        if why == RemovalReason::DeleteRecords && offset <= state.offsets.log_start && is_missing()
-        {
+        let is_asked = matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart);
+        if is_asked && offset <= state.offsets.log_start && is_missing() {
             // Missing files have raised the log start. It goes down again when they are back, but not below this entry.
             self.stage_removal(&mut state, RemovedPart::Below(offset), why)?;
         }

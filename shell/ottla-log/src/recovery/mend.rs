@@ -203,15 +203,18 @@ impl<E: Env> Mending<'_, E> {
             };
             let is_kept =
                 |other: &Loss| other.id == loss.id && other.offsets.end == loss.offsets.end;
-            let (offsets, gap) = (log.offsets(), &loss.offsets);
-            if !earlier.iter().any(is_kept)
-                && (offsets.log_start + 1..=offsets.log_end).contains(&gap.end)
-                && is_copied_gap(&log, gap)?
-            {
+            if earlier.iter().any(is_kept) {
+                continue;
+            }
+            let own = log.offsets();
+            // A follower begins behind the gaps at the front of its leader's log. Only a deletion ends those.
+            let runs = loss::offsets_where(known, |other| other.id == loss.id && other.is_gap());
+            let front = runs.iter().find(|run| (run.start..=run.end).contains(&own.log_start));
+            let start = front.map_or(own.log_start, |run| run.start).max(log.replayed_start());
+            let gap = loss.offsets.start.max(start)..loss.offsets.end;
+            if !gap.is_empty() && gap.end <= own.log_end && is_copied_gap(&log, &gap)? {
                 fetching.retain(|other| !is_kept(other));
-                gaps.entry(log.number())
-                    .or_default()
-                    .push(gap.start.max(offsets.log_start)..gap.end);
+                gaps.entry(log.number()).or_default().push(gap);
             }
         }
         Ok(())
@@ -222,7 +225,7 @@ impl<E: Env> Mending<'_, E> {
         for Loss { id, offsets: gap, .. } in named {
             let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
             let own = log.offsets();
-            let copied = gap.start..gap.end.min(own.log_end);
+            let copied = gap.start.max(log.replayed_start())..gap.end.min(own.log_end);
             // The log had records there, and its own cleaner may have removed them since. The file may not know of a cut.
             let cut = self.findings.cuts.get(&log.number()).copied().unwrap_or(i64::MAX);
             let is_unshared = |loss: &Loss| {

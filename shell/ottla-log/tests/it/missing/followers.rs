@@ -291,3 +291,17 @@ fn accepting_other_losses_keeps_a_gap_that_was_copied_before_a_crash() {
     assert_eq!(inspect::accept(&disk, Path::new("/a"), Some("other")).unwrap(), []);
     assert_eq!(Node::start(&disk).lost(), [(1, 5)]);
 }
+
+/// Goal: the log's start lies behind the gap, and no leader names the gap any longer.
+#[test]
+fn a_kill_hides_no_gap_that_was_copied_at_the_front() {
+    for (deleted_to, lost) in [(0, Some((0, 20))), (5, Some((5, 20))), (20, None)] {
+        let (node, leaders) = (follower(&[]), gap(0..20, false));
+        node.log().restart_following(0, 20).unwrap();
+        node.log().note_leaders_gaps(0, &leaders).unwrap();
+        node.log().note_leaders_gaps(0, &gap(30..40, false)).unwrap();
+        node.log().delete_following(deleted_to).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(node.dirs.main().staged())).unwrap();
+        assert_eq!(Node::start(&node.stop(Stop::Killed)).lost(), Vec::from_iter(lost));
+    }
+}
