@@ -58,6 +58,13 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
+    /// The log start that a fetch from `point` names. The leader waits for it in a deletion, so gaps do not raise it. A start
+    /// behind the fetch offset stays, because it keeps the replica out of the ISR.
+    pub(crate) fn reported_start(&self, point: &FetchPoint) -> i64 {
+        let log_start = self.log.offsets().log_start;
+        if log_start > point.offset { log_start } else { self.log.deleted_to() }
+    }
+
     /// When to ask [`HostedPartition::fetch_point`] again. `None` if this node does not follow.
     pub(crate) fn pauses_until(&self, now_ms: i64) -> Option<i64> {
         match &*self.replica.role.lock() {
@@ -114,9 +121,12 @@ impl<E: Env> HostedPartition<E> {
         if let LeaderResponse::Records { log_start, .. } = answer {
             // Missing files are no reason to delete records.
             let deleted_to = LogGap::deleted_to(gaps, log_start);
-            self.log.forget_deleted(deleted_to.min(bounds.log_start));
-            if let Some(Cut::LogStart(_)) = taken.cut {
-                taken.cut = (deleted_to > bounds.log_start).then_some(Cut::LogStart(deleted_to));
+            let own = self.log.deleted_to();
+            self.log.forget_deleted(deleted_to.min(own).min(bounds.log_start));
+            // A deletion within a gap moves no offset, but it must be durable before the files come back.
+            let is_in_gap = own < bounds.log_start && taken.cut.is_none();
+            if is_in_gap || matches!(taken.cut, Some(Cut::LogStart(_))) {
+                taken.cut = (deleted_to > own).then_some(Cut::LogStart(deleted_to));
             }
         }
         if matches!(answer, LeaderResponse::Outdated { .. }) && taken.cut.is_some() {

@@ -17,7 +17,7 @@ use super::commits::Ticket;
 use super::replica::{Replica, ReplicaRole, RoleKind};
 use super::replica_context::ReplicaContext;
 use super::watchers::PartitionWatchers;
-use crate::log::{self, LogConfig, LogError, LogGap, ProgressListener};
+use crate::log::{self, LogConfig, LogError, ProgressListener};
 
 /// The settings of a topic that concern its partitions.
 pub(crate) struct TopicSettings {
@@ -329,7 +329,7 @@ impl<E: Env> HostedPartition<E> {
     pub(crate) fn tick(&self) -> Option<i64> {
         let mut deadline_ms = None;
         self.as_leader(|leader| {
-            leader.note_deleted(LogGap::deleted_to(&self.log.gaps(), self.log.offsets().log_start));
+            leader.note_deleted(self.log.deleted_to());
             self.step(leader, leader::LeaderEvent::Tick);
             deadline_ms = leader.deadline_ms();
         });

@@ -129,7 +129,7 @@ fn a_replica_rejoins_after_its_divergence_was_deleted() {
     }
 }
 
-fn delete_before(offset: i64) -> DeleteRecordsRequest {
+pub(crate) fn delete_before(offset: i64) -> DeleteRecordsRequest {
     let partition = DeleteRecordsPartition { offset, ..DeleteRecordsPartition::default() };
     let topic = DeleteRecordsTopic {
         name: Str::from(TOPIC),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_env::Disk;
 use ottla_env::sim::Sim;
 
+use crate::deletes::delete_before;
 use crate::replication::{Cluster, NODES, name, values};
 
 const RECORDS: i64 = 4;
@@ -213,4 +214,31 @@ fn files_that_are_back_reach_the_follower_or_are_set_aside() {
             assert_eq!(until_aside(&sim, 0).await, 0..RECORDS, "without {removed}");
         });
     }
+}
+
+/// Goal: a deletion within a gap at the front is on the follower's disk when it is answered, so files that are back revive nothing.
+#[test]
+fn a_deletion_within_a_gap_reaches_the_follower() {
+    let sim = Sim::new(46);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0]).await;
+        produce(&cluster, 0..RECORDS).await;
+        stop(&mut cluster, 0).await;
+        let files =
+            [0, 1].map(|base| (base, sim.disk(&name(0)).read_file(&segment(base), 1 << 20)));
+        (0..2).for_each(|base| sim.disk(&name(0)).remove_file(&segment(base)).unwrap());
+        cluster.restart(0).await;
+        cluster.reassign(&[0, 1]).await;
+        stop(&mut cluster, 0).await;
+        cluster.restart(0).await;
+        cluster.partition(|now| now.leader_id == 2 && now.isr_nodes.len() == 2).await;
+        let answer = cluster.client(1).await.call(2, &delete_before(1)).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        cluster.cut_power(0);
+        for (base, bytes) in files {
+            sim.disk(&name(0)).replace_file(&segment(base), &bytes.unwrap()).unwrap();
+        }
+        cluster.restart(0).await;
+        assert_eq!(on_record(&sim, 0), ["1 2 unshared"]);
+    });
 }

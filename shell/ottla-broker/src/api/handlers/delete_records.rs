@@ -40,9 +40,9 @@ pub(crate) async fn handle<E: Env>(
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         for asked in &topic.partitions {
             let outcome = delete(node, &result.name, asked, &mut mark).await;
-            if let Ok((log_start, partition)) = &outcome {
+            if let Ok((_, partition)) = &outcome {
                 let place = (response.topics.len(), result.partitions.len());
-                replicated.push((place, Arc::clone(partition), *log_start));
+                replicated.push((place, Arc::clone(partition), partition.log.deleted_to()));
             }
             let outcome = outcome.map(|(log_start, _)| log_start);
             result.partitions.push(answered(asked.partition_index, outcome));
@@ -54,8 +54,8 @@ pub(crate) async fn handle<E: Env>(
             *partition = answered(partition.partition_index, Err(ErrorCode::KafkaStorageError));
         }
     }
-    for ((topic, at), partition, log_start) in replicated {
-        let outcome = low_watermark(node, &partition, log_start, deadline).await;
+    for ((topic, at), partition, deleted_to) in replicated {
+        let outcome = low_watermark(node, &partition, deleted_to, deadline).await;
         let answer = &mut response.topics[topic].partitions[at];
         if answer.error_code == 0 {
             *answer = answered(answer.partition_index, outcome);

@@ -73,7 +73,7 @@ impl FollowerSession {
                 leader_epoch: one.point.leader_epoch,
                 offset: one.point.offset,
                 last_fetched_epoch: one.point.last_fetched_epoch,
-                log_start: one.partition.log.offsets().log_start,
+                log_start: one.partition.reported_start(&one.point),
                 max_bytes: terms.partition_max_bytes,
                 directory: one.partition.log.directory_id(),
             };

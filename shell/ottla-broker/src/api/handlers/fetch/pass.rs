@@ -408,7 +408,9 @@ fn nearer_replica<E: Env>(
         let broker = image.brokers.get(id).filter(|broker| broker.is_active());
         broker.is_some_and(|broker| broker.rack.as_ref() == Some(rack))
     };
-    if in_rack(node.identity.node_id) {
+    // A follower's log start does not show that it lacks the oldest records.
+    let is_unshared = partition.log.unshared().iter().any(|offsets| offsets.contains(&offset));
+    if in_rack(node.identity.node_id) || is_unshared {
         return None;
     }
     partition.with_leader(|leader| {
