@@ -2,7 +2,7 @@
 //!
 //! Users of a file keep it open after the cache has closed it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) struct Handles<D: Disk> {
 }
 
 struct OpenFiles<F> {
-    files: BTreeMap<PathBuf, (Arc<OpenFile<F>>, u64)>,
+    files: HashMap<PathBuf, (Arc<OpenFile<F>>, u64)>,
     by_use: BTreeMap<u64, PathBuf>,
     clock: u64,
     /// Number of files that were forgotten.
@@ -30,7 +30,7 @@ struct OpenFiles<F> {
 impl<D: Disk> Handles<D> {
     pub(crate) fn new(disk: D, limit: usize) -> Handles<D> {
         let open =
-            OpenFiles { files: BTreeMap::new(), by_use: BTreeMap::new(), clock: 0, forgotten: 0 };
+            OpenFiles { files: HashMap::new(), by_use: BTreeMap::new(), clock: 0, forgotten: 0 };
         Handles { disk, limit, open: Mutex::new(open) }
     }
 

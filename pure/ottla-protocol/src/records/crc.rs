@@ -2,6 +2,7 @@
 
 use crc_fast::{CrcAlgorithm, checksum};
 
+#[inline]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }

@@ -47,6 +47,7 @@ pub struct BatchHeader {
 impl BatchHeader {
     /// Reads a header and checks its magic, its length and its counts. Does not check the CRC, or whether the whole
     /// batch is there.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(b) = bytes.first_chunk::<BATCH_HEADER_SIZE>() else {
             // Old batches can be shorter than this header, so an old magic is reported first.
@@ -70,6 +71,7 @@ impl BatchHeader {
         Ok(header)
     }
 
+    #[inline]
     fn read(b: &[u8; BATCH_HEADER_SIZE]) -> BatchHeader {
         BatchHeader {
             base_offset: i64::from_be_bytes(at(b, 0)),
@@ -116,14 +118,17 @@ impl BatchHeader {
     }
 
     /// Size of the whole batch in bytes, including the header.
+    #[inline]
     pub fn size_in_bytes(&self) -> usize {
         LENGTH_OVERHEAD + self.batch_length.max(0) as usize
     }
 
+    #[inline]
     pub fn compression(&self) -> Result<Compression, BatchError> {
         Compression::from_code((self.attributes & attributes::COMPRESSION) as u8)
     }
 
+    #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         match self.attributes & attributes::LOG_APPEND_TIME {
             0 => TimestampType::CreateTime,
@@ -150,6 +155,7 @@ impl BatchHeader {
     }
 
     /// Checks the CRC of the batch that this header belongs to.
+    #[inline]
     pub fn verify_crc(&self, batch: &[u8]) -> Result<(), BatchError> {
         let (needed, remaining) = (self.size_in_bytes(), batch.len());
         let covered =
