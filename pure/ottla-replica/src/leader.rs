@@ -16,7 +16,7 @@ mod fetched;
 mod isr_change;
 
 pub use altered::{AlterOutcome, Altered};
-pub use fetched::{FetchVerdict, FollowerFetch};
+pub use fetched::{FetchVerdict, FollowerFetch, FollowerGaps};
 
 /// State of a partition, as stored by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,22 +227,22 @@ impl Leader {
         Some(follower.lag(now_ms))
     }
 
-    /// Whether a consumer may fetch from this follower: it is in sync and has `offset` in its log.
+    /// Whether a consumer may fetch from this follower: it is in sync and has all records from `offset` on.
     pub fn serves(&self, id: i32, offset: i64) -> bool {
         self.followers.iter().any(|follower| {
             follower.id == id
                 && self.isr.committed.contains(&id)
                 && follower.end >= offset
-                && (follower.log_start..=follower.end).contains(&offset)
+                && (follower.whole_from..=follower.end).contains(&offset)
         })
     }
 
     /// Lowest log start of this leader (`own`) and of the followers that `is_alive`. Those in the ISR or in a pending proposal
-    /// count too, because they may be elected without another fetch.
+    /// count too, because they may be elected without another fetch. Gaps do not raise the start of a follower.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         let counts = |id: i32| is_alive(id) || self.isr.maximal_contains(id);
         let counted = self.followers.iter().filter(|follower| counts(follower.id));
-        counted.map(|follower| follower.log_start).chain([own]).min().unwrap_or(own)
+        counted.map(|follower| follower.deleted_to).chain([own]).min().unwrap_or(own)
     }
 
     /// Raises the high watermark to the lowest durable position of all replicas that count.

@@ -21,7 +21,10 @@ pub(crate) struct FollowerProgress {
     pub(crate) broker_epoch: i64,
     /// All records below are on its stable storage; [`UNKNOWN`] before its first fetch.
     pub(crate) end: i64,
-    pub(crate) log_start: i64,
+    /// It has deleted the records below this offset. Gaps may have raised its log start further.
+    pub(crate) deleted_to: i64,
+    /// It lacks no record from this offset on.
+    pub(crate) whole_from: i64,
     /// Last time at which it had all records of the leader.
     pub(crate) caught_up_ms: i64,
     /// Whether its broker may be in an ISR with this epoch.
@@ -45,7 +48,8 @@ impl FollowerProgress {
             id,
             broker_epoch: NO_BROKER_EPOCH,
             end: UNKNOWN,
-            log_start: UNKNOWN,
+            whole_from: UNKNOWN,
+            deleted_to: UNKNOWN,
             caught_up_ms: if in_isr { now_ms } else { i64::MIN / 2 },
             is_eligible: in_isr,
             has_fitting_start: true,
@@ -57,13 +61,13 @@ impl FollowerProgress {
 
     /// Stores a fetch at offset `end`, when the leader's log ended at `leader_end`. If the follower has reached the
     /// leader's log end of its previous fetch, it was caught up at that time.
-    pub(crate) fn note(&mut self, end: i64, log_start: i64, leader_end: i64, now_ms: i64) {
+    pub(crate) fn note(&mut self, end: i64, whole_from: i64, leader_end: i64, now_ms: i64) {
         if end >= leader_end {
             self.caught_up_ms = self.caught_up_ms.max(now_ms);
         } else if end >= self.leader_end_at_fetch {
             self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
         }
-        (self.end, self.log_start) = (end, log_start);
+        (self.end, self.whole_from) = (end, whole_from);
         (self.leader_end_at_fetch, self.fetched_ms) = (leader_end, now_ms);
     }
 

@@ -296,6 +296,15 @@ impl Losses {
         named.map(|gap| &gap.offsets).eq(gaps.iter().map(|gap| &gap.offsets))
     }
 
+    /// The offsets of the gaps that the leader of a log has named last.
+    pub(crate) fn named(&self, id: &TopicIdPartition) -> Vec<Range<i64>> {
+        let inner = self.inner.lock();
+        inner
+            .named
+            .get(&(id.topic_id, id.partition))
+            .map_or(Vec::new(), |gaps| offsets_where(gaps, |_| true))
+    }
+
     /// Replaces the gaps that the leader of a log has named. Returns the earlier ones.
     pub(crate) fn name(&self, id: &TopicIdPartition, gaps: Vec<Loss>) -> Vec<Loss> {
         let (mut inner, key) = (self.inner.lock(), (id.topic_id, id.partition));

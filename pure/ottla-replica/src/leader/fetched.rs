@@ -15,10 +15,20 @@ pub struct FollowerFetch {
     /// All records below this offset are on the follower's stable storage.
     pub offset: i64,
     pub log_start: i64,
+    pub gaps: Option<FollowerGaps>,
     /// The leader has deleted the records below this offset.
     pub deleted_to: i64,
     /// End of the leader's log when it was read for this fetch.
     pub log_end: i64,
+}
+
+/// The report of a follower whose log lacks files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowerGaps {
+    /// Its log start without the gaps at its front, whose files may come back.
+    pub deleted_to: i64,
+    /// The offset after its last gap that the leader has not named.
+    pub end: i64,
 }
 
 /// Decision on a fetch before it is served.
@@ -49,7 +59,7 @@ impl Leader {
     /// Notes that the records below `deleted_to` are deleted. Call it before a tick, which admits followers by their last fetch.
     pub fn note_deleted(&mut self, deleted_to: i64) {
         for follower in &mut self.followers {
-            follower.has_fitting_start &= !(0..deleted_to).contains(&follower.log_start);
+            follower.has_fitting_start &= !(0..deleted_to).contains(&follower.deleted_to);
         }
     }
 
@@ -71,10 +81,12 @@ impl Leader {
         let follower = found.expect("`judge` found the replica");
         follower.broker_epoch = fetch.broker_epoch;
         (follower.is_eligible, follower.is_removed) = (fetch.is_eligible, false);
+        follower.deleted_to = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.deleted_to);
         // A follower that does not say where its log starts gets the benefit of the doubt.
-        follower.has_fitting_start =
-            fetch.log_start < 0 || (fetch.deleted_to..=fetch.offset).contains(&fetch.log_start);
-        follower.note(fetch.offset, fetch.log_start, fetch.log_end, now_ms);
+        follower.has_fitting_start = fetch.log_start < 0
+            || fetch.deleted_to <= follower.deleted_to && fetch.log_start <= fetch.offset;
+        let whole_from = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.end.max(fetch.log_start));
+        follower.note(fetch.offset, whole_from, fetch.log_end, now_ms);
         self.expand(now_ms, fetch.replica, out);
     }
 }

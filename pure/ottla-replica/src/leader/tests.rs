@@ -27,6 +27,7 @@ fn fetch(replica: i32, offset: i64, log_end: i64) -> LeaderEvent<'static> {
         is_eligible: true,
         offset,
         log_start: 0,
+        gaps: None,
         deleted_to: 0,
         log_end,
     })
@@ -97,6 +98,7 @@ fn fetches_from_other_nodes_and_old_registrations_are_ignored() {
         is_eligible: true,
         offset: 10,
         log_start: 0,
+        gaps: None,
         deleted_to: 0,
         log_end: 10,
     };
@@ -172,6 +174,7 @@ fn a_repeated_proposal_names_the_registration_that_had_caught_up() {
         is_eligible: true,
         offset: 0,
         log_start: 0,
+        gaps: None,
         deleted_to: 0,
         log_end: 10,
     };
@@ -192,6 +195,7 @@ fn a_follower_joins_once_it_has_all_committed_records() {
         is_eligible: false,
         offset: 10,
         log_start: 0,
+        gaps: None,
         deleted_to: 0,
         log_end: 10,
     };
@@ -340,4 +344,18 @@ fn a_deletion_waits_for_a_fenced_replica_in_a_pending_proposal() {
     assert_eq!(leader.low_watermark(6, |_| false), 0);
     step(&mut leader, 3, changed(state(&[1, 2], &[1], 8), 1));
     assert_eq!(leader.low_watermark(6, |_| false), 6);
+}
+
+#[test]
+fn the_gaps_of_a_follower_are_no_deletion_and_get_no_consumer() {
+    for (deleted_to, joins) in [(1, false), (2, true)] {
+        let (mut leader, _) = leader(&[1, 2], &[1], 1);
+        let LeaderEvent::Fetched(plain) = fetch(2, 10, 10) else { unreachable!() };
+        let gaps = Some(FollowerGaps { deleted_to, end: 7 });
+        let fetched = FollowerFetch { log_start: 4, gaps, deleted_to: 2, ..plain };
+        assert_eq!(step(&mut leader, 1, LeaderEvent::Fetched(fetched)).len(), usize::from(joins));
+        assert_eq!(leader.low_watermark(4, |_| true), deleted_to);
+        step(&mut leader, 2, changed(state(&[1, 2], &[1, 2], 8), 1));
+        assert_eq!((leader.serves(2, 6), leader.serves(2, 7)), (false, true));
+    }
 }

@@ -174,6 +174,7 @@ impl Node {
             is_eligible: is_active && epoch == request.broker_epoch,
             offset: point.offset,
             log_start: request.log_start,
+            gaps: None,
             deleted_to: log_start,
             log_end,
         };

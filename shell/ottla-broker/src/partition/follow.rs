@@ -6,6 +6,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{BatchHeader, batches};
 use ottla_replica::follower::{EpochEnd, FollowerAction, FollowerEvent, LeaderResponse};
+use ottla_replica::leader::FollowerGaps;
 use ottla_replica::{FetchPoint, Follower, LogBounds};
 
 use super::hosted::HostedPartition;
@@ -58,11 +59,19 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// The log start that a fetch from `point` names. The leader waits for it in a deletion, so gaps do not raise it. A start
-    /// behind the fetch offset stays, because it keeps the replica out of the ISR.
-    pub(crate) fn reported_start(&self, point: &FetchPoint) -> i64 {
-        let log_start = self.log.offsets().log_start;
-        if log_start > point.offset { log_start } else { self.log.deleted_to() }
+    /// The gaps of this replica, as it reports them to its leader.
+    pub(crate) fn own_gaps(&self) -> Option<FollowerGaps> {
+        let end = self.log.unnamed_end()?;
+        Some(FollowerGaps { deleted_to: self.log.deleted_to(), end })
+    }
+
+    /// Checks that this replica may serve a consumer from `offset`. The leader may have the records that a follower lacks.
+    pub(crate) fn check_serves(&self, offset: i64) -> Result<(), ErrorCode> {
+        self.check_replica()?;
+        if !self.is_leader() && self.own_gaps().is_some_and(|gaps| offset < gaps.end) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(())
     }
 
     /// When to ask [`HostedPartition::fetch_point`] again. `None` if this node does not follow.
@@ -124,7 +133,7 @@ impl<E: Env> HostedPartition<E> {
             let own = self.log.deleted_to();
             self.log.forget_deleted(deleted_to.min(own).min(bounds.log_start));
             // A deletion within a gap moves no offset, but it must be durable before the files come back.
-            let is_in_gap = own < bounds.log_start && taken.cut.is_none();
+            let is_in_gap = is_current && own < bounds.log_start && taken.cut.is_none();
             if is_in_gap || matches!(taken.cut, Some(Cut::LogStart(_))) {
                 taken.cut = (deleted_to > own).then_some(Cut::LogStart(deleted_to));
             }
@@ -154,11 +163,11 @@ impl<E: Env> HostedPartition<E> {
         let lacked = lacks();
         if leader_epoch == follower.leader_epoch() {
             if lacked.0.is_some() {
-                self.log.forget_missing_below(log_start);
+                self.log.share_missing_below(log_start);
             }
             self.log.settle_start(log_start);
         }
-        // If the leader has deleted the missing records, the log need not be cut. The next fetch uses its new bounds.
+        // If the leader lacks the missing records too, the log need not be cut. The next fetch uses its new bounds.
         let event = match lacks() == lacked {
             true => FollowerEvent::Bounds { leader_epoch, log_start, log_end },
             false => FollowerEvent::Unreachable,

@@ -2,9 +2,12 @@
 //! partition in Fetch, which Apache Kafka ignores.
 //!
 //! Each gap has 17 bytes, big-endian: its first offset, the offset after its last, and 1 if it is accepted.
+//!
+//! In the request of a follower with gaps, the field has the two offsets of [`FollowerGaps`].
 
 use bytes::Buf;
 use ottla_protocol::{Encoder, RawTaggedField};
+use ottla_replica::leader::FollowerGaps;
 
 use crate::log::LogGap;
 
@@ -35,4 +38,16 @@ pub(crate) fn read(fields: &[RawTaggedField]) -> Vec<LogGap> {
     gaps.retain(|gap| 0 <= gap.offsets.start && !gap.offsets.is_empty());
     gaps.sort_by_key(|gap| gap.offsets.start);
     gaps
+}
+
+/// The field for the request of a follower with gaps.
+pub(crate) fn of_follower(gaps: FollowerGaps) -> RawTaggedField {
+    let data = [gaps.deleted_to.to_be_bytes(), gaps.end.to_be_bytes()].concat();
+    RawTaggedField { tag: TAG, data: data.into() }
+}
+
+/// Reads [`of_follower`].
+pub(crate) fn read_follower(fields: &[RawTaggedField]) -> Option<FollowerGaps> {
+    let mut bytes = &fields.iter().find(|field| field.tag == TAG)?.data[..];
+    Some(FollowerGaps { deleted_to: bytes.try_get_i64().ok()?, end: bytes.try_get_i64().ok()? })
 }

@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use ottla_env::MonoTime;
 use ottla_metadata::topic_name;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_replica::leader::FollowerGaps;
 use parking_lot::Mutex;
 
 mod left_out;
@@ -52,6 +53,7 @@ pub(crate) struct Interest {
     pub(crate) last_fetched_epoch: i32,
     /// The log start offset of a follower; -1 from a consumer.
     pub(crate) log_start_offset: i64,
+    pub(crate) gaps: Option<FollowerGaps>,
     /// Offset after the last record that the client has got. `fetch_offset` until a response has records.
     pub(crate) next_offset: i64,
     /// The offsets in the last response to the client. `None` after an error.

@@ -242,3 +242,18 @@ fn a_deletion_within_a_gap_reaches_the_follower() {
         assert_eq!(on_record(&sim, 0), ["1 2 unshared"]);
     });
 }
+
+/// Goal: a consumer that reads from a follower skips no record that the leader has.
+#[test]
+fn a_follower_serves_no_consumer_before_a_gap_of_its_own() {
+    let sim = Sim::new(47);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0, 1]).await;
+        produce(&cluster, 0..RECORDS).await;
+        stop(&mut cluster, 1).await;
+        sim.disk(&name(1)).remove_file(&segment(1)).unwrap();
+        ottla_log::inspect::accept(&sim.disk(&name(1)), Path::new("/data"), None).unwrap();
+        cluster.restart(1).await;
+        assert_eq!(served(&sim, &cluster, 1).await, [2, 3]);
+    });
+}

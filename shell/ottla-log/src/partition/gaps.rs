@@ -36,9 +36,16 @@ impl<E: Env> PartitionLog<E> {
         starts
     }
 
-    /// Ends the losses below the leader's log start: no replica needs these records.
-    pub fn forget_missing_below(&self, log_start: i64) {
-        self.volume.losses.update(&self.id, 0, |loss| loss.offsets.end > log_start);
+    /// Gives up fetching the missing records below the leader's log start. Their gaps stay until a deletion ends them, because
+    /// the leader may only lack their files too.
+    pub fn share_missing_below(&self, log_start: i64) {
+        self.volume.losses.update(&self.id, 0, |loss| {
+            let is_below = loss.offsets.end <= log_start;
+            if is_below && loss.stage == LossStage::Gap {
+                loss.stage = LossStage::Served;
+            }
+            !is_below || loss.stage != LossStage::Fetching
+        });
     }
 
     /// The offset below which the entries of this start's replay have deleted all records.

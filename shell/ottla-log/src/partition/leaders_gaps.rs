@@ -49,6 +49,13 @@ impl<E: Env> PartitionLog<E> {
         LogGap::deleted_to(&self.gaps(), self.offsets().log_start)
     }
 
+    /// The offset after the last gap that the leader has not named; 0 if it has named all. `None` for a log without gaps.
+    pub fn unnamed_end(&self) -> Option<i64> {
+        let own = merged(self.gaps().into_iter().map(|gap| gap.offsets).collect());
+        own.first()?;
+        Some(without(&own, &self.volume.losses.named(&self.id)).last().map_or(0, |gap| gap.end))
+    }
+
     /// Whether [`PartitionLog::note_leaders_gaps`] has nothing to do. Reads no file.
     pub fn knows_leaders_gaps(&self, gaps: &[LogGap]) -> bool {
         if !self.volume.losses.are_named(&self.id, gaps) {

@@ -7,8 +7,10 @@ use ottla_env::Env;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::{Str, Uuid};
+use ottla_replica::leader::FollowerGaps;
 
 use super::members::DueFetch;
+use crate::partition::gap_field;
 use crate::partition::replica_context::PartitionKey;
 
 /// The id that means no session, and the epoch that asks for a new one.
@@ -27,6 +29,7 @@ struct AskedPartition {
     offset: i64,
     last_fetched_epoch: i32,
     log_start: i64,
+    gaps: Option<FollowerGaps>,
     max_bytes: i32,
     directory: Uuid,
 }
@@ -73,7 +76,8 @@ impl FollowerSession {
                 leader_epoch: one.point.leader_epoch,
                 offset: one.point.offset,
                 last_fetched_epoch: one.point.last_fetched_epoch,
-                log_start: one.partition.reported_start(&one.point),
+                log_start: one.partition.log.offsets().log_start,
+                gaps: one.partition.own_gaps(),
                 max_bytes: terms.partition_max_bytes,
                 directory: one.partition.log.directory_id(),
             };
@@ -124,7 +128,9 @@ fn name_partition(
     terms: &FetcherTerms,
 ) {
     let by_id = terms.version >= BY_ID;
+    let gaps = requested.gaps.filter(|_| terms.version >= WITH_LAST_EPOCH);
     let partition = FetchPartition {
+        unknown_tagged_fields: Vec::from_iter(gaps.map(gap_field::of_follower)),
         partition: index,
         current_leader_epoch: requested.leader_epoch,
         fetch_offset: requested.offset,

@@ -22,6 +22,7 @@ fn interests(partitions: std::ops::Range<i32>) -> Interests {
         current_leader_epoch: -1,
         last_fetched_epoch: -1,
         log_start_offset: -1,
+        gaps: None,
         next_offset: offset,
         sent: None,
     };

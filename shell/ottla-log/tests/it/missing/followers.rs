@@ -305,3 +305,14 @@ fn a_kill_hides_no_gap_that_was_copied_at_the_front() {
         assert_eq!(Node::start(&node.stop(Stop::Killed)).lost(), Vec::from_iter(lost));
     }
 }
+
+/// Goal: the leader's start may only be behind a gap, so the follower keeps its own gap until a deletion ends it.
+#[test]
+fn a_gap_below_the_start_of_the_leader_ends_only_by_a_deletion() {
+    let node = follower(&[3, 9]);
+    node.log().share_missing_below(6);
+    assert_eq!((node.log().missing(), node.lost()), (Some(9..12), vec![(3, 6), (9, 12)]));
+    node.log().advance_high_watermark(12);
+    node.log().delete_following(6).unwrap();
+    assert_eq!(node.lost(), [(9, 12)]);
+}

@@ -157,7 +157,8 @@ fn is_news<F>(fetched: &FetchedPartition<F>, interest: &Interest) -> bool {
         || fetched.preferred_replica >= 0
         || sent_offsets(fetched) != interest.sent
         // A deletion within a gap moves no offset of this log, but a follower may have kept those records.
-        || (0..LogGap::deleted_to(&fetched.gaps, fetched.log_start_offset)).contains(&interest.log_start_offset)
+        || (0..LogGap::deleted_to(&fetched.gaps, fetched.log_start_offset))
+            .contains(&interest.gaps.map_or(interest.log_start_offset, |gaps| gaps.deleted_to))
 }
 
 /// Reads from the disk. A consumer with a backlog gives way to appends. A follower does not, because acknowledgements may
@@ -284,13 +285,7 @@ fn look<E: Env>(
     interest: &Interest,
     fetched: &mut FetchedPartition<FileOf<E>>,
 ) -> Result<Option<Visible<E>>, ErrorCode> {
-    // Checked for each answer, because a fetch session outlives changes of the ACLs.
-    if let Some(access) = &reader.access {
-        match reader.client {
-            FetchingClient::Follower { .. } => access.check_cluster()?,
-            FetchingClient::Consumer { .. } => access.check_topic(key.into())?,
-        }
-    }
+    check_access(reader, key)?;
     let partition = NamedTopic::from(key).partition(node, key.partition)?;
     // In Fetch every negative epoch stands for no epoch. Other APIs accept only -1.
     partition.check_leader_epoch(interest.current_leader_epoch.max(-1))?;
@@ -303,7 +298,9 @@ fn look<E: Env>(
             }
             fetched.gaps = partition.log.gaps();
         }
-        FetchingClient::Consumer { may_read_followers: true, .. } => partition.check_replica()?,
+        FetchingClient::Consumer { may_read_followers: true, .. } => {
+            partition.check_serves(interest.fetch_offset)?;
+        }
         FetchingClient::Consumer { may_read_followers: false, .. } => partition.check_leader()?,
     }
     let view = partition.log.begin_read();
@@ -332,6 +329,7 @@ fn look<E: Env>(
             is_eligible: state_of(node, id, broker_epoch) == FollowerState::Active,
             offset: interest.fetch_offset,
             log_start: interest.log_start_offset,
+            gaps: interest.gaps,
             deleted_to: LogGap::deleted_to(&fetched.gaps, offsets.log_start),
             log_end: offsets.log_end,
         });
@@ -408,15 +406,22 @@ fn nearer_replica<E: Env>(
         let broker = image.brokers.get(id).filter(|broker| broker.is_active());
         broker.is_some_and(|broker| broker.rack.as_ref() == Some(rack))
     };
-    // A follower's log start does not show that it lacks the oldest records.
-    let is_unshared = partition.log.unshared().iter().any(|offsets| offsets.contains(&offset));
-    if in_rack(node.identity.node_id) || is_unshared {
+    if in_rack(node.identity.node_id) {
         return None;
     }
     partition.with_leader(|leader| {
         let followers = leader.followers().filter(|id| in_rack(*id) && leader.serves(*id, offset));
         followers.max_by_key(|id| leader.position_of(*id))
     })?
+}
+
+/// Checked for each answer, because a fetch session outlives changes of the ACLs.
+fn check_access(reader: &FetchTerms, key: &InterestKey) -> Result<(), ErrorCode> {
+    let Some(access) = &reader.access else { return Ok(()) };
+    match reader.client {
+        FetchingClient::Follower { .. } => access.check_cluster(),
+        FetchingClient::Consumer { .. } => access.check_topic(key.into()),
+    }
 }
 
 /// A follower's registration, compared with the broker epoch in its request.

@@ -3,6 +3,7 @@
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
 
+use crate::partition::gap_field;
 use crate::partition::session::{Interest, InterestKey, Interests, SessionRequest};
 
 /// First version that names topics by id.
@@ -47,6 +48,7 @@ fn interest(partition: &FetchPartition) -> Interest {
         current_leader_epoch: partition.current_leader_epoch,
         last_fetched_epoch: partition.last_fetched_epoch,
         log_start_offset: partition.log_start_offset,
+        gaps: gap_field::read_follower(&partition.unknown_tagged_fields),
         next_offset: partition.fetch_offset,
         sent: None,
     }

@@ -220,6 +220,7 @@ impl PartitionWorld {
             is_eligible: known == Some(broker_epoch),
             offset: point.offset,
             log_start: 0,
+            gaps: None,
             deleted_to: 0,
             log_end: disk.end(),
         };
