@@ -148,12 +148,12 @@ impl<E: Env> HostedPartition<E> {
         Ok(taken)
     }
 
-    /// Applies the bounds of the leader's log, requested by [`AppliedFetch::asks_for_bounds`].
+    /// Applies the bounds of the leader's log with its `gaps`, requested by [`AppliedFetch::asks_for_bounds`].
     pub(crate) fn take_bounds(
         &self,
         leader_epoch: i32,
-        log_start: i64,
-        log_end: i64,
+        (log_start, log_end): (i64, i64),
+        gaps: &[LogGap],
         now_ms: i64,
     ) -> Option<Cut> {
         let mut role = self.replica.role.lock();
@@ -173,7 +173,10 @@ impl<E: Env> HostedPartition<E> {
             false => FollowerEvent::Unreachable,
         };
         follower.handle(now_ms, &self.bounds(), event, &mut actions);
-        actions.into_iter().find_map(cut_of)
+        // A leader of an earlier release admits the replica at its next fetch, so a deletion must end the gaps before that.
+        let deleted_to = LogGap::deleted_to(gaps, log_start);
+        let ends_gaps = self.log.missing() != lacked.0 && self.log.deleted_to() < deleted_to;
+        actions.into_iter().find_map(cut_of).or(ends_gaps.then_some(Cut::LogStart(deleted_to)))
     }
 
     /// Carries out a cut that the follower asked for in `epoch`. Blocks, as it reads and deletes files. Returns the

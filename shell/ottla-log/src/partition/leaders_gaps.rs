@@ -53,7 +53,9 @@ impl<E: Env> PartitionLog<E> {
     pub fn unnamed_end(&self) -> Option<i64> {
         let own = merged(self.gaps().into_iter().map(|gap| gap.offsets).collect());
         own.first()?;
-        Some(without(&own, &self.volume.losses.named(&self.id)).last().map_or(0, |gap| gap.end))
+        let is_current = self.state.lock().role.has_current_names;
+        let named = if is_current { self.volume.losses.named(&self.id) } else { Vec::new() };
+        Some(without(&own, &named).last().map_or(0, |gap| gap.end))
     }
 
     /// Whether [`PartitionLog::note_leaders_gaps`] has nothing to do. Reads no file.
@@ -65,7 +67,9 @@ impl<E: Env> PartitionLog<E> {
             return true;
         }
         let (own, offsets) = (self.volume.losses.of(&self.id), self.offsets());
-        unknown(&own, gaps, offsets).is_empty()
+        let has_current_names = self.state.lock().role.has_current_names;
+        has_current_names
+            && unknown(&own, gaps, offsets).is_empty()
             && own.iter().all(|loss| next_stage(loss, &own, gaps, offsets.log_end) == loss.stage)
     }
 
@@ -96,6 +100,7 @@ impl<E: Env> PartitionLog<E> {
         if state.role.source == AppendSource::Following(epoch) {
             let is_within = gaps.iter().any(|gap| gap.offsets.start < end && end < gap.offsets.end);
             state.role.end_within_gap = is_within.then_some(end);
+            state.role.has_current_names = true;
             let own = losses.of(&self.id);
             losses.update(&self.id, lsn, |loss| {
                 loss.stage = next_stage(loss, &own, gaps, end);

@@ -36,6 +36,8 @@ pub(crate) struct LogRole {
     pub(crate) may_lead: bool,
     /// The log end of a follower that has copied only a part of its leader's gap.
     pub(crate) end_within_gap: Option<i64>,
+    /// The named gaps are those of the current leader.
+    pub(crate) has_current_names: bool,
     pub(crate) copying: CopyState,
 }
 
@@ -72,6 +74,7 @@ impl Default for LogRole {
             is_start_guessed: false,
             may_lead: false,
             end_within_gap: None,
+            has_current_names: false,
             copying: CopyState::default(),
         }
     }
@@ -102,7 +105,7 @@ impl<E: Env> PartitionLog<E> {
     /// Makes this node a follower in `epoch`: the log accepts only records of that epoch's leader.
     pub fn follow(&self, epoch: i32) {
         let mut state = self.state.lock();
-        state.role.source = AppendSource::Following(epoch);
+        (state.role.source, state.role.has_current_names) = (AppendSource::Following(epoch), false);
         // The new leader may not have the rest of the stand-in. The replica is not in sync, so it may be cut back.
         if state.role.end_within_gap.take() == Some(state.offsets.log_end) {
             self.volume.losses.update(&self.id, 0, |loss| {

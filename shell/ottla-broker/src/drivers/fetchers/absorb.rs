@@ -60,14 +60,14 @@ pub(super) async fn absorb<E: Env>(
                 fetchers.node_wide.fetches(records.len());
             }
             let Some(taken) = take_in(fetchers, line, due, &found, &gaps).await else { continue };
-            with_gaps.extend((!gaps.is_empty()).then_some((due, gaps)));
             let place = due.partition.log.dir_index();
             if let Some(position) = taken.lsn {
                 mark.raise(place, position);
                 appended.push(due);
             }
-            if let Some((done, lsn)) = truncate_if_asked(fetchers, leader, line, due, &taken).await
-            {
+            let cut = truncate_if_asked(fetchers, leader, line, due, (&taken, &gaps)).await;
+            with_gaps.extend((!gaps.is_empty()).then_some((due, gaps)));
+            if let Some((done, lsn)) = cut {
                 mark.raise(place, lsn);
                 if !matches!(done, Cut::LogStart(_)) {
                     cut_back.push((due.partition.log.id().to_string(), due.point));
@@ -191,15 +191,15 @@ async fn truncate_if_asked<E: Env>(
     leader: i32,
     line: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
-    taken: &AppliedFetch,
+    (taken, gaps): (&AppliedFetch, &[LogGap]),
 ) -> Option<(Cut, u64)> {
     let (partition, epoch) = (&due.partition, due.point.leader_epoch);
     let mut cut_now = taken.cut;
     if taken.asks_for_bounds {
         match line.bounds(fetchers, leader, partition, epoch).await {
-            Ok((log_start, log_end)) => {
+            Ok(bounds) => {
                 let now_ms = fetchers.node_wide.now_ms();
-                cut_now = partition.take_bounds(epoch, log_start, log_end, now_ms);
+                cut_now = partition.take_bounds(epoch, bounds, gaps, now_ms);
             }
             Err(error) => {
                 let problem = "cannot get the start and end of the leader's log";

@@ -112,7 +112,12 @@ impl<E: Env> MoveDriver<E> {
         if taken.asks_for_bounds {
             let offsets = original.log.offsets();
             let now_ms = self.registry.node_wide().now_ms();
-            cut = copy.take_bounds(epoch, offsets.log_start, offsets.log_end, now_ms);
+            cut = copy.take_bounds(
+                epoch,
+                (offsets.log_start, offsets.log_end),
+                &original.log.gaps(),
+                now_ms,
+            );
         }
         let cut: Cut = cut?;
         loop {

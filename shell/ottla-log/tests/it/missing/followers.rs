@@ -316,3 +316,17 @@ fn a_gap_below_the_start_of_the_leader_ends_only_by_a_deletion() {
     node.log().delete_following(6).unwrap();
     assert_eq!(node.lost(), [(9, 12)]);
 }
+
+#[test]
+fn only_the_current_leader_shares_a_gap() {
+    let (node, leaders) = (follower(&[3]), gap(3..6, false));
+    for epoch in 1..3 {
+        node.log().follow(epoch);
+        assert_eq!(
+            (node.log().unnamed_end(), node.log().knows_leaders_gaps(&leaders)),
+            (Some(6), false)
+        );
+        node.log().note_leaders_gaps(epoch, &leaders).unwrap();
+        assert_eq!(node.log().unnamed_end(), Some(0));
+    }
+}

@@ -406,7 +406,9 @@ fn nearer_replica<E: Env>(
         let broker = image.brokers.get(id).filter(|broker| broker.is_active());
         broker.is_some_and(|broker| broker.rack.as_ref() == Some(rack))
     };
-    if in_rack(node.identity.node_id) {
+    // A follower of an earlier release does not report its gaps.
+    let has_unshared = partition.log.unshared().last().is_some_and(|last| offset < last.end);
+    if in_rack(node.identity.node_id) || has_unshared {
         return None;
     }
     partition.with_leader(|leader| {
