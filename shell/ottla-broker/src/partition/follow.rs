@@ -254,7 +254,7 @@ impl<E: Env> HostedPartition<E> {
             && let Some(end_offset) = self.log.rewind_for(gaps)
         {
             let gap = EpochEnd { epoch: 0, end_offset };
-            return match own.log_start < end_offset {
+            return match own.log_start < end_offset.min(own.log_end) {
                 true => LeaderResponse::Diverging { leaders: gap, own: gap },
                 false => LeaderResponse::Overlapping { log_start: *log_start },
             };

@@ -257,3 +257,19 @@ fn a_follower_serves_no_consumer_before_a_gap_of_its_own() {
         assert_eq!(served(&sim, &cluster, 1).await, [2, 3]);
     });
 }
+
+#[test]
+fn a_follower_without_its_first_segment_joins_a_leader_without_its_last() {
+    let sim = Sim::new(48);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0, 1]).await;
+        produce(&cluster, 0..RECORDS).await;
+        stop(&mut cluster, 1).await;
+        remove(&sim, &mut cluster, 0, &[RECORDS - 1]).await;
+        cluster.partition(|now| now.leader_id == 1).await;
+        sim.disk(&name(1)).remove_file(&segment(0)).unwrap();
+        cluster.restart(1).await;
+        cluster.partition(|now| now.isr_nodes.len() == 2).await;
+        assert_eq!(served(&sim, &cluster, 1).await, [0, 1, 2]);
+    });
+}
