@@ -174,7 +174,8 @@ impl<E: Env> HostedPartition<E> {
         };
         follower.handle(now_ms, &self.bounds(), event, &mut actions);
         // A leader of an earlier release admits the replica at its next fetch, so a deletion must end the gaps before that.
-        let deleted_to = LogGap::deleted_to(gaps, log_start);
+        // No record goes yet, because the leader has not compared the logs.
+        let deleted_to = LogGap::deleted_to(gaps, log_start).min(self.log.offsets().log_start);
         let ends_gaps = self.log.missing() != lacked.0 && self.log.deleted_to() < deleted_to;
         actions.into_iter().find_map(cut_of).or(ends_gaps.then_some(Cut::LogStart(deleted_to)))
     }

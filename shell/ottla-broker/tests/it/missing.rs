@@ -243,6 +243,31 @@ fn a_deletion_within_a_gap_reaches_the_follower() {
     });
 }
 
+/// Goal: the leader has deleted other records at the same offsets, so those of a passed-over replica are set aside.
+#[test]
+fn a_gap_does_not_make_a_passed_over_replica_delete_its_records() {
+    let sim = Sim::new(49);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0, 1]).await;
+        produce(&cluster, 0..1).await;
+        stop(&mut cluster, 1).await;
+        produce(&cluster, 1..RECORDS).await;
+        stop(&mut cluster, 0).await;
+        sim.disk(&name(0)).remove_file(&segment(0)).unwrap();
+        cluster.restart(1).await;
+        cluster.partition(|now| now.leader_id == 2).await;
+        produce(&cluster, 1..RECORDS).await;
+        let answer = cluster.client(1).await.call(2, &delete_before(RECORDS - 1)).await;
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        cluster.restart(0).await;
+        cluster.partition(|now| now.isr_nodes.len() == 2).await;
+        let logs = ottla_log::inspect::aside_logs(&sim.disk(&name(0)), Path::new("/data")).unwrap();
+        let mut aside: Vec<i64> = logs.into_iter().flat_map(|log| log.offsets).collect();
+        aside.sort_unstable();
+        assert_eq!(aside, Vec::from_iter(1..RECORDS));
+    });
+}
+
 /// Goal: a consumer that reads from a follower skips no record that the leader has.
 #[test]
 fn a_follower_serves_no_consumer_before_a_gap_of_its_own() {
