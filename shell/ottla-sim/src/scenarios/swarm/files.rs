@@ -89,7 +89,10 @@ fn read_values(
         for (header, batch) in batches(&bytes).map_while(Result::ok) {
             match header.verify_crc(&batch) {
                 Err(_) if may_be_torn => continue,
-                checked => checked.map_err(std::io::Error::other)?,
+                checked => checked.map_err(|error| {
+                    let (path, offset) = (segment.display(), header.base_offset);
+                    std::io::Error::other(format!("offset {offset} in {path}: {error}"))
+                })?,
             }
             let read = records(&header, &batch, SEGMENT_MAX as usize);
             for record in read.map_err(std::io::Error::other)? {
