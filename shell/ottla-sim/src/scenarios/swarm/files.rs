@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_env::sim::SimDisk;
 use ottla_env::{Disk, Entry, FileKind};
 use ottla_judge::watch::{Files, Stored};
+use ottla_log::{AsideLog, AsideReason};
 use ottla_protocol::records::{batches, records};
 
 use super::diary::name_of;
@@ -76,6 +77,19 @@ pub(super) fn intact_values(
     segments: &[PathBuf],
 ) -> std::io::Result<BTreeSet<String>> {
     read_values(disk, segments, true)
+}
+
+/// The values in a folder that is set aside in `root`. A node keeps an unknown folder as it finds it, and a power cut may have torn
+/// that before. Torn batches do not count.
+pub(super) fn aside_values(
+    disk: &SimDisk,
+    root: &Path,
+    folder: &Path,
+) -> std::io::Result<BTreeSet<String>> {
+    let logs = ottla_log::inspect::aside_logs(disk, root).map_err(std::io::Error::other)?;
+    let is_unknown =
+        |log: &AsideLog| log.path == folder && log.reason == AsideReason::UnknownFolder;
+    read_values(disk, &segments(disk, folder)?, logs.iter().any(is_unknown))
 }
 
 fn read_values(

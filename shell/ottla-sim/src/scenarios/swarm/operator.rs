@@ -117,8 +117,7 @@ impl SwarmRun<'_> {
                     let name =
                         entry.name.strip_suffix("-stray").and_then(|name| name.rsplit_once('.'));
                     if name.is_some_and(|(name, _)| name == partition) {
-                        let segments = files::segments(&disk, &root.join(&entry.name))?;
-                        found.extend(files::values(&disk, &segments)?);
+                        found.extend(files::aside_values(&disk, root, &root.join(&entry.name))?);
                     }
                 }
             }
