@@ -246,6 +246,32 @@ impl<E: Env> PartitionLog<E> {
         self.volume.wal.flush_wanted.notify_one();
     }
 
+    /// Drops the results of a round if one of its files is gone, before they replace the only copy. A person who is short of
+    /// space may take such a file for a leftover.
+    pub(super) fn check_replacements(&self) -> Result<(), DiskError> {
+        let listed: Vec<SegmentRecord> = {
+            let state = self.state.lock();
+            let is_listed = |one: &&Replacement| {
+                matches!(one.stage, ReplacementStage::Listed(_)) && !state.deleted
+            };
+            state.cleaning.replacements.iter().filter(is_listed).map(|one| one.new).collect()
+        };
+        for SegmentRecord { base_offset, size, .. } in listed {
+            let path =
+                self.folder().join(staged(base_offset, SegmentFileKind::Log, FileStage::Swap));
+            let is_whole = match self.volume.env.disk().metadata(&path) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => false,
+                found => found.map_err(DiskError::at("look at", &path))?.len == size,
+            };
+            if !is_whole {
+                self.state.lock().cancel_cleaning();
+                tracing::warn!(path = %path.display(), "a file of the cleaner was removed or changed; the log keeps its segments");
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Puts cleaned segments in use that a durable checkpoint lists. Part of a flush, before it removes files.
     pub(super) fn use_replacements(&self, state: &mut LogState) {
         let count = &self.volume.checkpoints;

@@ -107,6 +107,7 @@ impl<E: Env> PartitionLog<E> {
         bytes_max: u64,
         written: &mut Lazy<Unsynced>,
     ) -> Result<FlushedPiece, FlushError> {
+        self.check_replacements()?;
         let (end, is_last, removed, mut record, is_dirty) = {
             let mut state = self.state.lock();
             let is_dirty = std::mem::take(&mut state.file_work.is_dirty);

@@ -523,3 +523,23 @@ fn follow(log: &Log, copy: &Log) {
         copy.append(slices.into_bytes(), &options).unwrap();
     }
 }
+
+/// Goal: an operator removes a file of the cleaner, and the log keeps the segments that it was to replace.
+#[test]
+fn a_round_whose_file_has_vanished_is_repeated() {
+    with_log(1, compacted(), |env, _dir, log| async move {
+        for number in 0..30u8 {
+            append(&log, keyed(BatchOptions::default(), &[(number / 2, Some(&[number; 50]))]));
+        }
+        settle(&env).await;
+        let before = consume(&log).0;
+        clean(&log, &LIMITS).unwrap();
+        env.disk().remove_file(Path::new("/data/t-0/00000000000000000000.log.cleaned")).unwrap();
+        settle(&env).await;
+        assert_eq!(consume(&log).0, before);
+        assert_eq!(clean_all(&env, &log, &LIMITS).await, 1);
+        let after = consume(&log).0;
+        assert!(after.len() < before.len());
+        assert_eq!(table(&after), table(&before));
+    });
+}
