@@ -287,12 +287,13 @@ impl Leader {
     }
 
     fn brokers_changed(&mut self, active: &[IsrMember]) {
-        for follower in self.followers.iter_mut().filter(|follower| !follower.is_removed) {
-            let Some(broker) = active.iter().find(|member| member.id == follower.id) else {
-                follower.is_eligible = false;
-                continue;
-            };
-            follower.is_eligible = is_current_epoch(follower.broker_epoch, broker.broker_epoch);
+        for follower in &mut self.followers {
+            let broker = active.iter().find(|member| member.id == follower.id);
+            follower.is_inactive = broker.is_none();
+            follower.is_eligible = !follower.is_removed
+                && broker.is_some_and(|broker| {
+                    is_current_epoch(follower.broker_epoch, broker.broker_epoch)
+                });
         }
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct FollowerProgress {
     /// The controller removed it from the ISR, and it has not fetched since. Its broker may still run, without the disk
     /// of this replica.
     pub(crate) is_removed: bool,
+    /// The last list of active brokers lacks it. A fetch may have been judged by an older image.
+    pub(crate) is_inactive: bool,
     /// Time of its last fetch, and the leader's log end at that time.
     fetched_ms: i64,
     leader_end_at_fetch: i64,
@@ -54,6 +56,7 @@ impl FollowerProgress {
             is_eligible: in_isr,
             has_fitting_start: true,
             is_removed: false,
+            is_inactive: false,
             fetched_ms: i64::MIN / 2,
             leader_end_at_fetch: i64::MAX,
         }

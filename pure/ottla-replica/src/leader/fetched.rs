@@ -80,7 +80,8 @@ impl Leader {
         let found = self.followers.iter_mut().find(|follower| follower.id == fetch.replica);
         let follower = found.expect("`judge` found the replica");
         follower.broker_epoch = fetch.broker_epoch;
-        (follower.is_eligible, follower.is_removed) = (fetch.is_eligible, false);
+        (follower.is_eligible, follower.is_removed) =
+            (fetch.is_eligible && !follower.is_inactive, false);
         follower.deleted_to = fetch.gaps.map_or(fetch.log_start, |gaps| gaps.deleted_to);
         // A follower that does not say where its log starts gets the benefit of the doubt.
         follower.has_fitting_start = fetch.log_start < 0

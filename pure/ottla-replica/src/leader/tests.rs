@@ -359,3 +359,16 @@ fn the_gaps_of_a_follower_are_no_deletion_and_get_no_consumer() {
         assert_eq!((leader.serves(2, 6), leader.serves(2, 7)), (false, true));
     }
 }
+
+#[test]
+fn a_last_fetch_of_a_stopping_follower_holds_no_commit() {
+    let (mut leader, _) = leader(&[1, 2], &[1, 2], 1);
+    step(&mut leader, 1, LeaderEvent::Brokers(&[ME]));
+    step(&mut leader, 1, changed(state(&[1, 2], &[1], 8), 1));
+    assert_eq!(step(&mut leader, 2, fetch(2, 10, 10)), []);
+    let moved = step(&mut leader, 3, LeaderEvent::Durable { durable_end: 12, log_end: 12 });
+    assert_eq!(moved, [LeaderAction::RaiseHighWatermark(12)]);
+    step(&mut leader, 4, LeaderEvent::Brokers(&[ME, IsrMember { id: 2, broker_epoch: 22 }]));
+    let asked = step(&mut leader, 5, fetch(2, 12, 12));
+    assert!(matches!(&asked[..], [LeaderAction::AlterPartition(_)]), "{asked:?}");
+}
