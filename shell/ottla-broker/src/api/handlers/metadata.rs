@@ -31,6 +31,7 @@ use crate::api::view::ListenerView;
 use crate::api::{audited, mutations, nodes, operations};
 use crate::drivers::coordinator::CoordinatedTopic;
 use crate::drivers::groups::Groups;
+use crate::drivers::share_state::ShareStates;
 use crate::drivers::transactions::Transactions;
 use crate::node::Node;
 
@@ -187,8 +188,10 @@ async fn create_missing<E: Env>(
     let image = node.metadata.image();
     let by_name = asked.iter().filter(|topic| topic.topic_id.is_zero());
     let names = by_name.filter_map(|topic| topic.name.as_ref());
-    let mut missing: Vec<Str> =
-        names.filter(|name| !image.topics.contains(name)).cloned().collect();
+    // Only the first share group creates its topic, because all brokers must support it by then (ADR 44).
+    let is_wanted =
+        |name: &&Str| !image.topics.contains(name) && name.as_str() != ShareStates::TOPIC;
+    let mut missing: Vec<Str> = names.filter(is_wanted).cloned().collect();
     let mut refusals = BTreeMap::new();
     if let Some(access) = access {
         missing.retain(|name| access.allows(AclResourceType::Topic, name));
