@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, NewInternalTopic, Refusal};
 use ottla_metadata::image::MetadataImage;
+use ottla_metadata::topic_name;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::{ErrorCode, Str};
@@ -84,12 +85,16 @@ impl<E: Env> ControllerChannel<E> {
     fn creatable(&self, topic: &NewInternalTopic) -> CreatableTopic {
         let config = self.config.get();
         let live = self.metadata.image().live_brokers().count();
+        // The controller gives this topic its own shape.
+        let has_defaults = topic.name != topic_name::SCHEMAS;
         let configured = match topic.replication_factor {
-            -1 => i16::try_from(config.topic.default_replication_factor).unwrap_or(1),
+            -1 if has_defaults => {
+                i16::try_from(config.topic.default_replication_factor).unwrap_or(1)
+            }
             factor => factor,
         };
         let num_partitions = match topic.num_partitions {
-            -1 => config.topic.num_partitions,
+            -1 if has_defaults => config.topic.num_partitions,
             count => count,
         };
         let configs = topic.configs.iter().map(|(name, value)| CreatableTopicConfig {

@@ -110,21 +110,26 @@ fn an_auto_created_topic_is_visible_on_all_nodes() {
 /// Goal: no coordinator's topic gets the single replica of an auto-created one.
 #[test]
 fn metadata_creates_no_internal_topic_with_the_usual_settings() {
-    Cluster::combined(5).run(async |cluster| {
-        let nodes = cluster.start().await;
-        let names = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-        let topics = names
-            .map(|name| MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
-        let request = MetadataRequest {
-            topics: Some(topics.to_vec()),
-            allow_auto_topic_creation: true,
-            ..Default::default()
-        };
-        let answer = cluster.connect(&nodes[0]).await.call(12, &request).await;
-        let replicas =
-            answer.topics.iter().map(|topic| Some(topic.partitions.first()?.replica_nodes.len()));
-        assert_eq!(replicas.collect::<Vec<_>>(), [Some(3), Some(3), None]);
-    });
+    for at in 0..3 {
+        Cluster::combined(5).run(async move |cluster| {
+            let nodes = cluster.start().await;
+            let names =
+                ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"];
+            let topics = names
+                .map(|name| MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
+            let request = MetadataRequest {
+                topics: Some(topics.to_vec()),
+                allow_auto_topic_creation: true,
+                ..Default::default()
+            };
+            let answer = cluster.connect(&nodes[at]).await.call(12, &request).await;
+            let replicas = answer
+                .topics
+                .iter()
+                .map(|topic| Some(topic.partitions.first()?.replica_nodes.len()));
+            assert_eq!(replicas.collect::<Vec<_>>(), [Some(3), Some(3), None, Some(3)]);
+        });
+    }
 }
 
 /// Goal: all producers of a cluster get different ids, from any broker.
