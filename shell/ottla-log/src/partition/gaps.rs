@@ -203,7 +203,7 @@ impl<E: Env> PartitionLog<E> {
                 .copied();
             let expired = state.raise_log_start(first.map_or(log_end, |first| first.base_offset));
             self.expire_segments(&mut state, &expired, 0);
-            // Such a segment must not take appends across the gap.
+            // If only emptied segments are left, none of them may take appends across the gap.
             let is_emptied = |one: &mut SegmentRecord| last.is_none() && one.base_offset < log_end;
             while state.segments.list.pop_if(is_emptied).is_some() {
                 state.segments.active = None;

@@ -65,7 +65,7 @@ pub(crate) async fn handle<E: Env>(
 }
 
 /// Waits until the log start offset of every replica that is alive or may lead is at least `log_start`. Returns the
-/// lowest of these offsets.
+/// lowest of these offsets. Gaps at a follower's front do not raise its offset.
 async fn low_watermark<E: Env>(
     node: &Node<E>,
     partition: &HostedPartition<E>,
