@@ -42,7 +42,8 @@ impl SwarmRun<'_> {
             self.start_the_rest().await;
         }
         self.until_serves(node).await?;
-        if self.focused.chance(50) {
+        // A `*` that stays would give up the disk that a later visit only unmounts.
+        if self.focused.chance(50) || handiwork == Handiwork::ReplaceAll {
             self.cluster.edit(node, LOST, None);
         }
         Ok(())
@@ -187,7 +188,10 @@ impl SwarmRun<'_> {
                 }
                 self.cluster.edit(node, LOST, Some(id.to_string()));
             }
-            Handiwork::ReplaceAll => disks::wipe(&disk, all)?,
+            Handiwork::ReplaceAll => {
+                disks::wipe(&disk, all)?;
+                self.cluster.edit(node, LOST, Some("*".to_owned()));
+            }
             Handiwork::RestoreOne => disks::restore(&disk, &backup, &[one])?,
             Handiwork::UnmountAll | Handiwork::RestoreCold | Handiwork::RestoreHot => {
                 disks::restore(&disk, &backup, all)?;
