@@ -63,10 +63,17 @@ pub(super) fn decide(
     let order = check_stamp(stored, &operation)?;
     let done = |change| Ok((StoredShare::default(), change));
     match (operation, stored) {
-        (StateOperation::Initialize { state_epoch, is_once: true, .. }, Some(stored))
-            if state_epoch == stored.state_epoch && order != Some(Ordering::Greater) =>
-        {
-            done(StateChange::Nothing)
+        (
+            StateOperation::Initialize { state_epoch, is_once: true, start_offset, stamp },
+            Some(stored),
+        ) if state_epoch == stored.state_epoch && order != Some(Ordering::Greater) => {
+            // The state may be from an earlier log of the group, so this reset need not be a late copy. Its sender retries.
+            let is_of_other_log = order.is_none() && stamp.is_some();
+            if is_of_other_log && start_offset >= 0 {
+                Err(replaced())
+            } else {
+                done(StateChange::Nothing)
+            }
         }
         (StateOperation::Initialize { state_epoch, start_offset, stamp, .. }, _) => {
             done(StateChange::Replaced(StoredShare {

@@ -260,6 +260,8 @@ fn only_a_later_job_replaces_or_deletes_a_state() {
         (begin(30, stamp(9, 3, 99)), fenced, 50),
         (begin(2, stamp(9, 3, 100)), None, 50),
         (begin(2, None), None, 50),
+        (begin(2, stamp(8, 0, 0)), fenced, 50),
+        (begin(3, stamp(8, 0, 0)), None, 7),
         (begin(2, stamp(9, 3, 101)), None, 7),
         (begin(3, None), None, 7),
     ];

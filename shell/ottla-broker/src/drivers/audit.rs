@@ -8,6 +8,7 @@ use std::time::Duration;
 use ottla_config::{BrokerConfig, ConfigError};
 use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task};
 use ottla_metadata::controller::NewInternalTopic;
+use ottla_metadata::topic_name;
 use ottla_protocol::Str;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
@@ -62,8 +63,18 @@ fn check_by(
             fault("ottla.audit.file", format!("cannot write {path}: {error}; {advice}"))
         })?;
     }
-    let topic = config.ottla.audit_topic.as_deref().map(ottla_metadata::topic_name::validate);
-    topic.transpose().map(drop).map_err(|error| fault("ottla.audit.topic", error))
+    let topic = config.ottla.audit_topic.as_deref();
+    topic.map_or(Ok(()), check_topic).map_err(|error| fault("ottla.audit.topic", error))
+}
+
+/// A coordinator cannot load a partition that has other records than its own.
+fn check_topic(name: &str) -> Result<(), String> {
+    if topic_name::is_internal(name)
+        || [topic_name::SCHEMAS, topic_name::CLUSTER_METADATA].contains(&name)
+    {
+        return Err(format!("{name} holds the cluster's own state; name another topic"));
+    }
+    topic_name::validate(name)
 }
 
 /// Starts a task for each destination.

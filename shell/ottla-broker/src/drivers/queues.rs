@@ -59,6 +59,7 @@ pub(crate) struct QueueDriver<E: Env> {
     tracked: Arc<AtomicUsize>,
     has_stopped: watch::Sender<bool>,
     warnings: WarningPause,
+    level_warning: WarningPause,
     pub(crate) dead_letter_failures: Counter,
 }
 
@@ -107,6 +108,7 @@ impl<E: Env> QueueDriver<E> {
             tracked: Arc::default(),
             has_stopped: watch::Sender::new(false),
             warnings: WarningPause::new(),
+            level_warning: WarningPause::new(),
             dead_letter_failures: Counter::default(),
         })
     }
@@ -131,9 +133,21 @@ impl<E: Env> QueueDriver<E> {
                     let settings =
                         settings.of(group, &driver.metadata.image(), driver.config.get());
                     queues.values().for_each(|queue| queue.configure(&settings));
+                    driver.warn_of_dropped_letters(group, &settings);
                 }
             }
         })
+    }
+
+    fn warn_of_dropped_letters(&self, group: &str, settings: &settings::QueueSettings) {
+        let are_dropped =
+            !settings.dead_letter_topic.is_empty() && !settings.rules.has_dead_letters;
+        if are_dropped && self.level_warning.is_over(&self.env) {
+            tracing::warn!(
+                group,
+                "the group gets no dead letters until you run `kafka-features.sh upgrade --feature share.version=2`"
+            );
+        }
     }
 
     pub(crate) fn connection(self: &Arc<Self>) -> ShareConnection<E> {
@@ -197,6 +211,7 @@ impl<E: Env> QueueDriver<E> {
                 "This broker leads 100,000 partitions of share groups, which is its limit.";
             return Err(QueueRefusal::new(ErrorCode::UnknownServerError, message));
         }
+        self.warn_of_dropped_letters(group, &settings);
         let predecessor = known.map(|old| old.replace());
         let (topic_id, index) = (partition.topic_id(), partition.index());
         let key = ShareStateKey { group: group.detach(), topic_id, partition: index };

@@ -86,10 +86,20 @@ impl<E: Env> ShareGroupDriver<E> {
     ) -> Result<StateAnswers, Refusal> {
         let env = &self.groups.env;
         let deadline = env.now() + BUSY_MAX;
+        let mut may_retry = true;
         while env.now() < deadline {
             let (answer, ended) = self.ask(group, command.clone()).await?;
             if answer != ShareGroupAnswer::Busy {
-                return ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)));
+                let answers =
+                    ended.await.unwrap_or(Err(Refusal::bare(ErrorCode::NotCoordinator)))?;
+                // An earlier group of this name has left that state. The group's epoch is above it by now.
+                let mut refusals = answers.values().filter_map(|answer| answer.as_ref().err());
+                if !(std::mem::take(&mut may_retry)
+                    && refusals.any(|one| one.code == ErrorCode::FencedStateEpoch))
+                {
+                    return Ok(answers);
+                }
+                continue;
             }
             env.sleep(BUSY_PAUSE).await;
         }

@@ -94,7 +94,9 @@ fn a_single_node_writes_its_topic_without_being_a_super_user() {
 #[test]
 fn a_destination_that_cannot_be_written_stops_the_start() {
     on_sim(async |place| {
-        for setting in [("ottla.audit.file", "/no/folder/audit"), ("ottla.audit.topic", "a b")] {
+        let topics =
+            ["a b", "__share_group_state", "_schemas"].map(|name| ("ottla.audit.topic", name));
+        for setting in [("ottla.audit.file", "/no/folder/audit")].into_iter().chain(topics) {
             let error = place.try_start(&[setting]).await.err().unwrap().to_string();
             assert!(error.contains(setting.0), "{error}");
         }
