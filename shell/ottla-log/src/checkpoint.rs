@@ -6,7 +6,7 @@
 mod decode;
 mod encode;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
@@ -189,7 +189,14 @@ impl Checkpoint {
 
     /// Reads the directory's checkpoint. `None` if it has none.
     pub(crate) fn read<D: Disk>(disk: &D, folder: &Path) -> Result<Option<Checkpoint>, OpenError> {
-        let path = folder.join(FILE_NAME);
+        Checkpoint::read_file(disk, folder.join(FILE_NAME))
+    }
+
+    /// Like [`Checkpoint::read`], for a file of any name.
+    pub(crate) fn read_file<D: Disk>(
+        disk: &D,
+        path: PathBuf,
+    ) -> Result<Option<Checkpoint>, OpenError> {
         let bytes =
             disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
         let checkpoint = bytes.map(|bytes| Checkpoint::decode(&bytes)).transpose();

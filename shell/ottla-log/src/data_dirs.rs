@@ -196,6 +196,24 @@ impl<E: Env> DataDirs<E> {
         failed.map(DataDir::directory_id).collect()
     }
 
+    /// Completes once more than `count` directories for partitions have failed.
+    pub async fn until_offline(&self, count: usize) {
+        while self.offline().len() <= count {
+            let works = self.of_partitions().filter(|dir| dir.failed().is_none());
+            let mut failures: Vec<_> = works.map(|dir| Box::pin(dir.until_failed())).collect();
+            poll_fn(|context| {
+                let has_failed =
+                    failures.iter_mut().any(|one| one.as_mut().poll(context).is_ready());
+                if has_failed || self.offline().len() > count {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            })
+            .await;
+        }
+    }
+
     /// Completes with the reason once the node cannot continue: the directory of the metadata log is offline, or all
     /// directories for partitions are.
     pub async fn until_lost(&self) -> String {
@@ -336,16 +354,20 @@ impl<E: Env> DataDirs<E> {
     ) -> Result<Arc<PartitionLog<E>>, LogError> {
         let config = config.into();
         if let [only] = &*self.dirs {
+            self.set_orphans_aside(id)?;
             return only.create_partition(id, config);
         }
         let mut preferred = self.preferred_dirs.lock();
         // Search by name, so that the directory can refuse a partition of another topic with this name.
-        let holder = self.iter().find(|dir| dir.holds(&id.topic, id.partition));
+        // A failed directory cannot give up the name of a deleted topic.
+        let counts = |dir: &&DataDir<E>| {
+            dir.failed().is_none() || dir.partition(id.topic_id, id.partition).is_some()
+        };
+        let holder = self.iter().filter(counts).find(|dir| dir.holds(&id.topic, id.partition));
         if let Some(holder) = holder {
             return holder.create_partition(id, config);
         }
-        // Copies of this partition are left over from a replica that does not exist.
-        self.drop_copies(id, |dir| dir.failed().is_none())?;
+        self.set_orphans_aside(id)?;
         let works = || self.of_partitions().filter(|dir| dir.failed().is_none());
         let preferred = preferred.remove(&(id.topic.clone(), id.partition));
         let preferred =
@@ -482,7 +504,8 @@ fn follow_folders<D: Disk>(
     offline: Option<&Path>,
 ) -> Result<(), OpenError> {
     handover::refuse_strangers(disk, roots, offline)?;
-    let mut origins = roots.iter().filter(|_| roots.len() > 1);
+    let may_have_moved = roots.len() > 1 && handover::forget_unfit_exports(disk, roots)?;
+    let mut origins = roots.iter().filter(|_| may_have_moved);
     origins.try_for_each(|from| handover::carry_starts(disk, from, roots))
 }
 

@@ -7,7 +7,7 @@
 //! |--|--|
 //! | repair the logs as Kafka's start would, and sync them | create [`UNDER_WAY`] |
 //! | create [`UNDER_WAY`], then [`FENCE`] | write Kafka's files |
-//! | **write the checkpoint** | remove the write-ahead log, then **the checkpoint** |
+//! | **write the checkpoint** | remove the write-ahead log, then **rename the checkpoint** |
 //! | remove Kafka's files, then [`UNDER_WAY`] | remove [`FENCE`], then [`UNDER_WAY`] |
 
 use std::path::{Path, PathBuf};
@@ -33,6 +33,7 @@ mod missing;
 mod segments;
 mod starts;
 mod strangers;
+mod unused;
 mod zookeeper;
 
 pub(crate) use adopt::{adopt, read_folder};
@@ -41,6 +42,7 @@ use folder::DiskFolder;
 pub(crate) use folder::lock;
 pub(crate) use starts::{carry_starts, log_start};
 pub(crate) use strangers::refuse_strangers;
+pub(crate) use unused::{forget_unfit_exports, unused_export};
 pub use zookeeper::{FolderTopic, ZooKeeperBroker};
 
 /// In the folder of the metadata log, which every node of Kafka opens first. Kafka expects a number in this name, so it
@@ -86,6 +88,7 @@ pub(crate) fn probe<D: Disk>(disk: &D, root: &Path) -> Result<(), OpenError> {
         folder.names()?;
         folder.read(RECOVERY_POINT_CHECKPOINT)?;
         starts::read(&folder, LOG_START_CHECKPOINT)?;
+        unused_export(disk, root)?;
     }
     crate::loss::read(disk, root).map(drop)
 }
@@ -115,7 +118,7 @@ pub(crate) fn settle<D: Disk>(
 ) -> Result<(), OpenError> {
     let root = DiskFolder::new(disk, root);
     if root.has(UNDER_WAY)? {
-        return Ok(remove_kafkas_files(&root, checkpoint)?);
+        return Ok(remove_kafkas_files(disk, &root, checkpoint)?);
     }
     // A start of Kafka that ends at the fence leaves an empty file.
     let epochs = root.join(METADATA_FOLDER).look(LEADER_EPOCH_CHECKPOINT)?;
@@ -134,6 +137,7 @@ pub(crate) fn settle<D: Disk>(
 /// Removes the files that go stale while Ottla runs. A producer snapshot at the beginning of a segment stays true, and
 /// is removed with the segment.
 fn remove_kafkas_files<D: Disk>(
+    disk: &D,
     root: &DiskFolder<'_, D>,
     checkpoint: &Checkpoint,
 ) -> Result<(), DiskError> {
@@ -146,13 +150,22 @@ fn remove_kafkas_files<D: Disk>(
         }
         let folder = root.join(&name);
         folder.remove(LEADER_EPOCH_CHECKPOINT)?;
-        folder.remove(crate::aside::NOTE)?;
+        // An adoption has taken a restored folder in. After an unused export, recovery does that and needs the note.
+        let note = folder.look(crate::aside::NOTE)?;
+        if note.is_some_and(|note| note.len == 0 || checkpoint.header.epoch == 0) {
+            folder.remove(crate::aside::NOTE)?;
+        }
         folder.remove_where(|file| {
             file.kind == SegmentFileKind::Snapshot && !file.is_in(&record.segments)
         })?;
         folder.sync()?;
+        // The export has made it. A log removes no folder of which it does not know.
+        if !record.has_folder {
+            crate::partition::remove_if_empty(disk, root.path(), folder.path())?;
+        }
     }
     KAFKAS_FILES.iter().try_for_each(|name| root.remove(name))?;
+    root.remove(unused::EXPORTED)?;
     root.sync()?;
     root.remove(UNDER_WAY)?;
     root.sync()

@@ -32,7 +32,7 @@ use crate::segment::{HeaderWalk, scan};
 /// The content of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inventory {
-    /// False for a new directory, and for one that is Apache Kafka's. Only `aside` and earlier `losses` are known then.
+    /// False for a new directory, and for one that Apache Kafka has used last. Only `aside` and earlier `losses` are known then.
     pub has_checkpoint: bool,
     /// The node stopped in order, so the write-ahead log has no records of its own.
     pub is_clean: bool,
@@ -62,6 +62,9 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), O
         read_identity(disk, root)?.and_then(|found| found.directory_id).unwrap_or(Uuid::ZERO);
     let mut found = survey(disk, root, directory)?;
     crate::data_dirs::refuse_lost_session(disk, root)?;
+    if found.checkpoint.is_none() {
+        found.checkpoint = handover::unused_export(disk, root)?;
+    }
     let mut inventory = Inventory { aside: aside_logs(disk, root)?, ..Inventory::default() };
     match plan(&found) {
         RecoveryPlan::Refuse { why, .. } => {
@@ -254,12 +257,32 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     let listed: BTreeSet<_> = kept.iter().map(key).collect();
     kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&key(gap))));
     if kept != recorded {
+        refuse_open_end(disk, root, &accepted, &recorded)?;
         // The next start finds these losses on record, so it would not know that they are new.
         loss::confess(disk, root)?;
         findings.save_new_absent(disk, root)?;
         loss::write(disk, root, &kept)?;
     }
     Ok(accepted)
+}
+
+/// Only a start closes a gap at the end of a log. Without that, Apache Kafka would give these offsets to new records.
+fn refuse_open_end<D: Disk>(
+    disk: &D,
+    root: &Path,
+    losses: &[Loss],
+    recorded: &[Loss],
+) -> Result<(), OpenError> {
+    let Some(exported) = handover::unused_export(disk, root)? else { return Ok(()) };
+    let ends: BTreeSet<_> = exported.partitions.iter().map(|log| (&log.id, log.log_end)).collect();
+    let known: BTreeSet<_> = recorded.iter().map(|loss| (&loss.id, loss.offsets.end)).collect();
+    let mut gaps =
+        losses.iter().filter(|loss| loss.is_gap()).map(|loss| (&loss.id, loss.offsets.end));
+    let Some((id, _)) = gaps.find(|end| ends.contains(end) && !known.contains(end)) else {
+        return Ok(());
+    };
+    let what = "its last files have gone since the export. Start the node, stop it, and accept the loss then";
+    Err(OpenError::Foreign { path: root.join(id.to_string()), what: what.to_owned() })
 }
 
 /// Sets the metadata log aside with its snapshots, so that the next start begins an empty one. Then calls `renew`, while no

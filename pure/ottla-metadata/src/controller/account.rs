@@ -194,7 +194,7 @@ pub fn account(
     });
     let mut lines: Vec<LogLine> = of_brokers.collect();
     if lines.is_empty() {
-        let text = partition_event(cause, &effects);
+        let text = partition_event(before, cause, &effects);
         lines.extend(text.map(|text| LogLine { is_warning: false, text }));
     }
     if cause == Cause::Registration {
@@ -265,7 +265,11 @@ fn broker_event(
 }
 
 /// Describes changes of partitions that did not begin with a change of a broker.
-fn partition_event(cause: Cause, effects: &PartitionEffects) -> Option<String> {
+fn partition_event(
+    before: &MetadataImage,
+    cause: Cause,
+    effects: &PartitionEffects,
+) -> Option<String> {
     let elected = |event: &str| {
         let changes = effects.leader_changes();
         (!changes.is_empty()).then(|| format!("{event}: {}", changes.join("; ")))
@@ -275,7 +279,7 @@ fn partition_event(cause: Cause, effects: &PartitionEffects) -> Option<String> {
             Some(format!("reassignment of {} started", partitions(effects.reassigned)))
         }
         Cause::ElectLeaders => elected("leaders elected on request"),
-        Cause::Timer => match effects.left_isr.keys().next() {
+        Cause::Timer => match effects.left_isr.keys().find(|id| !before.brokers.is_active(**id)) {
             // The broker was fenced in an earlier step, which had no space for all its partitions.
             Some(id) => Some(effects.describe(format!("broker {id} is fenced"), *id)),
             None => elected("leaders elected"),

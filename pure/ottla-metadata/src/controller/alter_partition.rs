@@ -100,18 +100,12 @@ fn decide(
 ) -> Result<PartitionRegistration, ErrorCode> {
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let members = members(wanted, version);
-    check(image, leader, partition, wanted, &members)?;
+    check(image, soft, leader, partition, wanted, &members)?;
     let leaders = Leaders::of(image, soft);
-    let mut change = PartitionChange::new(partition, id, rules)
+    let change = PartitionChange::new(partition, id, rules)
         .election_by_rules()
         .isr(members.iter().map(|member| member.id).collect())
         .leader_recovery_state(wanted.leader_recovery_state);
-    for new in members.iter().filter(|member| !partition.isr.contains(&member.id)) {
-        // The replica is complete in its new directory, so it may lead from there.
-        if let Some(only) = leaders.replaced_directory(partition, new.id) {
-            change = change.directory(new.id, only);
-        }
-    }
     let Some(change) = change.build(&leaders) else { return Ok(partition.clone()) };
     let next = partition.merged(&change);
     let moves = change.leader != leader && change.leader != NO_LEADER_CHANGE;
@@ -132,9 +126,10 @@ fn members(wanted: &AskedPartition, version: i16) -> Vec<ProposedMember> {
     }
 }
 
-/// The checks of Kafka's controller, in its order.
+/// The checks of Kafka's controller, in its order, and one of the directories.
 fn check(
     image: &MetadataImage,
+    soft: &ControllerSoftState,
     leader: i32,
     partition: &PartitionRegistration,
     wanted: &AskedPartition,
@@ -168,10 +163,28 @@ fn check(
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    match members.iter().all(|member| is_eligible(image.brokers.get(member.id), *member)) {
+    let may_join = |one: &ProposedMember| {
+        is_eligible(image.brokers.get(one.id), *one)
+            && (partition.isr.contains(&one.id) || has_disk(image, soft, partition, one.id))
+    };
+    match members.iter().all(may_join) {
         true => Ok(()),
         false => Err(ErrorCode::IneligibleReplica),
     }
+}
+
+/// The leader judges by the last fetch, which may be from before a disk failed. Only a heartbeat tells a new controller of
+/// that. A replica on a new disk joins once its broker has reported that directory.
+fn has_disk(
+    image: &MetadataImage,
+    soft: &ControllerSoftState,
+    partition: &PartitionRegistration,
+    id: i32,
+) -> bool {
+    image.brokers.get(id).is_some_and(|broker| {
+        soft.logs.failed_dirs(broker).is_some()
+            && partition.directory(id).is_none_or(|directory| broker.has_online_dir(directory))
+    })
 }
 
 fn is_eligible(broker: Option<&BrokerRegistration>, member: ProposedMember) -> bool {

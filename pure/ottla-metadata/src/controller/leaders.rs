@@ -119,7 +119,10 @@ impl<'a> Leaders<'a> {
         let is_active = self.with == Some(id) || broker.is_active();
         match (partition.directory(id), broker.log_dirs.as_slice()) {
             (Some(registered), [only]) if is_active && self.without != Some(id) => {
-                (!broker.has_online_dir(registered)).then_some(*only)
+                // The broker still has the log on a disk that has failed since its start.
+                let has_failed =
+                    self.logs.failed_dirs(broker).is_some_and(|dirs| dirs.contains(&registered));
+                (!broker.has_online_dir(registered) && !has_failed).then_some(*only)
             }
             _ => None,
         }

@@ -99,7 +99,7 @@ fn alter_one(
     let leaders = Leaders::of(image, soft);
     let change = PartitionChange::new(partition, id, rules);
     let change = match &wanted.replicas {
-        None => cancel(topic, id, partition, change)?,
+        None => cancel(topic, id, partition, &leaders, change)?,
         Some(target) => {
             assignment::validate_manual(image, target, &partition.replicas, None)?;
             if !allow_factor {
@@ -132,11 +132,12 @@ fn reassign<'a>(
 }
 
 /// Returns to the replicas from before the reassignment. That deletes the added ones, so one of the others must be
-/// known to have all committed records. Kafka's controller does not insist on it if unclean elections are allowed.
+/// available with all committed records: one that is down may never return. Kafka's controller does not insist on that.
 fn cancel<'a>(
     topic: &TopicImage,
     id: PartitionId,
     partition: &PartitionRegistration,
+    leaders: &Leaders<'_>,
     change: PartitionChange<'a>,
 ) -> Result<PartitionChange<'a>, Refusal> {
     if !partition.is_reassigning() {
@@ -149,13 +150,8 @@ fn cancel<'a>(
         let message = "Invalid replica assignment: addingReplicas contains all replicas.";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    let is_eligible = |id: &i32| {
-        partition.eligible_leader_replicas.contains(id) || planted(Plant::CancelDropsLastReplica)
-    };
-    let keeps_records = match partition.isr.is_empty() {
-        true => replicas.iter().any(is_eligible),
-        false => !isr.is_empty(),
-    };
+    let keeps_records = isr.iter().any(|id| leaders.may_lead(partition, *id))
+        || partition.isr.is_empty() && planted(Plant::CancelDropsLastReplica);
     if !keeps_records {
         let message = format!(
             "Unable to revert partition assignment for {}:{} because it would require an \

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::Uuid;
 use ottla_protocol::messages::BrokerHeartbeatRequest;
 
 use crate::image::{BrokerRegistration, MetadataImage, NO_LEADER, PartitionId};
@@ -35,6 +36,8 @@ struct Reporter {
     /// The last time at which the broker had read all metadata, or more than before.
     advanced_ms: i64,
     is_stuck: bool,
+    /// The directories that have failed while it runs, by its last heartbeat.
+    failed_dirs: Vec<Uuid>,
 }
 
 impl ReportedLogs {
@@ -47,6 +50,7 @@ impl ReportedLogs {
             metadata_offset: -1,
             advanced_ms: now_ms,
             is_stuck: false,
+            failed_dirs: Vec::new(),
         };
         self.by_broker.insert(id, reporter);
     }
@@ -74,6 +78,7 @@ impl ReportedLogs {
             self.begin(id, epoch, reports.is_some(), now_ms);
         }
         let Some(reporter) = self.by_broker.get_mut(&id) else { return false };
+        reporter.failed_dirs.clone_from(&request.offline_log_dirs);
         let offset = request.current_metadata_offset;
         if offset > reporter.metadata_offset || offset >= image.next_offset - 1 {
             (reporter.metadata_offset, reporter.advanced_ms) = (offset, now_ms);
@@ -92,6 +97,12 @@ impl ReportedLogs {
             reporter.reports.retain(|_, report| holds(report));
         }
         is_news && leaderless > 0
+    }
+
+    /// The directories that have failed while the broker runs. `None` until this controller has heard from it.
+    pub(super) fn failed_dirs(&self, broker: &BrokerRegistration) -> Option<&[Uuid]> {
+        let reporter = self.by_broker.get(&broker.id);
+        reporter.filter(|known| known.broker_epoch == broker.epoch).map(|known| &*known.failed_dirs)
     }
 
     /// The broker's replica of a partition that is in `leader_epoch`.

@@ -19,6 +19,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod elect_leaders;
+mod failed_disks;
 mod failover;
 mod internal_topics;
 mod kafkas_decisions;

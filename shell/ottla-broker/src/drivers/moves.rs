@@ -158,6 +158,8 @@ impl<E: Env> MoveDriver<E> {
         };
         if original.log.is_offline() || copy.log.is_offline() {
             progress.hold = None;
+            // The metadata may name the copy's directory already, and must learn where the replica really is.
+            self.registry.cancel_move(key);
             return false;
         }
         // A copy would not know of the gap, and could join the ISR without those records. So they are fetched first.

@@ -9,6 +9,7 @@ use crate::data_dir::DataDir;
 use crate::fault::LogError;
 use crate::ledger::RemovalReason;
 use crate::loss::Loss;
+use crate::options::TopicIdPartition;
 
 impl<E: Env> DataDirs<E> {
     /// Sets a partition aside and deletes its copies. See [`DataDir::set_aside`].
@@ -25,6 +26,15 @@ impl<E: Env> DataDirs<E> {
             dir.set_aside(topic_id, partition, why)?;
         }
         self.delete_partition(topic_id, partition, RemovalReason::CopyCancelled)
+    }
+
+    /// Sets aside the copies of a partition that has no log here. Its log may be on a lost disk.
+    pub(super) fn set_orphans_aside(&self, of: &TopicIdPartition) -> Result<(), LogError> {
+        let has_copy = |dir: &&DataDir<E>| dir.copy(of.topic_id, of.partition).is_some();
+        let mut homes = self.iter().filter(has_copy).filter(|dir| dir.failed().is_none());
+        homes.try_for_each(|dir| {
+            dir.set_aside(of.topic_id, of.partition, AsideReason::UnknownFolder)
+        })
     }
 
     /// The logs that are set aside. Reads no file.

@@ -10,9 +10,12 @@ use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
 use super::{
     ADOPTED, FENCE, KAFKAS_FILES, METADATA_FOLDER, UNDER_WAY, leftovers, missing, refusal, starts,
+    unused_export,
 };
 use crate::aside;
-use crate::checkpoint::{Builder, CheckpointHeader, CopyState, FILE_NAME, PartitionRecord};
+use crate::checkpoint::{
+    Builder, Checkpoint, CheckpointHeader, CopyState, FILE_NAME, PartitionRecord,
+};
 use crate::config::LogConfig;
 use crate::error::DiskError;
 use crate::fault::OpenError;
@@ -44,14 +47,62 @@ pub(crate) fn adopt<D: Disk>(
     let is_first = options.dir_index.is_first();
     let folders = folders(&root, &names)?;
     check(&root, &folders, is_first)?;
+    let Checkpoint { header, partitions } = match unused_export(disk, root.path())? {
+        Some(exported) => with_metadata_log(&root, exported, options)?,
+        None => from_kafkas_files(disk, options, directory, folders)?,
+    };
+    root.mark(UNDER_WAY)?;
+    if is_first && !partitions.is_empty() {
+        root.mark(ADOPTED)?;
+        super::fence(disk, root.path())?;
+    }
+    let mut builder = Builder::new();
+    partitions.iter().for_each(|record| builder.push(record));
+    root.write(FILE_NAME, &builder.finish(&CheckpointHeader { directory, ..header }))?;
+    if let logs @ 1.. = partitions.len() {
+        tracing::info!(path = %root.path().display(), logs, "adopted a data directory of Apache Kafka");
+    }
+    Ok(true)
+}
+
+/// Completes the checkpoint of an export that Kafka has not used.
+fn with_metadata_log<D: Disk>(
+    root: &DiskFolder<'_, D>,
+    mut exported: Checkpoint,
+    options: &DataDirOptions,
+) -> Result<Checkpoint, OpenError> {
+    if !options.dir_index.is_first() {
+        return Ok(exported);
+    }
+    let offsets = KafkaOffsets { is_clean: true, ..KafkaOffsets::default() };
+    let parsed = dir_name::parse(METADATA_FOLDER).expect("the folder has a partition's name");
+    let record = match root.has(METADATA_FOLDER)? {
+        true => partition(root, METADATA_FOLDER, &parsed, &offsets)?,
+        false => None,
+    };
+    let log_end = record.as_ref().map(|record| record.log_end);
+    missing::refuse_shorter_metadata(root, &offsets, log_end, options.is_controller)?;
+    let number = exported.header.next_number;
+    exported.header.next_number += 1;
+    exported.partitions.extend(record.map(|record| PartitionRecord { number, ..record }));
+    Ok(exported)
+}
+
+/// Reads each folder with the offsets that Kafka's files have for it.
+fn from_kafkas_files<D: Disk>(
+    disk: &D,
+    options: &DataDirOptions,
+    directory: Uuid,
+    folders: Vec<(&str, DirName)>,
+) -> Result<Checkpoint, OpenError> {
+    let root = DiskFolder::new(disk, &options.path);
     let offsets = KafkaOffsets::read(&root)?;
-    let (mut builder, mut logs) = (Builder::new(), 0);
     // A start drops a log that has the number of a set-aside one.
     let entries = disk.read_dir(root.path()).map_err(DiskError::at("list", root.path()))?;
     let ended = aside::list(disk, root.path(), &entries)?.into_iter().filter_map(|note| note.ended);
-    let used =
-        ended.filter(|log| log.directory == directory).map(|log| log.number).max().unwrap_or(0);
-    let (mut found, mut arrivals) = (BTreeMap::new(), Vec::new());
+    let used = ended.filter(|log| log.directory == directory).map(|log| log.number).max();
+    let mut number = used.unwrap_or(0) + 1;
+    let (mut partitions, mut found, mut arrivals) = (Vec::new(), BTreeMap::new(), Vec::new());
     for (name, parsed) in folders {
         if parsed.role == DirRole::Future {
             set_aside(&root, name)?;
@@ -61,37 +112,28 @@ pub(crate) fn adopt<D: Disk>(
         if let Some(mut record) =
             partition(&root, name, &parsed, guessed.as_ref().unwrap_or(&offsets))?
         {
-            found.insert(name, (used + logs + 1, record.log_start..record.log_end));
+            found.insert(name, (number, record.log_start..record.log_end));
             keep_start(disk, root.join(name).path(), &mut record)?;
             disown(&root.join(name), record.id.topic_id)?;
-            logs += 1;
-            arrivals.extend(guessed.map(|_| used + logs));
-            builder.push(&PartitionRecord { number: used + logs, ..record });
+            arrivals.extend(guessed.map(|_| number));
+            partitions.push(PartitionRecord { number, ..record });
+            number += 1;
         }
     }
-    if is_first {
+    if options.dir_index.is_first() {
         let log_end = found.get(METADATA_FOLDER).map(|(_, offsets)| offsets.end);
         missing::refuse_shorter_metadata(&root, &offsets, log_end, options.is_controller)?;
     }
     arrivals.extend(missing::confess_shorter_logs(disk, &root, &offsets, &found)?);
     crate::arrivals::write(disk, root.path(), &arrivals)?;
-    root.mark(UNDER_WAY)?;
-    if is_first && logs > 0 {
-        root.mark(ADOPTED)?;
-        super::fence(disk, root.path())?;
-    }
     let header = CheckpointHeader {
         directory,
         epoch: 0,
         wal_start_lsn: 0,
-        next_number: used + logs + 1,
+        next_number: number,
         clean: true,
     };
-    root.write(FILE_NAME, &builder.finish(&header))?;
-    if logs > 0 {
-        tracing::info!(path = %root.path().display(), logs, "adopted a data directory of Apache Kafka");
-    }
-    Ok(true)
+    Ok(Checkpoint { header, partitions })
 }
 
 /// Reads a folder that no checkpoint describes. Only the end of its last segment may be torn. The record has no number.

@@ -1,5 +1,5 @@
 //! Turns a clean checkpoint into the files that Apache Kafka leaves at an orderly stop. The checkpoint stays true until
-//! it is removed.
+//! Kafka opens a partition.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
 use super::folder::{DiskFolder, lock};
+use super::unused::{CLEAN_SHUTDOWN_TEXT, EXPORTED};
 use super::{FENCE, METADATA_FOLDER, UNDER_WAY, added_id, is_on_trial, refusal, segments};
 use crate::aside::log_files;
 use crate::checkpoint::{FILE_NAME, PartitionRecord, SegmentRecord};
@@ -24,9 +25,6 @@ use crate::loss::{self, Loss};
 use crate::partition::Surplus;
 use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
-
-/// Without a broker epoch, the controller does not count on this replica until it has caught up (KIP-966).
-const CLEAN_SHUTDOWN_TEXT: &str = r#"{"version":0,"brokerEpoch":-1}"#;
 
 /// Exports all directories of a node, which were closed in order. The first has the fence, so it comes last. Returns
 /// the number of logs.
@@ -47,7 +45,7 @@ pub(crate) fn has_kafka_run<D: Disk>(disk: &D, root: &Path) -> Result<bool, Disk
     let root = DiskFolder::new(disk, root);
     Ok(!root.has(FILE_NAME)?
         && root.has(kafka_dir::RECOVERY_POINT_CHECKPOINT)?
-        && root.text(kafka_dir::CLEAN_SHUTDOWN)? != CLEAN_SHUTDOWN_TEXT)
+        && root.text(kafka_dir::CLEAN_SHUTDOWN)?.trim_end() != CLEAN_SHUTDOWN_TEXT.trim_end())
 }
 
 fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
@@ -87,7 +85,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
             }
         }
         root.sync()?;
-        root.remove(FILE_NAME)?;
+        root.rename(FILE_NAME, EXPORTED)?;
     }
     root.sync()?;
     if root.has(METADATA_FOLDER)? {

@@ -343,8 +343,11 @@ pub(crate) fn set_unknown_aside<E: Env>(
 
 /// Removes the folder of no log if it has only a log's files, and none of them has records. The partition may get a folder in
 /// another directory, and Apache Kafka does not start with both.
-pub(crate) fn remove_if_empty<E: Env>(volume: &Volume<E>, folder: &Path) -> Result<(), DiskError> {
-    let (disk, root) = (volume.env.disk(), volume.path());
+pub(crate) fn remove_if_empty<D: Disk>(
+    disk: &D,
+    root: &Path,
+    folder: &Path,
+) -> Result<(), DiskError> {
     for entry in disk.read_dir(folder).map_err(DiskError::at("list", folder))? {
         let is_harmless = match names::parse(&entry.name) {
             Some((_, kind, stage)) => kind != SegmentFileKind::Log || stage == FileStage::Live,

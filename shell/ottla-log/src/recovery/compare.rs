@@ -81,6 +81,7 @@ pub(crate) fn compare<D: Disk>(
             read_in_part: RefCell::default(),
             gaps,
             absent: ends.clone(),
+            uncleaned: Vec::new(),
         };
         log.compare(record, directory, &mut findings)?;
         let sealed = record.segments.iter().rev().skip(1);
@@ -125,6 +126,8 @@ struct ComparedLog<'a, D> {
     read_in_part: RefCell<Vec<Range<i64>>>,
     gaps: Vec<Range<i64>>,
     absent: SegmentEnds,
+    /// The base offsets of cleaned segments whose file is from before the cleaning, though it has the listed size.
+    uncleaned: Vec<i64>,
 }
 
 impl<D: Disk> ComparedLog<'_, D> {
@@ -135,6 +138,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         findings: &mut Findings,
     ) -> Result<(), DiskError> {
         let has_folder = self.list(record, directory)?;
+        self.uncleaned = self.find_uncleaned(record)?;
         if has_folder && self.gaps.is_empty() && self.all_fit(record)? {
             let sealed =
                 record.segments.iter().rev().skip(1).filter(|one| one.size > 0 && !one.is_swap);
@@ -241,6 +245,31 @@ impl<D: Disk> ComparedLog<'_, D> {
             .any(|file| (file.1, file.2) == (kind, stage))
     }
 
+    /// The cleaner joins segments, and the result may have the size of the first one. The others then seem to be left over.
+    fn find_uncleaned(&self, record: &PartitionRecord) -> Result<Vec<i64>, DiskError> {
+        let mut found = Vec::new();
+        for (at, segment) in record.segments.iter().enumerate() {
+            let (base_offset, end) = (segment.base_offset, end_of(record, at));
+            let later = &self.files[self.files.partition_point(|file| file.0 <= base_offset)..];
+            let mut within = later.iter().take_while(|file| file.0 < end);
+            let is_newest = |one: &BatchHeader| one.last_offset() >= segment.max_timestamp_offset;
+            if within.any(|file| (file.1, file.2) == (SegmentFileKind::Log, FileStage::Live))
+                && self.changes.cut_from.is_none_or(|cut| cut >= end)
+                && let Some(path) = self.path_of(segment).filter(|_| segment.size > 0)
+                && self.disk.metadata(&path).map_err(DiskError::at("look at", &path))?.len
+                    == segment.size
+                && self.find_batch(segment, is_newest)?.is_none()
+            {
+                found.push(base_offset);
+            }
+        }
+        Ok(found)
+    }
+
+    fn is_uncleaned(&self, base_offset: i64) -> bool {
+        self.uncleaned.binary_search(&base_offset).is_ok()
+    }
+
     fn all_fit(&self, record: &PartitionRecord) -> Result<bool, DiskError> {
         for at in 0..record.segments.len() {
             if !self.fits(record, at)? {
@@ -268,7 +297,7 @@ impl<D: Disk> ComparedLog<'_, D> {
         self.is_longer.set(self.is_longer.get() || length > segment.size);
         // After an orderly stop, a longer file is the operator's.
         let may_go_on = is_last && length > segment.size && self.follows_crash;
-        Ok(length == segment.size
+        Ok(length == segment.size && !self.is_uncleaned(segment.base_offset)
             || may_go_on && !self.has_other_batches(record, &path, segment.size)?)
     }
 

@@ -157,7 +157,8 @@ impl<E: Env> Mending<'_, E> {
 
     /// This only tidies, so a folder that cannot be removed stays.
     fn remove_empty(&self, empty: &[PathBuf]) -> Result<(), DiskError> {
-        for error in empty.iter().filter_map(|folder| remove_if_empty(self.volume, folder).err()) {
+        let (disk, root) = (self.volume.env.disk(), self.volume.path());
+        for error in empty.iter().filter_map(|folder| remove_if_empty(disk, root, folder).err()) {
             if error.doing == SYNC {
                 return Err(error);
             }

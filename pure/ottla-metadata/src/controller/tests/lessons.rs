@@ -58,9 +58,9 @@ fn a_broker_with_a_new_disk_may_lead_after_catching_up() {
     request.log_dirs = vec![dir];
     world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
     world.beat(1);
-    assert_ne!(world.partition("t", 0).directory(1), Some(dir));
+    assert_eq!(world.alter_isr("t", &[0, 1]), ErrorCode::IneligibleReplica);
+    super::assign_dirs::assign(&mut world, 1, "t", &[(0, dir)]);
     assert_eq!(world.alter_isr("t", &[0, 1]), ErrorCode::None);
-    assert_eq!(world.partition("t", 0).directory(1), Some(dir));
     world.lose(&[0]);
     assert_eq!(world.led("t"), (1, vec![1], 2));
 }

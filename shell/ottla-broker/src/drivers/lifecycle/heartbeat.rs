@@ -134,6 +134,12 @@ async fn reports_due<E: Env>(driver: &LifecycleDriver<E>) {
     driver.env.sleep(EAGER_PAUSE).await;
 }
 
+/// Completes when more directories have failed than the controller knows. Until it does, it counts on their replicas.
+async fn directory_fails<E: Env>(driver: &LifecycleDriver<E>, reported: usize) {
+    driver.data_dirs.until_offline(reported).await;
+    driver.env.sleep(EAGER_PAUSE).await;
+}
+
 /// Sends heartbeats until the node stops. A node that cannot follow the metadata sends none, so that others take over
 /// its partitions.
 pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
@@ -149,6 +155,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
     let mut images = driver.metadata.watch_image();
     let mut silent_since = None;
     let mut slow_disks = SlowDisks::default();
+    let mut reported_dirs = 0;
     loop {
         let is_leaving = *wants_shutdown.borrow_and_update();
         let pause = if is_leaving { EAGER_PAUSE } else { driver.interval() };
@@ -157,6 +164,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             changed = wants_shutdown.changed(), if !is_leaving => if changed.is_err() { return },
             () = other_broker_stops(&mut images, driver.node.node_id) => {}
             () = reports_due(&driver) => {}
+            () = directory_fails(&driver, reported_dirs) => {}
             () = driver.env.sleep(pause) => {}
         }
         if driver.metadata.failed().is_some() || driver.env.is_node_failed() {
@@ -164,6 +172,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
         }
         slow_disks.check(driver.env.now(), driver.node.node_id, &driver.data_dirs);
         let wants_shutdown_now = *driver.wants_shutdown.borrow();
+        let failed_dirs = driver.data_dirs.offline().len();
         let answer = driver.send_heartbeat(wants_shutdown_now).await;
         match (&answer, silent_since) {
             (None, None) => {
@@ -182,6 +191,9 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             _ => {}
         }
         let Some(answer) = answer else { continue };
+        if answer.error_code == 0 {
+            reported_dirs = failed_dirs;
+        }
         if is_stale(&answer) {
             registration::register_again(&driver).await;
         } else if answer.error_code == 0 && answer.should_shut_down {

@@ -55,7 +55,7 @@ impl<D: Disk> ComparedLog<'_, D> {
                 }
                 let offsets = is_useful.then_some(from..end_of(record, at));
                 present.extend(without(offsets.as_slice(), &self.gaps[later..]));
-            } else if !is_in_gap && is_useful {
+            } else if !is_in_gap && is_useful && !self.is_uncleaned(segment.base_offset) {
                 self.note_absent(segment, end_of(record, at).min(cut));
             }
         }
@@ -183,8 +183,10 @@ impl<D: Disk> ComparedLog<'_, D> {
                 continue;
             }
             let (found, end) = self.read(base_offset..limit, stage, &mut producers, record)?;
-            let is_same =
-                |one: &&SegmentRecord| (one.base_offset, one.size) == (base_offset, found.size);
+            let is_same = |one: &&SegmentRecord| {
+                (one.base_offset, one.size) == (base_offset, found.size)
+                    && !self.is_uncleaned(base_offset)
+            };
             let is_emptied = self.absent.contains_key(&(base_offset, 0))
                 && self.length(base_offset, stage)? == 0;
             if found.size > 0 || is_emptied {

@@ -2,16 +2,18 @@
 
 use ottla_log::LogDoubt;
 
-use super::put_back::{adopt, delete_before, export, move_by_hand, with_log_aside};
+use super::put_back::{
+    adopt, delete_before, export, export_without_checkpoints, move_by_hand, with_log_aside,
+};
 use super::*;
 
 #[test]
 fn a_restored_log_has_arrived_until_a_leader_has_confirmed_its_start() {
-    for is_exported in [false, true] {
+    for (is_exported, leave) in
+        [(false, (|_| {}) as fn(&SimDisk)), (true, export), (true, export_without_checkpoints)]
+    {
         let (disk, aside) = with_log_aside();
-        if is_exported {
-            export(&disk);
-        }
+        leave(&disk);
         inspect::restore_aside(&disk, &aside).unwrap();
         let first = if is_exported { adopt(&disk) } else { Node::start(&disk) };
         let node = Node::start(&first.stop(Stop::InOrder));
@@ -46,7 +48,7 @@ fn a_blank_log_and_a_trimmed_export_have_unproven_starts() {
     let node = Node::filled();
     node.log().delete_records_before(3).unwrap();
     let disk = node.stop(Stop::InOrder);
-    export(&disk);
+    export_without_checkpoints(&disk);
     assert!(!adopt(&disk.after(&LossPlan::kill())).log().has_unproven_start());
     disk.remove_file(&segment(3)).unwrap();
     assert!(adopt(&disk).log().has_unproven_start());
@@ -208,7 +210,7 @@ fn an_unknown_folder_may_be_restored_beside_a_log_that_waits_with_a_later_start(
 #[test]
 fn an_adopted_folder_may_be_moved_by_hand_to_the_place_of_its_copy() {
     let disk = Node::filled().stop(Stop::InOrder);
-    export(&disk);
+    export_without_checkpoints(&disk);
     let node = adopt(&disk);
     let b = node.dirs.iter().nth(1).unwrap();
     node.dirs.begin_copy(&node.log(), b.directory_id()).unwrap();

@@ -170,3 +170,34 @@ fn emptied_segments_hide_no_file_that_comes_back() {
     }
     assert!(emptied > 10);
 }
+
+#[test]
+fn an_old_segment_with_the_size_of_the_cleaned_one_hides_no_value() {
+    let node = Node::start(&SimDisk::new(1));
+    node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
+    for (timestamp, key) in [(1, 0), (2, 0), (3, 1)] {
+        let mut batch = ottla_protocol::records::BatchBuilder::new(BatchOptions::default());
+        batch.push(timestamp, Some(&[key]), Some(&[timestamp as u8; 700]), &[]);
+        append(&node, batch.build(), BatchOrigin::Client);
+    }
+    let older = node.stop(Stop::InOrder);
+    let node = Node::start(&older.after(&LossPlan::kill()));
+    let (log, expected) = (node.log(), table(&consume(&node.log()).0));
+    log.set_config(LogConfig { segment_bytes: 1 << 11, ..compacted() });
+    let recording = node.disk.record();
+    while clean(&log, &LIMITS).is_none() {
+        node.sim.advance(Duration::from_secs(3));
+    }
+    node.sim.advance(Duration::from_secs(5));
+    let restored = node.stop(Stop::InOrder);
+    assert_eq!(files(&restored, ".log").len(), 2);
+    copy_folder((&older, FOLDER), (&restored, FOLDER));
+    let states = (0..=recording.len()).map(|at| recording.state_at(at, &LossPlan::kill()));
+    let in_swaps = states.filter(|disk| files(disk, ".log").len() == 3);
+    for (case, disk) in in_swaps.chain([restored]).enumerate() {
+        files(&disk, ".swap").iter().for_each(|swap| disk.remove_file(swap).unwrap());
+        let node = Node::start(&disk);
+        let found = (table(&consume(&node.log()).0), node.lost(), node.dirs.aside());
+        assert_eq!(found, (expected.clone(), vec![], vec![]), "{case}");
+    }
+}

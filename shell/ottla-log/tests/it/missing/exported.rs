@@ -1,9 +1,9 @@
 //! Goal: no failed call, damaged file or work by hand after an export revives a deleted record or hides a loss.
 
 use ottla_env::sim::{DiskFault, Errno};
-use ottla_log::OpenError;
+use ottla_log::{OpenError, RemovalReason};
 
-use super::put_back::{adopt, export, move_by_hand};
+use super::put_back::{adopt, export, forget_checkpoints, move_by_hand};
 use super::*;
 
 const STARTS: &str = "/a/log-start-offset-checkpoint";
@@ -16,7 +16,7 @@ fn trimmed() -> SimDisk {
 }
 
 /// The same after an export, with a metadata log.
-fn exported() -> SimDisk {
+fn unused() -> SimDisk {
     let disk = trimmed();
     export(&disk);
     let disk = adopt(&disk).stop(Stop::InOrder);
@@ -24,9 +24,19 @@ fn exported() -> SimDisk {
     disk
 }
 
-/// The same with the log in `/b`, from where it was moved to `/a` after the export.
+/// The same with only Kafka's files.
+fn exported() -> SimDisk {
+    without_checkpoints(unused())
+}
+
+fn without_checkpoints(disk: SimDisk) -> SimDisk {
+    forget_checkpoints(&disk);
+    disk
+}
+
+/// An unused export with the log in `/b`, from where it was moved to `/a` afterwards.
 fn moved_back() -> SimDisk {
-    let disk = exported();
+    let disk = unused();
     move_by_hand(&disk);
     let disk = adopt(&disk).stop(Stop::InOrder);
     disk.rename(Path::new("/b/t-0"), Path::new("/a/t-0")).unwrap();
@@ -57,7 +67,7 @@ fn kept() -> Option<Vec<i64>> {
 
 #[test]
 fn no_failed_call_revives_a_record_of_a_moved_folder() {
-    let forth = exported();
+    let forth = unused();
     move_by_hand(&forth);
     for (case, disk) in [("forth", forth), ("back", moved_back())] {
         for call in 0.. {
@@ -76,16 +86,17 @@ fn no_failed_call_revives_a_record_of_a_moved_folder() {
 
 #[test]
 fn a_folder_from_a_directory_that_cannot_be_read_waits_for_it() {
-    let disk = moved_back();
-    disk.plan(DiskFault::new(Errno::InputOutput).at("/b/").times(u64::MAX));
-    assert!(refusal(&disk).contains("ottla.log.dirs.lost=*"));
-    assert_eq!(served(&disk, &["*"]).unwrap(), Some((3..12).collect()));
+    for disk in [moved_back(), without_checkpoints(moved_back())] {
+        disk.plan(DiskFault::new(Errno::InputOutput).at("/b/").times(u64::MAX));
+        assert!(refusal(&disk).contains("ottla.log.dirs.lost=*"));
+        assert_eq!(served(&disk, &["*"]).unwrap(), Some((3..12).collect()));
+    }
 }
 
 #[test]
 fn a_file_that_cannot_be_read_costs_only_its_directory() {
-    for file in ["/b/ottla.losses", "/b/log-start-offset-checkpoint"] {
-        let disk = exported();
+    for file in ["/b/ottla.losses", "/b/log-start-offset-checkpoint", "/b/ottla.exported"] {
+        let disk = unused();
         disk.plan(DiskFault::new(Errno::InputOutput).at(file).times(u64::MAX));
         assert_eq!(served(&disk, &[]).unwrap(), kept(), "{file}");
         assert!(disk.struck_calls() > 0, "{file}");
@@ -174,10 +185,11 @@ fn a_disk_that_comes_back_revives_no_deleted_record() {
 
 #[test]
 fn an_exported_metadata_log_without_its_end_is_refused() {
-    let disk = exported();
-    let end = "/a/__cluster_metadata-0/00000000000000000007.snapshot";
-    disk.replace_file(Path::new(end), b"").unwrap();
-    assert!(refusal(&disk).contains("segments of the metadata log are missing"));
+    for disk in [exported(), unused()] {
+        let end = "/a/__cluster_metadata-0/00000000000000000007.snapshot";
+        disk.replace_file(Path::new(end), b"").unwrap();
+        assert!(refusal(&disk).contains("segments of the metadata log are missing"));
+    }
 }
 
 #[test]
@@ -195,4 +207,124 @@ fn an_export_keeps_the_batches_behind_the_damage_in_a_returned_file() {
     let aside = node.dirs.aside().remove(0).path.join(format!("{:020}.log", 4));
     assert_eq!(node.disk.read_file(&aside, 1 << 20).unwrap(), bytes[bytes.len() / 3..]);
     assert_eq!(numbers(&node.log()), all_but(12, &[(4, 6)]));
+}
+
+/// All that an operator sees of a node after work by hand.
+fn outcome(disk: &SimDisk) -> String {
+    let checked = inspect::check(disk, Path::new("/a")).unwrap();
+    let node = adopt(disk);
+    let aside: Vec<_> = node.dirs.aside().iter().map(|log| (log.reason, log.bytes)).collect();
+    let log = node.log();
+    let found = (numbers(&log), log.offsets(), node.lost(), aside, node.has_confessed());
+    format!("{found:?} {:?} {:?}", checked.losses, checked.unknown)
+}
+
+#[test]
+fn work_by_hand_has_the_same_outcome_after_an_unused_export() {
+    let older = Node::filled().stop(Stop::InOrder);
+    let foreign = Node::start(&SimDisk::new(3));
+    let log = foreign.dirs.main().create_partition(&id("t", 2, 0), config()).unwrap();
+    foreign.sim.block_on(write(foreign.dirs.main(), &log, 0..2));
+    let foreign = foreign.stop(Stop::InOrder);
+    let replace = |disk: &SimDisk, by: &SimDisk| {
+        disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+        copy_folder((by, "/a/t-0"), (disk, "/a/t-0"));
+    };
+    let works: [&dyn Fn(&SimDisk); 7] = [
+        &|_| {},
+        &|disk| disk.remove_file(&segment(3)).unwrap(),
+        &|disk| disk.remove_file(&segment(6)).unwrap(),
+        &|disk| disk.remove_file(&segment(12)).unwrap(),
+        &|disk| disk.remove_dir_all(Path::new("/a/t-0")).unwrap(),
+        &|disk| replace(disk, &older),
+        &|disk| replace(disk, &foreign),
+    ];
+    let node = Node::start(&older.after(&LossPlan::kill()));
+    node.write(12..15);
+    node.log().delete_records_before(4).unwrap();
+    let stopped = node.stop(Stop::InOrder);
+    for (case, work) in works.iter().enumerate() {
+        let [own, exported] = [false, true].map(|exports| {
+            let disk = stopped.after(&LossPlan::kill());
+            if exports {
+                export(&disk);
+            }
+            disk.replace_file(Path::new("/a/ottla.run"), b"7").unwrap();
+            work(&disk);
+            outcome(&disk)
+        });
+        assert_eq!(exported, own, "{case}");
+    }
+}
+
+/// Kafka removes the mark before it opens a partition, but writes to the metadata log earlier.
+#[test]
+fn an_export_hides_no_record_that_another_program_has_written_since() {
+    let node = adopt(&unused());
+    node.write(12..15);
+    let metadata = node.dirs.partition(ottla_protocol::Uuid::ONE, 0).unwrap();
+    node.sim.block_on(write(node.dirs.main(), &metadata, 0..2));
+    let later = node.stop(Stop::InOrder);
+    let old = unused().read_file(Path::new("/a/ottla.exported"), 1 << 20).unwrap();
+    later.replace_file(Path::new("/a/ottla.exported"), &old).unwrap();
+    let with = |one| DataDirOptions { expects_kafka: true, ..one };
+    let node = Node::start_with(&later.after(&LossPlan::kill()), with);
+    assert_eq!(node.dirs.partition(ottla_protocol::Uuid::ONE, 0).unwrap().offsets().log_end, 2);
+
+    let mark = Path::new("/a/.kafka_cleanshutdown");
+    for text in [None, Some(r#"{"version":0,"brokerEpoch":-1}"#)] {
+        let disk = later.after(&LossPlan::kill());
+        text.map_or_else(
+            || disk.remove_file(mark),
+            |text| disk.replace_file(mark, text.as_bytes()),
+        )
+        .unwrap();
+        assert_eq!(served(&disk, &[]).unwrap(), Some((4..15).collect()), "{text:?}");
+        assert!(!disk.try_exists(Path::new("/a/ottla.exported")).unwrap());
+    }
+}
+
+#[test]
+fn a_damaged_checkpoint_of_an_export_is_left_out() {
+    let disk = unused();
+    disk.flip_bit(Path::new("/a/ottla.exported"), 90, 0).unwrap();
+    assert_eq!(served(&disk, &[]).unwrap(), kept());
+}
+
+#[test]
+fn an_export_after_an_interrupted_start_revives_no_record_of_a_moved_folder() {
+    let disk = moved_back();
+    let recording = disk.record();
+    assert_eq!(served(&disk, &[]).unwrap(), kept());
+    for effects in 0..recording.len() {
+        let disk = recording.state_at(effects, &LossPlan::kill());
+        let with = |one| DataDirOptions { expects_kafka: true, ..one };
+        crate::handover::export(&disk, options().into_iter().map(with).collect()).unwrap();
+        assert_eq!(served(&disk, &[]).unwrap(), kept(), "effect {effects}");
+    }
+}
+
+/// Kafka does not start if a partition has a folder in two directories.
+#[test]
+fn the_folder_that_an_export_makes_for_an_empty_log_does_not_outlive_it() {
+    let node = adopt(&unused());
+    node.dirs.main().create_partition(&id("u", 2, 0), config()).unwrap();
+    let disk = node.stop(Stop::InOrder);
+    assert!(disk.try_exists(Path::new("/a/u-0")).unwrap());
+    let node = adopt(&disk);
+    node.dirs.delete_partition(id("u", 2, 0).topic_id, 0, RemovalReason::TopicDeleted).unwrap();
+    assert!(!node.stop(Stop::InOrder).try_exists(Path::new("/a/u-0")).unwrap());
+}
+
+#[test]
+fn a_loss_at_the_end_of_an_exported_log_is_accepted_after_a_start() {
+    let accept = |disk: &SimDisk| inspect::accept(disk, Path::new("/a"), None).map(|all| all.len());
+    let disk = unused();
+    disk.remove_file(&segment(3)).unwrap();
+    assert_eq!(accept(&disk).unwrap(), 1);
+    disk.remove_file(&segment(9)).unwrap();
+    assert!(accept(&disk).unwrap_err().to_string().contains("Start the node"));
+    let disk = adopt(&disk).stop(Stop::InOrder);
+    assert_eq!(accept(&disk).unwrap(), 1);
+    assert_eq!(adopt(&disk).lost(), []);
 }

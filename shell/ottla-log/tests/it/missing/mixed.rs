@@ -396,3 +396,38 @@ fn a_tail_that_is_set_aside_has_a_new_file_behind_each_missing_segment() {
     let entries = disk.read_dir(&node.dirs.aside()[0].path).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with(".log")).count(), 2);
 }
+
+#[test]
+fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
+    for count in [1, 2] {
+        let node = Node::filled();
+        super::put_back::copied(&node);
+        let disk = node.stop(Stop::InOrder);
+        // The node needs its first directory, so the one with the copy takes that place.
+        let [a, b] = <[_; 2]>::try_from(options()).unwrap();
+        let c = DataDirOptions { path: "/c".into(), ..b.clone() };
+        for root in ["/a", "/b"] {
+            disk.remove_file(&Path::new(root).join("ottla.node")).unwrap();
+        }
+        disk.lose_folder(Path::new("/a"));
+        let (sim, options) = (Sim::new(1), [&[b, c][..count], &[a]].concat());
+        let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
+        assert_eq!(dirs.copies().len(), 1);
+        dirs.create_partition(&id("t", 1, 0), config()).unwrap();
+        let aside: Vec<_> = dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
+        assert_eq!(aside, [all_but(12, &[])], "{count}");
+    }
+}
+
+#[test]
+fn a_failed_directory_does_not_keep_the_name_of_a_deleted_topic() {
+    let node = Node::start(&SimDisk::new(1));
+    let b = node.dirs.iter().nth(1).unwrap();
+    let log = b.create_partition(&id("t", 1, 0), config()).unwrap();
+    node.sim.block_on(write(b, &log, 0..1));
+    node.disk.lose_folder(Path::new("/b"));
+    log.append(batch(&[b"x"], 1), &AppendOptions::client(0, 1)).unwrap();
+    node.sim.block_on(node.dirs.until_offline(0));
+    let new = node.dirs.create_partition(&id("t", 2, 0), config()).unwrap();
+    assert_eq!(new.directory_id(), node.dirs.main().directory_id());
+}

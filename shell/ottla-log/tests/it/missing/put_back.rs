@@ -242,6 +242,20 @@ pub(super) fn export(disk: &SimDisk) {
     crate::handover::export(disk, options()).unwrap();
 }
 
+/// Leaves only Kafka's files of an export, as Kafka and earlier releases do.
+pub(super) fn forget_checkpoints(disk: &SimDisk) {
+    for path in ["/a/ottla.exported", "/b/ottla.exported"].map(Path::new) {
+        if disk.try_exists(path).unwrap() {
+            disk.remove_file(path).unwrap();
+        }
+    }
+}
+
+pub(super) fn export_without_checkpoints(disk: &SimDisk) {
+    export(disk);
+    forget_checkpoints(disk);
+}
+
 pub(super) fn adopt(disk: &SimDisk) -> Node {
     // An adoption needs a metadata log in the first directory.
     disk.create_dir_all(Path::new("/a/__cluster_metadata-0")).unwrap();

@@ -4,7 +4,7 @@
 use ottla_env::sim::{DiskFault, Errno, Random};
 use ottla_protocol::records::control;
 
-use super::put_back::{adopt, export, move_by_copy, move_by_hand};
+use super::put_back::{adopt, export_without_checkpoints, move_by_copy, move_by_hand};
 use super::*;
 use crate::cleaner::consume;
 
@@ -163,7 +163,7 @@ fn files_that_are_back_restore_each_outcome() {
     }
 }
 
-/// A node that came from Kafka exports at each stop, so no checkpoint knows that the files are new.
+/// No checkpoint knows that the files are new.
 #[test]
 fn files_that_are_back_after_an_export_restore_each_outcome() {
     for (seed, history) in histories(Stop::InOrder) {
@@ -173,7 +173,7 @@ fn files_that_are_back_after_an_export_restore_each_outcome() {
                 let mut node = Node::start(&history.without(gone));
                 for base in order {
                     let disk = node.stop(Stop::InOrder);
-                    export(&disk);
+                    export_without_checkpoints(&disk);
                     history.put_back_indexed(base, &disk);
                     node = adopt(&disk);
                     history.assert_none_aborted(&node, &case);
@@ -200,7 +200,7 @@ fn a_file_may_come_back_to_a_folder_that_no_checkpoint_describes() {
             let bytes = disk.read_file(&segment(*gone), 1 << 20).unwrap();
             disk.replace_file(&segment(*gone), &bytes[..bytes.len() / 2]).unwrap();
             let disk = Node::start(&disk).stop(Stop::InOrder);
-            export(&disk);
+            export_without_checkpoints(&disk);
             history.put_back_indexed(*gone, &disk);
             let node = adopt(&disk);
             let found = (committed(&node), node.lost());
@@ -216,7 +216,7 @@ fn a_gap_follows_a_folder_that_is_moved_after_an_export() {
             let node = Node::start(&history.without(&[*gone]));
             let lost = node.lost();
             let disk = node.stop(Stop::InOrder);
-            export(&disk);
+            export_without_checkpoints(&disk);
             move_by_hand(&disk);
             let node = adopt(&disk);
             assert_eq!(node.lost(), lost, "seed {seed}, {gone}");
@@ -236,7 +236,7 @@ fn a_file_that_lacked_only_its_last_batch_may_come_back_after_an_export() {
             let bytes = disk.read_file(&segment(*torn), 1 << 20).unwrap();
             disk.replace_file(&segment(*torn), &bytes[..bytes.len() - 1]).unwrap();
             let disk = Node::start(&disk).stop(Stop::InOrder);
-            export(&disk);
+            export_without_checkpoints(&disk);
             history.put_back(*torn, &disk, "/a");
             let node = adopt(&disk);
             let found = (committed(&node), node.lost());
