@@ -307,6 +307,16 @@ impl<E: Env> DataDir<E> {
         names.topics(topic).iter().any(|known| self.partition(known.id, partition).is_some())
     }
 
+    /// The topic id of this partition's copy here. It may be that of a deleted topic.
+    pub(crate) fn copy_named(&self, topic: &str, partition: i32) -> Option<Uuid> {
+        let names = self.inner.names.lock();
+        names
+            .topics(topic)
+            .iter()
+            .map(|known| known.id)
+            .find(|id| self.copy(*id, partition).is_some())
+    }
+
     /// The log with a number, see [`PartitionLog::number`].
     pub fn by_number(&self, number: u64) -> Option<Arc<PartitionLog<E>>> {
         self.inner.registry.by_number(number)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -73,6 +73,8 @@ pub struct DataDirs<E: Env> {
     is_first_apart: bool,
     /// A configured directory could not be opened. Its partitions cannot be reached, but they still exist.
     has_offline_dirs: bool,
+    /// The paths of those directories.
+    unopened: Arc<[PathBuf]>,
     /// Preferred directories of partitions that do not exist yet. Creations and moves hold this lock, so that they run
     /// one by one.
     preferred_dirs: Arc<Mutex<BTreeMap<(Str, i32), Uuid>>>,
@@ -85,6 +87,7 @@ impl<E: Env> Clone for DataDirs<E> {
     fn clone(&self) -> DataDirs<E> {
         DataDirs {
             dirs: Arc::clone(&self.dirs),
+            unopened: Arc::clone(&self.unopened),
             preferred_dirs: Arc::clone(&self.preferred_dirs),
             noted_epoch: Arc::clone(&self.noted_epoch),
             ..*self
@@ -103,6 +106,7 @@ impl<E: Env> DataDirs<E> {
         mut options: Vec<DataDirOptions>,
         is_first_apart: bool,
     ) -> Result<DataDirs<E>, OpenError> {
+        let mut paths: Vec<PathBuf> = options.iter().map(|one| one.path.clone()).collect();
         let mut call = call_roll(env.disk(), &mut options)?;
         options.first_mut().map_or(Ok(()), |first| call.settle_owner(first))?;
         let has_offline_dirs = !call.unreadable.is_empty();
@@ -110,6 +114,16 @@ impl<E: Env> DataDirs<E> {
         let awaited = options.first().and_then(|first| call.awaited(first));
         follow_folders(env.disk(), &roots, awaited).map_err(|error| error.advised(env.disk()))?;
         let mut dirs = DataDirs::open_each(env, options, is_first_apart, has_offline_dirs)?;
+        paths.retain(|path| dirs.iter().all(|dir| dir.path() != path));
+        dirs.unopened = paths.into();
+        if is_first_apart
+            && dirs.main().partitions().iter().any(|log| log.id().topic_id != Uuid::ONE)
+        {
+            tracing::error!(
+                path = %dirs.main().path().display(),
+                "metadata.log.dir has partitions, which stay offline until you list it in log.dirs too"
+            );
+        }
         dirs.note_members(&call);
         call.read_runs_again(env.disk());
         dirs.intact_run = call.intact_run().filter(|_| !dirs.has_offline_dirs);
@@ -159,6 +173,7 @@ impl<E: Env> DataDirs<E> {
             dirs: dirs.into(),
             is_first_apart,
             has_offline_dirs,
+            unopened: Arc::default(),
             preferred_dirs: Arc::default(),
             intact_run: None,
             noted_epoch: Arc::default(),
@@ -238,6 +253,11 @@ impl<E: Env> DataDirs<E> {
     /// Whether a directory could not be opened, or has failed since.
     pub fn has_offline_dirs(&self) -> bool {
         self.has_offline_dirs || self.dirs.len() > 1 && !self.offline().is_empty()
+    }
+
+    /// The configured directories that the start could not open.
+    pub fn unopened(&self) -> &[PathBuf] {
+        &self.unopened
     }
 
     /// The log of a partition.

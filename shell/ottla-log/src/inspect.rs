@@ -428,7 +428,9 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
             && log_files(disk, &root.join(&name))?.iter().any(|(base_offset, _)| *base_offset > 0)
         || handover::log_start(disk, root, &name)? > 0
     {
-        return Err(OpenError::Foreign { path: log.path.clone(), what: TAKEN.to_owned() });
+        let hint = ". After an export, try again after `ottla storage stay`, a start and a stop";
+        let what = [TAKEN, if found.checkpoint.is_none() { hint } else { "" }].concat();
+        return Err(OpenError::Foreign { path: log.path.clone(), what });
     }
     Ok(())
 }

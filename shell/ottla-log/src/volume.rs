@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ottla_env::{Disk, Env, File};
+use ottla_env::{Disk, Env, File, MonoTime};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -88,6 +88,8 @@ pub(crate) struct Volume<E: Env> {
     /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
     /// that has lost its folder.
     pub(crate) replayed_starts: Mutex<BTreeMap<u64, i64>>,
+    /// The last report of a read that the disk has failed.
+    pub(crate) failed_read: Mutex<Option<MonoTime>>,
     /// The numbers in `ottla.arrivals`.
     pub(crate) unsettled: Mutex<Vec<u64>>,
     /// The leader epochs of the logs with gaps, by number, before this start raised their log start.
@@ -125,6 +127,7 @@ impl<E: Env> Volume<E> {
             earlier_unshared: Mutex::default(),
             failed_sync: OnceLock::new(),
             replayed_starts: Mutex::default(),
+            failed_read: Mutex::default(),
             unsettled: Mutex::default(),
             epochs_with_gaps: Mutex::default(),
         }
@@ -132,6 +135,13 @@ impl<E: Env> Volume<E> {
 
     pub(crate) fn path(&self) -> &Path {
         &self.options.path
+    }
+
+    /// Makes the flusher write a checkpoint soon. It paces these, because each covers all partitions.
+    pub(crate) fn request_checkpoint(&self) {
+        self.awaits_checkpoint.store(true, Ordering::Release);
+        self.cleaner.is_waiting.store(true, Ordering::Release);
+        self.wal.flush_wanted.notify_one();
     }
 
     /// Writes the file of losses if it is out of date. The flusher repeats this about once a second.

@@ -155,7 +155,7 @@ fn cancel<'a>(
     if !keeps_records {
         let message = format!(
             "Unable to revert partition assignment for {}:{} because it would require an \
-             unclean leader election.",
+             unclean leader election. Wait until one of its old replicas is up and in sync.",
             topic.name, id.partition
         );
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));

@@ -22,6 +22,10 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",
         &mut absent.map(|(partition, directory)| format!("{partition} (in {directory})")),
     );
+    add(
+        "log directories cannot be opened: the node's log says why",
+        &mut node.data_dirs.unopened().iter().map(|path| path.display().to_string()),
+    );
     let place = |loss: Loss| {
         format!("{} (offsets {} to {})", loss.id, loss.offsets.start, loss.offsets.end - 1)
     };

@@ -144,8 +144,8 @@ impl<E: Env> QueueDriver<E> {
             !settings.dead_letter_topic.is_empty() && !settings.rules.has_dead_letters;
         if are_dropped && self.level_warning.is_over(&self.env) {
             tracing::warn!(
-                group,
-                "the group gets no dead letters until you run `kafka-features.sh upgrade --feature share.version=2`"
+                example = group,
+                "no group gets its dead letters until you run `kafka-features.sh upgrade --feature share.version=2`"
             );
         }
     }

@@ -23,6 +23,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::records::{BatchBuilder, BatchOptions, batches, records};
 use ottla_protocol::{ErrorCode, Str};
 
+mod failures;
+
 use crate::replication::{Cluster, NODES, TOPIC, name, values};
 use crate::world::{Client, Place, batch};
 
@@ -567,32 +569,4 @@ async fn all_values(client: &mut Client<SimEnv>) -> Vec<String> {
     let answer = client.call(11, &request).await.responses[0].partitions[0].clone();
     assert_eq!(answer.error_code, 0);
     values(answer.records.unwrap_or_default())
-}
-
-/// Goal: the controller learns that a replica is offline, though it was about to leave the disk that has failed. Method: the
-/// report of the new directory arrives only after that failure.
-#[test]
-fn a_move_whose_old_disk_fails_takes_the_replica_offline() {
-    let sim = Sim::new(61);
-    sim.block_on(async {
-        let cluster = Cluster::start_in(&sim, "/a,/b").await;
-        cluster.create_topic(3, &[("min.insync.replicas", "2")]).await;
-        cluster.produce("one").await;
-        cluster.partition(|now| now.isr_nodes.len() == NODES).await;
-        let moving = (cluster.leader().await + 1) % NODES;
-        let others: Vec<String> = (0..NODES).filter(|at| *at != moving).map(name).collect();
-        others.iter().for_each(|other| sim.cut(&name(moving), other));
-        assert_eq!(alter(&cluster, moving, "/a", TOPIC).await, ErrorCode::None);
-        sim.sleep(Duration::from_secs(1)).await;
-        assert_eq!(place(&cluster, moving).await, (BUSY.to_owned(), Some(0)));
-        sim.disk(&name(moving)).lose_folder(Path::new(BUSY));
-        while directories(&cluster, moving).await.results.iter().all(|dir| dir.error_code == 0) {
-            sim.sleep(Duration::from_millis(100)).await;
-        }
-        others.iter().for_each(|other| sim.heal(&name(moving), other));
-        let id = i32::try_from(moving + 1).unwrap();
-        sim.sleep(Duration::from_secs(30)).await;
-        let found = cluster.partition(|_| true).await;
-        assert_eq!((found.offline_replicas, found.isr_nodes.contains(&id)), (vec![id], false));
-    });
 }

@@ -44,7 +44,7 @@ pub(crate) struct Cluster<'a> {
     sim: &'a Sim,
     /// The machine for clients.
     probe: SimEnv,
-    envs: Vec<SimEnv>,
+    pub(crate) envs: Vec<SimEnv>,
     brokers: Vec<Option<Broker<SimEnv>>>,
     /// The value of `log.dirs` for each node.
     folders: &'static str,
@@ -61,7 +61,7 @@ impl<'a> Cluster<'a> {
         Cluster::start_with(sim, folders, &[]).await
     }
 
-    async fn start_with(
+    pub(crate) async fn start_with(
         sim: &'a Sim,
         folders: &'static str,
         settings: &'static [(&'static str, &'static str)],

@@ -28,13 +28,14 @@ impl<E: Env> DataDirs<E> {
         self.delete_partition(topic_id, partition, RemovalReason::CopyCancelled)
     }
 
-    /// Sets aside the copies of a partition that has no log here. Its log may be on a lost disk.
+    /// Sets aside the copies with the name of a partition that has no log here. Their log may be on a lost disk.
     pub(super) fn set_orphans_aside(&self, of: &TopicIdPartition) -> Result<(), LogError> {
-        let has_copy = |dir: &&DataDir<E>| dir.copy(of.topic_id, of.partition).is_some();
-        let mut homes = self.iter().filter(has_copy).filter(|dir| dir.failed().is_none());
-        homes.try_for_each(|dir| {
-            dir.set_aside(of.topic_id, of.partition, AsideReason::UnknownFolder)
-        })
+        for dir in self.iter().filter(|dir| dir.failed().is_none()) {
+            if let Some(topic_id) = dir.copy_named(&of.topic, of.partition) {
+                dir.set_aside(topic_id, of.partition, AsideReason::UnknownFolder)?;
+            }
+        }
+        Ok(())
     }
 
     /// The logs that are set aside. Reads no file.

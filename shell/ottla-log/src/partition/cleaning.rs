@@ -241,9 +241,7 @@ impl<E: Env> PartitionLog<E> {
 
     fn request_checkpoint(&self, state: &mut LogState) {
         self.mark_dirty(state);
-        self.volume.awaits_checkpoint.store(true, Ordering::Release);
-        self.volume.cleaner.is_waiting.store(true, Ordering::Release);
-        self.volume.wal.flush_wanted.notify_one();
+        self.volume.request_checkpoint();
     }
 
     /// Drops the results of a round if one of its files is gone, before they replace the only copy. A person who is short of

@@ -103,6 +103,7 @@ impl<E: Env> ColdRead<E> {
                     // If the segment was removed meanwhile, `view` returns the error that says so.
                     self.partition.view(from)?;
                     self.partition.note_vanished(from);
+                    self.partition.note_failed_read(from, &error);
                     return Err(error);
                 }
             }
@@ -308,6 +309,21 @@ impl<E: Env> PartitionLog<E> {
         Some(IndexFiles { offset: read("index")?, time: read("timeindex")?, txn })
     }
 
+    /// One bad sector should not cost a whole directory, so a write decides: if the checkpoint fails too, it goes offline.
+    pub(super) fn note_failed_read(&self, offset: i64, error: &ReadError) {
+        if !matches!(error, ReadError::Io { .. }) || self.has_vanished(offset) {
+            return;
+        }
+        let (now, mut last) = (self.volume.env.now(), self.volume.failed_read.lock());
+        if last.is_some_and(|last| now.since(last) < FAILED_READ_PAUSE) {
+            return;
+        }
+        *last = Some(now);
+        drop(last);
+        self.volume.request_checkpoint();
+        tracing::error!(partition = %self.id, offset, %error, "readers get a storage error; check the disk");
+    }
+
     /// The error for a segment that cannot be read.
     pub(super) fn damaged(
         &self,
@@ -433,6 +449,8 @@ fn verify_near<F: ottla_env::File>(
 
 /// Batches behind a read that are checked with it, so that small reads do not read the same bytes again and again.
 const VERIFY_BYTES: u64 = 1 << 20;
+/// Time between two reports of failed reads in one directory.
+const FAILED_READ_PAUSE: std::time::Duration = std::time::Duration::from_secs(10);
 
 fn failed(error: &DiskError) -> ReadError {
     io_error(&error.path, &error.source)

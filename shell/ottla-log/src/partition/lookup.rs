@@ -47,7 +47,9 @@ impl<E: Env> PartitionLog<E> {
                 if self.is_rewritten(&view) {
                     continue;
                 }
-                if let Some(found) = found? {
+                if let Some(found) =
+                    found.inspect_err(|error| self.note_failed_read(from, error))?
+                {
                     return Ok(answer(found).filter(|found| found.offset < upper));
                 }
             }

@@ -144,7 +144,7 @@ fn cancelling_a_reassignment_must_not_lose_records() {
     assert_eq!(
         message.unwrap(),
         "Unable to revert partition assignment for t:0 because it would require an unclean leader \
-         election."
+         election. Wait until one of its old replicas is up and in sync."
     );
 }
 

@@ -49,6 +49,12 @@ impl<E: Env> LifecycleDriver<E> {
         broker.is_some_and(|broker| broker.epoch == self.broker_epoch() && !broker.fenced)
     }
 
+    /// Whether the controller ignores this broker's failed directories, while others could take over.
+    fn hides_failed_dirs(&self) -> bool {
+        let brokers = &self.metadata.image().brokers;
+        brokers.len() > 1 && brokers.get(self.node.node_id).is_some_and(|me| me.log_dirs.is_empty())
+    }
+
     /// Sends one heartbeat. `None` if the controller did not answer in time.
     async fn send_heartbeat(&self, want_shut_down: bool) -> Option<BrokerHeartbeatResponse> {
         let request = BrokerHeartbeatRequest {
@@ -167,12 +173,18 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             () = directory_fails(&driver, reported_dirs) => {}
             () = driver.env.sleep(pause) => {}
         }
+        let failed_dirs = driver.data_dirs.offline().len();
+        if failed_dirs > 0 && driver.hides_failed_dirs() {
+            driver.env.fail_node(
+                "a log directory is offline, and the controller would go on counting on its replicas: this broker has \
+                 registered below metadata.version 3.7. Restart the node: it goes on without that directory if it cannot read it",
+            );
+        }
         if driver.metadata.failed().is_some() || driver.env.is_node_failed() {
             return std::future::pending().await;
         }
         slow_disks.check(driver.env.now(), driver.node.node_id, &driver.data_dirs);
         let wants_shutdown_now = *driver.wants_shutdown.borrow();
-        let failed_dirs = driver.data_dirs.offline().len();
         let answer = driver.send_heartbeat(wants_shutdown_now).await;
         match (&answer, silent_since) {
             (None, None) => {

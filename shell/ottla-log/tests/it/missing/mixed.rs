@@ -399,7 +399,7 @@ fn a_tail_that_is_set_aside_has_a_new_file_behind_each_missing_segment() {
 
 #[test]
 fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
-    for count in [1, 2] {
+    for (count, incarnation) in [(1, 1), (2, 1), (1, 2), (2, 2)] {
         let node = Node::filled();
         super::put_back::copied(&node);
         let disk = node.stop(Stop::InOrder);
@@ -412,8 +412,8 @@ fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
         disk.lose_folder(Path::new("/a"));
         let (sim, options) = (Sim::new(1), [&[b, c][..count], &[a]].concat());
         let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
-        assert_eq!(dirs.copies().len(), 1);
-        dirs.create_partition(&id("t", 1, 0), config()).unwrap();
+        assert_eq!((dirs.copies().len(), dirs.unopened()), (1, &[PathBuf::from("/a")][..]));
+        dirs.create_partition(&id("t", incarnation, 0), config()).unwrap();
         let aside: Vec<_> = dirs.aside().iter().map(|log| numbers_aside(&disk, log)).collect();
         assert_eq!(aside, [all_but(12, &[])], "{count}");
     }
@@ -430,4 +430,22 @@ fn a_failed_directory_does_not_keep_the_name_of_a_deleted_topic() {
     node.sim.block_on(node.dirs.until_offline(0));
     let new = node.dirs.create_partition(&id("t", 2, 0), config()).unwrap();
     assert_eq!(new.directory_id(), node.dirs.main().directory_id());
+}
+
+#[test]
+fn a_failed_read_takes_a_directory_offline_only_if_a_write_fails_too() {
+    for (place, goes_offline) in [("/a/t-0/", false), ("/a/", true)] {
+        for is_lookup in [false, true] {
+            let node = Node::filled();
+            node.sim.advance(Duration::from_secs(60));
+            node.disk.plan(DiskFault::new(Errno::InputOutput).at(place).times(u64::MAX));
+            let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
+            assert!(match is_lookup {
+                true => node.log().offset_for_timestamp(0, 12).is_err(),
+                false => node.log().read_blocking(0, &read).is_err(),
+            });
+            node.sim.advance(Duration::from_secs(1));
+            assert_eq!(node.dirs.main().failed().is_some(), goes_offline, "{place} {is_lookup}");
+        }
+    }
 }
