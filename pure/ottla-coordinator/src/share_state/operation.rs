@@ -67,13 +67,9 @@ pub(super) fn decide(
             StateOperation::Initialize { state_epoch, is_once: true, start_offset, stamp },
             Some(stored),
         ) if state_epoch == stored.state_epoch && order != Some(Ordering::Greater) => {
-            // The state may be from an earlier log of the group, so this reset need not be a late copy. Its sender retries.
-            let is_of_other_log = order.is_none() && stamp.is_some();
-            if is_of_other_log && start_offset >= 0 {
-                Err(replaced())
-            } else {
-                done(StateChange::Nothing)
-            }
+            // The state may be from an earlier log of the group, so a reset need not be a late copy. Its sender retries.
+            let may_be_new = order.is_none() && stamp.is_some() && start_offset >= 0;
+            if may_be_new { Err(replaced()) } else { done(StateChange::Nothing) }
         }
         (StateOperation::Initialize { state_epoch, start_offset, stamp, .. }, _) => {
             done(StateChange::Replaced(StoredShare {

@@ -94,9 +94,7 @@ pub(crate) fn compare<D: Disk>(
             return Err(metadata_lost(log.folder, gap));
         }
         if log.may_have_surplus(record) {
-            let in_gap = |read: &Range<i64>| log.gaps.iter().any(|gap| gap.start == read.end);
-            let broken = log.read_in_part.take().into_iter().filter(in_gap).map(|read| read.start);
-            findings.with_surplus.insert(record.number, broken.collect());
+            findings.with_surplus.insert(record.number, log.broken_files());
         }
         if !log.gaps.is_empty() {
             findings.gaps.insert(record.number, log.gaps);
@@ -211,6 +209,12 @@ impl<D: Disk> ComparedLog<'_, D> {
         let has_more =
             self.files.iter().any(|file| file.1 == SegmentFileKind::Log && !is_listed(file.0));
         has_later || has_more || self.is_longer.get() || !self.gaps.is_empty()
+    }
+
+    /// The base offsets of the files that go on into a gap.
+    fn broken_files(&self) -> Vec<i64> {
+        let in_gap = |read: &Range<i64>| self.gaps.iter().any(|gap| gap.start == read.end);
+        self.read_in_part.take().into_iter().filter(in_gap).map(|read| read.start).collect()
     }
 
     /// Lists the folder. Returns whether it exists and is the log's.
