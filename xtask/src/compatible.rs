@@ -1,5 +1,6 @@
 //! `cargo xtask compatible`: checks that programs written for a release still compile with the current crates.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -36,11 +37,11 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if args.iter().any(|word| word != "--short") {
         return Err(USAGE.to_string());
     }
-    let libraries = libraries()?;
+    let (libraries, mut compiled) = (libraries()?, BTreeSet::new());
     for release in given.as_deref().map_or(RELEASES.to_vec(), |one| vec![one]) {
         let files = harness::target().join("compatible").join(release);
         released::unpack(release, &files)?;
-        compile_programs(release, &files, &libraries)?;
+        compile_programs(release, &files, &libraries, &mut compiled)?;
         if args.is_empty() {
             compare(release, &files)?;
         }
@@ -69,11 +70,24 @@ fn libraries() -> Result<Vec<String>, String> {
     CRATES.iter().chain(&LIBRARIES).map(flag).collect()
 }
 
-fn compile_programs(release: &str, files: &Path, libraries: &[String]) -> Result<(), String> {
+/// Most releases have the same programs, so `compiled` keeps the text of those that have passed.
+fn compile_programs(
+    release: &str,
+    files: &Path,
+    libraries: &[String],
+    compiled: &mut BTreeSet<Vec<u8>>,
+) -> Result<(), String> {
     let mut count = 0;
     for (folder, kind) in PROGRAMS {
         // Not every release has every folder.
         for program in std::fs::read_dir(files.join(folder)).into_iter().flatten().flatten() {
+            count += 1;
+            let text = std::fs::read(program.path());
+            if !compiled
+                .insert(text.map_err(|error| format!("{}: {error}", program.path().display()))?)
+            {
+                continue;
+            }
             let mut rustc = Command::new("rustc");
             rustc.args(["--edition=2024", "--emit=metadata", "--cap-lints=allow", kind]);
             rustc.arg(format!("-Ldependency={}/debug/deps", harness::target().display()));
@@ -84,7 +98,6 @@ fn compile_programs(release: &str, files: &Path, libraries: &[String]) -> Result
                     program.file_name().display()
                 ));
             }
-            count += 1;
         }
     }
     println!("{release}: {count} programs compile");

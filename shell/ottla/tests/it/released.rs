@@ -147,6 +147,11 @@ fn directories_that_releases_killed_open_whole_and_open_again() {
 }
 
 #[test]
+fn directories_that_releases_exported_open_whole_and_open_again() {
+    all_open("exported");
+}
+
+#[test]
 fn a_follower_of_a_release_keeps_its_unshared_records_and_its_leaders_gap() {
     for archive in archives("follower") {
         let folder = unpack(&archive);
