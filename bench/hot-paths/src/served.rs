@@ -1,5 +1,8 @@
 //! Sends requests to the real broker: over one connection on a simulated network, one at a time.
 
+use std::net::SocketAddr;
+
+use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -8,7 +11,6 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{FetchRequest, MetadataRequest, ProduceRequest, RequestHeader};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Encoder, Message, Request, Str};
-use ottla_sim::node::{BROKER, CLIENT, Flush, NodeStart, address, layers_with, start};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The newest version that identifies topics by name.
@@ -17,6 +19,7 @@ const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 12;
 const TOPIC: &str = "t";
 const SEED: u64 = 1;
+const PORT: u16 = 9092;
 /// Requests sent before the count is stable, because tables grow and buffers are allocated first.
 const WARM_UP: u32 = 20;
 
@@ -136,11 +139,13 @@ fn again_with(
     before: Option<&[u8]>,
 ) {
     let sim = Sim::new(SEED);
-    let (broker, client) = (sim.node(BROKER), sim.node(CLIENT));
+    let (broker, client) = (sim.node("broker"), sim.node("client"));
     sim.block_on(async {
-        let address = address(&broker);
-        let started = start(&sim, broker, layers_with(Flush::Wal, partitions, settings)).await;
-        assert!(matches!(started, NodeStart::Up), "{started:?}");
+        let address = SocketAddr::new(broker.ip(), PORT);
+        let layers = layers(partitions, settings);
+        let is_monitored = layers.is_set("ottla.http.listen");
+        let node = ottla_on_sim::start(broker, layers).await.expect("the broker starts");
+        let _monitor = is_monitored.then(|| node.monitor());
         let mut stream = client.connect(address).await.expect("the broker listens");
         let mut answer = Vec::new();
         let topic = metadata();
@@ -152,6 +157,18 @@ fn again_with(
         }
         assert!(answer.len() > 20, "the answer must not be empty");
     });
+}
+
+/// With `ottla.http.listen` the broker measures times, but opens no port for them.
+fn layers(partitions: i32, more: &[(&str, &str)]) -> Layers {
+    let settings = [
+        ("node.id", "1"),
+        ("log.dirs", "/data"),
+        ("listeners", &format!("PLAINTEXT://0.0.0.0:{PORT}")),
+        ("num.partitions", &partitions.to_string()),
+        ("log.segment.bytes", "1048576"),
+    ];
+    Layers::new(settings.iter().chain(more).map(|(key, value)| Setting::flag(*key, *value)))
 }
 
 async fn exchange(stream: &mut <SimEnv as Env>::Stream, frame: &[u8], answer: &mut Vec<u8>) {

@@ -46,11 +46,6 @@ pub enum NodeStart {
 
 /// Settings of the broker. Segments are small, so that short runs roll them.
 pub fn layers(flush: Flush, partitions: i32) -> Layers {
-    layers_with(flush, partitions, &[])
-}
-
-/// The same with further settings. With `ottla.http.listen` the broker measures times, but opens no port for them.
-pub fn layers_with(flush: Flush, partitions: i32, more: &[(&str, &str)]) -> Layers {
     let settings = [
         ("node.id", "1"),
         ("log.dirs", "/data"),
@@ -61,7 +56,7 @@ pub fn layers_with(flush: Flush, partitions: i32, more: &[(&str, &str)]) -> Laye
         ("log.segment.bytes", "1048576"),
         ("ottla.flush", flush.name()),
     ];
-    Layers::new(settings.iter().chain(more).map(|(key, value)| Setting::flag(*key, *value)))
+    Layers::new(settings.map(|(key, value)| Setting::flag(key, value)))
 }
 
 /// Address of the broker for clients.
@@ -90,10 +85,8 @@ pub async fn start(sim: &Sim, env: SimEnv, layers: Layers) -> NodeStart {
 
 /// Runs the broker until the machine goes down.
 async fn serve(env: SimEnv, layers: Layers, started: oneshot::Sender<Result<(), String>>) {
-    let is_monitored = layers.is_set("ottla.http.listen");
     match ottla_on_sim::start(env, layers).await {
         Ok(broker) => {
-            let _monitor = is_monitored.then(|| broker.monitor());
             let _ = started.send(Ok(()));
             std::future::pending::<()>().await;
             drop(broker);
