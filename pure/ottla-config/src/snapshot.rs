@@ -5,6 +5,7 @@ mod remarks;
 mod rules;
 
 use std::fmt;
+use std::path::{Component, Path};
 
 pub use remarks::{Remark, remarks};
 
@@ -444,7 +445,7 @@ fn data_dirs(layers: &Layers) -> ConfiguredDirs {
     let at = if metadata_dir.is_empty() {
         Some(0)
     } else {
-        others.iter().position(|dir| dir == metadata_dir)
+        others.iter().position(|dir| parts(dir).eq(parts(metadata_dir)))
     };
     match at {
         Some(at) if at < others.len() => {
@@ -457,6 +458,11 @@ fn data_dirs(layers: &Layers) -> ConfiguredDirs {
             others,
         },
     }
+}
+
+/// The same for `data`, `./data` and `data/`.
+fn parts(path: &str) -> impl Iterator<Item = Component<'_>> {
+    Path::new(path).components().filter(|part| *part != Component::CurDir)
 }
 
 fn read_listeners(

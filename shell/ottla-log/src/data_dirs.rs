@@ -121,7 +121,7 @@ impl<E: Env> DataDirs<E> {
         {
             tracing::error!(
                 path = %dirs.main().path().display(),
-                "metadata.log.dir has partitions, which stay offline until you list it in log.dirs too"
+                "metadata.log.dir has partitions: list it in log.dirs too, or they go offline"
             );
         }
         dirs.note_members(&call);

@@ -147,6 +147,12 @@ fn older_names_are_read() {
     let chosen = built("log.dirs=/a,/b\nmetadata.log.dir=/b\n");
     assert_eq!((&*chosen.data_dir, chosen.is_data_dir_apart), ("/b", false));
     assert_eq!(chosen.more_data_dirs, ["/a"]);
+    for (listed, named) in [("/b", "/b/"), ("/b/", "/b"), ("./b", "b"), ("/x//b", "/x/./b")] {
+        let same = built(&format!("log.dirs=/a,{listed}\nmetadata.log.dir={named}\n"));
+        assert_eq!((&*same.data_dir, same.is_data_dir_apart), (listed, false), "{named}");
+        assert_eq!(same.more_data_dirs, ["/a"]);
+    }
+    assert!(built("log.dirs=/b\nmetadata.log.dir=b\n").is_data_dir_apart);
     let apart = built("log.dirs=/a\nmetadata.log.dir=/m\n");
     assert_eq!((&*apart.data_dir, apart.is_data_dir_apart), ("/m", true));
     assert_eq!(apart.more_data_dirs, ["/a"]);
