@@ -387,6 +387,16 @@ impl Decoder {
     /// Reads the tagged fields of a structure that has no known ones.
     #[inline]
     pub(crate) fn unknown_tags(&mut self) -> Result<Vec<RawTaggedField>, DecodeError> {
+        // Nearly every structure has none.
+        if self.at < self.end && self.frame.get(self.at) == Some(&0) {
+            self.at += 1;
+            return Ok(Vec::new());
+        }
+        self.raw_tags()
+    }
+
+    #[cold]
+    fn raw_tags(&mut self) -> Result<Vec<RawTaggedField>, DecodeError> {
         let mut kept = Vec::new();
         for _ in 0..self.tag_count()? {
             let span = self.tag()?;

@@ -1,5 +1,7 @@
 //! The phases of a node's shutdown, for connections and listeners.
 
+use std::pin::Pin;
+
 use tokio::sync::watch;
 
 /// A node's phase. It never goes back.
@@ -21,4 +23,12 @@ pub(crate) type PhaseWatch = watch::Receiver<NodePhase>;
 /// Completes once the node is in `phase` or a later one, or is gone.
 pub(crate) async fn reached(watch: &mut PhaseWatch, phase: NodePhase) {
     let _ = watch.wait_for(|now| *now >= phase).await;
+}
+
+/// A wait for a phase that its owner keeps. It joins the list of waiters once, and not for each request.
+pub(crate) type PhaseWait = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Like [`reached`]. It may not be polled again once it has completed.
+pub(crate) fn lasting_wait(mut watch: PhaseWatch, phase: NodePhase) -> PhaseWait {
+    Box::pin(async move { reached(&mut watch, phase).await })
 }

@@ -31,7 +31,7 @@ use crate::api::throttle::RequestThrottle;
 use crate::api::{delegate, dispatch, forward};
 use crate::drivers::queues::ShareConnection;
 use crate::node::Node;
-use crate::phase::{NodePhase, PhaseWatch, reached};
+use crate::phase::{NodePhase, PhaseWait, PhaseWatch, lasting_wait, reached};
 use crate::security::sasl::SaslSession;
 
 mod limited;
@@ -111,6 +111,7 @@ pub(crate) struct ClientConnection<E: Env> {
     socket: Socket<E::Stream>,
     limits: ConnectionLimits,
     phase: PhaseWatch,
+    until_draining: PhaseWait,
     /// Produce requests whose records are appended and not yet committed, oldest first.
     unacknowledged: VecDeque<Unacknowledged>,
     /// Notified when replicas have the records of one of these requests.
@@ -160,6 +161,7 @@ impl<E: Env> ClientConnection<E> {
             context,
             socket,
             limits,
+            until_draining: lasting_wait(phase.clone(), NodePhase::Draining),
             phase,
             unacknowledged,
             replicated: Arc::new(Notify::new()),

@@ -12,7 +12,16 @@ pub(crate) struct Checksum(u32);
 
 impl Checksum {
     pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.join(crc32c(bytes), bytes.len());
+        if !(4..=COPIED_BYTES_MAX).contains(&bytes.len()) {
+            return self.join(crc32c(bytes), bytes.len());
+        }
+        // A CRC goes on from an earlier one if that is added to its first four bytes.
+        let mut copy = [0; COPIED_BYTES_MAX];
+        copy[..bytes.len()].copy_from_slice(bytes);
+        for (byte, earlier) in copy.iter_mut().zip(self.0.to_le_bytes()) {
+            *byte ^= earlier;
+        }
+        self.0 = crc32c(&copy[..bytes.len()]);
     }
 
     /// Adds bytes that end with these batches. Their CRCs must be right.
@@ -57,6 +66,8 @@ impl Checksum {
 const COVERED_FROM: usize = 21;
 /// Fewer bytes are read more quickly than joined.
 const JOINED_BYTES_MIN: usize = 256;
+/// The header of a group, and the bytes of an entry before those of its batch's CRC, are copied more quickly than joined.
+const COPIED_BYTES_MAX: usize = 64;
 
 /// The polynomial of CRC-32C. As in the CRC, the highest bit stands for x^0.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -133,7 +144,7 @@ mod tests {
     #[test]
     fn two_pieces_have_the_checksum_of_the_whole() {
         let bytes: Vec<u8> = (0..0x0102_0400_u32).map(|at| (at ^ at >> 9) as u8).collect();
-        for second in [0, 1, 255, 256, 257, 65_535, 65_536, 0x0102_0304] {
+        for second in [0, 1, 3, 4, 53, 64, 65, 255, 256, 257, 65_535, 65_536, 0x0102_0304] {
             let whole = &bytes[..77 + second];
             let mut checksum = Checksum::default();
             checksum.update(&whole[..77]);

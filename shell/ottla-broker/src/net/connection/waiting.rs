@@ -36,7 +36,6 @@ impl<E: Env> ClientConnection<E> {
             }
         }
         self.arm();
-        let next_phase = if draining { NodePhase::Closing } else { NodePhase::Draining };
         let may_receive = !draining && self.has_room() && !self.socket.ended;
         let may_exchange = may_receive || !self.socket.outgoing.is_empty();
         let ClientConnection {
@@ -50,12 +49,13 @@ impl<E: Env> ClientConnection<E> {
                 self.note(moved?);
             }
             () = alarm => self.check_time()?,
-            () = reached(phase, next_phase) => {
-                // `reached` also returns if the node was dropped and never reaches the phase.
-                if draining || *phase.borrow() < next_phase {
+            () = &mut self.until_draining, if !draining => {
+                // The wait also ends if the node was dropped and never reaches the phase.
+                if *phase.borrow() == NodePhase::Serving {
                     return Err(ConnectionEnd::Stopping);
                 }
             }
+            () = reached(phase, NodePhase::Closing), if draining => return Err(ConnectionEnd::Stopping),
         }
         Ok(())
     }
