@@ -14,9 +14,9 @@ const USAGE: &str = "usage: cargo xtask compatible [--short] [--release COMMIT]
 Compiles the example programs of each release with today's crates, then compares the whole public API.
   --short   only the programs";
 /// The released commits whose public API is kept.
-const RELEASES: [&str; 14] = [
+const RELEASES: [&str; 15] = [
     "cfbf547", "02c45b33", "ba44de7c", "c3614a8b", "a238e7cf", "a203d174", "361804a6", "f5b5947f",
-    "5ca8c167", "c2c438c4", "11a0acd8", "52bbd21c", "fd1e68b6", "6235376f",
+    "5ca8c167", "c2c438c4", "11a0acd8", "52bbd21c", "fd1e68b6", "6235376f", "d9416ce2",
 ];
 /// The crates for users, and two crates whose types appear in their API.
 const CRATES: [&str; 4] = ["ottla-client", "ottla-testing", "ottla-env", "ottla-protocol"];

@@ -313,8 +313,8 @@ pub fn hunt(hunt: &Hunt) -> bool {
     all_found && wrong.is_empty()
 }
 
-/// The row of a bug: its seed, `long` if it is too rare for the short form, or `test PACKAGE NAME` if it is too rare for
-/// any search.
+/// The row of a bug: its seed, `long` if it is too rare or too slow for the short form, or `test PACKAGE NAME` if it is
+/// too rare for any search.
 fn lane(plant: Plant) -> &'static str {
     let mut rows = KNOWN.lines().filter_map(|line| line.split_once('\t'));
     rows.find(|(name, _)| *name == plant.name()).map_or("", |(_, lane)| lane.trim())

@@ -86,21 +86,21 @@ pub(crate) const CLIENTS: [ConformanceClient; 21] = [
         name: "java",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Conformance.java 2>/dev/null",
+        run: "./run Conformance.java",
         nodes: 1,
     },
     ConformanceClient {
         name: "java-groups",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' ConsumerProtocol.java 2>/dev/null",
+        run: "./run ConsumerProtocol.java",
         nodes: 1,
     },
     ConformanceClient {
         name: "java-transactions",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Transactions.java 2>/dev/null",
+        run: "./run Transactions.java",
         nodes: 1,
     },
     ConformanceClient {
@@ -123,7 +123,7 @@ pub(crate) const CLIENTS: [ConformanceClient; 21] = [
         name: "kafka-streams",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Streams.java classic streams 2>/dev/null",
+        run: "./run Streams.java classic streams",
         nodes: 1,
     },
     ConformanceClient {
@@ -137,7 +137,7 @@ pub(crate) const CLIENTS: [ConformanceClient; 21] = [
         name: "kafka-connect",
         folder: "java",
         install: JAVA,
-        run: "java -Dlog4j2.configurationFile=log.properties -cp 'target/libs/*' Connect.java 2>/dev/null",
+        run: "./run Connect.java",
         nodes: 1,
     },
     ConformanceClient {

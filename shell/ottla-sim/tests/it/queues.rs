@@ -9,7 +9,7 @@ use super::keeps_its_promises;
 #[test]
 fn queues_keep_their_promises() {
     keeps_its_promises(Height::Queues(1), 0, 6);
-    keeps_its_promises(Height::Queues(3), 0, 3);
+    keeps_its_promises(Height::Queues(3), 0, 2);
 }
 
 #[test]

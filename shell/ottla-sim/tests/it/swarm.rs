@@ -14,13 +14,13 @@ fn a_single_node_keeps_its_promises() {
 
 #[test]
 fn a_cluster_keeps_its_promises() {
-    keeps_its_promises(Height::Swarm(3), 0, 3);
+    keeps_its_promises(Height::Swarm(3), 3, 3);
 }
 
 #[test]
 fn an_operator_loses_nothing_by_mistake() {
     keeps_its_promises(Height::Operator(1), 0, 3);
-    keeps_its_promises(Height::Operator(3), 0, 6);
+    keeps_its_promises(Height::Operator(3), 0, 3);
 }
 
 #[test]

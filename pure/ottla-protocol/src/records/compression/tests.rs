@@ -11,9 +11,15 @@ const LIMIT: usize = 8 << 20;
 proptest! {
     #[test]
     fn every_codec_restores_its_input(
-        input in prop::collection::vec(0u8..8, 0..100_000),
+        // A strategy for each byte would take longer than the codecs.
+        (length, mut seed) in (0..100_000_usize, any::<u64>()),
         codec in prop::sample::select(&Compression::ALL),
     ) {
+        let mut next = || {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 61) as u8
+        };
+        let input: Vec<u8> = (0..length).map(|_| next()).collect();
         let packed = compress(codec, None, &input).expect("compresses");
         prop_assert_eq!(decompress(codec, &packed, LIMIT).expect("decompresses"), input);
     }
