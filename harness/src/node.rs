@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::command::error_at;
 use crate::process::NodeProcess;
+use crate::wait::poll;
 
 /// Limit for a start, with the recovery of a large log.
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -58,8 +60,7 @@ impl SingleNode {
         settings: &[impl AsRef<str>],
     ) -> Result<SingleNode, String> {
         let folder = base.join(format!("ottla-node-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&folder)
-            .map_err(|error| format!("{}: {error}", folder.display()))?;
+        std::fs::create_dir_all(&folder).map_err(error_at(&folder))?;
         let mut node = SingleNode::new(binary, &folder, port, settings);
         node.process.log = folder.with_extension("log");
         node.temporary = Some(folder);
@@ -76,15 +77,13 @@ impl SingleNode {
     pub fn start(&mut self) -> Result<Duration, String> {
         let start = Instant::now();
         self.spawn()?;
-        while TcpStream::connect(&self.address).is_err() {
-            self.process.check()?;
-            if start.elapsed() > START_LIMIT {
-                return Err(self
-                    .process
-                    .failure(&format!("does not answer after {START_LIMIT:?}")));
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        let answer = || match TcpStream::connect(&self.address) {
+            Ok(_) => Some(Ok(())),
+            Err(_) => self.process.check().err().map(Err),
+        };
+        let answered = poll(START_LIMIT, Duration::from_millis(1), answer);
+        let late = || self.process.failure(&format!("does not answer after {START_LIMIT:?}"));
+        answered.ok_or_else(late)??;
         Ok(start.elapsed())
     }
 }
@@ -106,10 +105,14 @@ pub fn server(binary: &Path, address: &str, data: &Path, settings: &[String]) ->
     command
 }
 
-/// A port on which nothing listens. The search begins at another port in each process.
+/// A port on which nothing listens.
 pub fn free_port() -> Result<u16, String> {
-    let first = PORTS.start + (std::process::id() % PORTS.len() as u32) as u16;
-    let mut ports = (first..PORTS.end).chain(PORTS.start..first);
-    let free = ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    free.ok_or_else(|| format!("no free port in {PORTS:?}"))
+    free_ports(PORTS).next().ok_or_else(|| format!("no free port in {PORTS:?}"))
+}
+
+/// The ports of a range on which nothing listens. The search begins at another port in each process.
+pub fn free_ports(range: Range<u16>) -> impl Iterator<Item = u16> {
+    let first = range.start + (std::process::id() % range.len() as u32) as u16;
+    let ports = (first..range.end).chain(range.start..first);
+    ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
 }

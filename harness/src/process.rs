@@ -2,8 +2,11 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
+
+use crate::command::{OwnedChild, error_at, spawn};
+use crate::wait::poll;
 
 /// Limit for an orderly stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -14,7 +17,7 @@ const LOG_LINES: usize = 30;
 pub struct NodeProcess {
     /// The file with the output of all its starts.
     pub log: PathBuf,
-    child: Option<Child>,
+    child: Option<OwnedChild>,
 }
 
 impl NodeProcess {
@@ -24,22 +27,18 @@ impl NodeProcess {
 
     /// Starts the command without waiting for it to serve.
     pub fn launch(&mut self, command: Command) -> Result<(), String> {
-        self.launch_with(command, |mut command| {
-            command.spawn().map_err(|error| format!("{}: {error}", command.get_program().display()))
-        })
+        self.launch_with(command, |mut command| spawn(&mut command))
     }
 
     /// Like [`NodeProcess::launch`], for a caller with its own way to make a process.
     pub fn launch_with(
         &mut self,
         mut command: Command,
-        spawn: impl FnOnce(Command) -> Result<Child, String>,
+        spawn: impl FnOnce(Command) -> Result<OwnedChild, String>,
     ) -> Result<(), String> {
-        let open = || {
-            let file = File::options().create(true).append(true).open(&self.log);
-            file.map_err(|error| format!("{}: {error}", self.log.display()))
-        };
-        command.stdin(Stdio::null()).stdout(open()?).stderr(open()?);
+        let open = || File::options().create(true).append(true).open(&self.log);
+        let log = || open().map_err(error_at(&self.log));
+        command.stdin(Stdio::null()).stdout(log()?).stderr(log()?);
         self.kill();
         self.child = Some(spawn(command)?);
         Ok(())
@@ -50,19 +49,13 @@ impl NodeProcess {
     }
 
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(|child| child.id())
     }
 
     /// The exit status, if the process has ended by itself or does so within the limit.
     pub fn ended_within(&mut self, limit: Duration) -> Option<ExitStatus> {
-        let start = Instant::now();
-        loop {
-            let ended = self.child.as_mut()?.try_wait().ok().flatten();
-            if ended.is_some() || start.elapsed() >= limit {
-                return ended;
-            }
-            std::thread::sleep(Duration::from_millis(5).min(limit));
-        }
+        let child = self.child.as_mut()?;
+        poll(limit, Duration::from_millis(5), || child.try_wait().ok().flatten())
     }
 
     /// Fails if the process ended unexpectedly.
@@ -74,10 +67,7 @@ impl NodeProcess {
 
     /// SIGKILL. Returns when the process has ended.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// SIGSTOP. The process stands still, and its connections stay open.
@@ -116,9 +106,7 @@ impl NodeProcess {
     /// The last lines of the log.
     pub fn last(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
+        last_lines(&String::from_utf8_lossy(&text), LOG_LINES)
     }
 
     pub(crate) fn failure(&self, what: &str) -> String {
@@ -133,8 +121,8 @@ impl NodeProcess {
     }
 }
 
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        self.kill();
-    }
+/// The end of a text.
+pub fn last_lines(text: &str, count: usize) -> String {
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
 }

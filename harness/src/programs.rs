@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::command::{error_at, run};
+
 /// Root directory of the repository.
 pub fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -20,7 +22,7 @@ pub fn ottla_binary(given: Option<impl AsRef<Path>>) -> Result<PathBuf, String> 
         cargo(&["build", "--release", "--locked", "-p", "ottla"])?;
         return Ok(target().join("release/ottla"));
     };
-    path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))
+    path.canonicalize().map_err(error_at(path))
 }
 
 /// Builds a program without optimization. `.ci/run` has built all of them and sets `PROGRAMS_BUILT`: a build of one package
@@ -34,9 +36,5 @@ pub fn debug_program(package: &str, name: &str) -> Result<PathBuf, String> {
 
 /// Runs cargo in the root directory.
 pub fn cargo(args: &[&str]) -> Result<(), String> {
-    match Command::new("cargo").args(args).current_dir(root()).status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("cargo {}: {status}", args.join(" "))),
-        Err(error) => Err(format!("cargo {}: {error}", args.join(" "))),
-    }
+    run(Command::new("cargo").args(args).current_dir(root()))
 }

@@ -10,52 +10,37 @@ mod plan;
 mod upgrade;
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use churn::Churn;
-use options::ChaosOptions;
-use plan::{Act, ActTarget, ChaosRound, ChaosRounds};
+pub(crate) use options::{ChaosOptions, MIXED_LAYOUTS};
+use plan::{Act, ActTarget, ChaosRound};
 
+use crate::cluster::admin::{self, PlannedTopic};
 use crate::cluster::disks::NodeDisk;
 use crate::cluster::network::{self, TestNetwork};
 use crate::cluster::{TestCluster, replicas};
-use crate::torture::damage;
-use crate::torture::drivers::{self, DriverLoad, Drivers};
+use crate::files;
+use crate::random::SeededRandom;
+use crate::torture::drivers::{self, Drivers, PROGRESS_LIMIT};
 use crate::torture::report::TortureReport;
+use crate::torture::{CONTROL_LIFE, KEPT, damage};
 
 /// Topics and their numbers of partitions.
-const TOPICS: [(&str, u32); 3] = [("alpha", 4), ("beta", 3), (MOVED, 2)];
+const TOPICS: [(&str, i32); 3] = [("alpha", 4), ("beta", 3), (MOVED, 2)];
 /// The topic whose replicas are reassigned. It has two replicas, and one in sync is enough.
 const MOVED: &str = "gamma";
-/// Settings of all topics: segments roll often, and nothing is ever deleted.
-const KEPT: [(&str, &str); 3] =
-    [("segment.bytes", "1048576"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-/// Limit for writes to be acknowledged again after a disturbance, and for replicas to be in sync.
-const PROGRESS_LIMIT: Duration = Duration::from_secs(90);
-/// How long all nodes run before the control destroys data.
-const CONTROL_LIFE: Duration = Duration::from_secs(5);
 /// All replicas must be in sync after every so many rounds.
 const IN_SYNC_EVERY: u64 = 10;
 
-/// Runs chaos in a cluster of Ottla.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    begin("chaos", args, ChaosOptions::parse(args, false)?)
-}
-
-/// Runs chaos in clusters of Ottla and Apache Kafka.
-pub(crate) fn run_mixed(args: &[String]) -> Result<(), String> {
-    begin("mixed", args, ChaosOptions::parse(args, true)?)
-}
-
 /// Builds and installs programs, then runs the task again in its own network namespace.
-fn begin(task: &str, args: &[String], mut options: ChaosOptions) -> Result<(), String> {
+pub(crate) fn run(task: &str, mut options: ChaosOptions) -> Result<(), String> {
     if network::is_inside() {
         return all(task, &options);
     }
     options.install()?;
-    let mut again = vec![task.to_string()];
-    again.extend_from_slice(args);
-    if let Some(binary) = &options.binary {
+    let mut again: Vec<String> = std::env::args().skip(1).collect();
+    if let Some(binary) = &options.run.binary {
         again.extend(["--binary".to_string(), binary.display().to_string()]);
     }
     if let Some(released) = &options.upgrade_from {
@@ -82,42 +67,29 @@ fn all(task: &str, options: &ChaosOptions) -> Result<(), String> {
         };
         println!("== {layout}");
         // Process ids are small and repeat in a namespace, so the name has the time instead.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let name = format!("ottla-{task}-{}-{}", options.seed, now.as_millis());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-        let own_disks = options.control || options.acts.iter().any(|act| act.is_of_power());
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        let folder = files::scratch(&format!("{task}-{}-{now}", options.run.seed))?;
+        let own_disks = options.run.control || options.acts.iter().any(|act| act.is_of_power());
         let own_disks = own_disks && options.measure.is_none();
         let mut cluster =
-            TestCluster::prepare(&seats, network, &folder, &options.settings, own_disks)?;
+            TestCluster::prepare(&seats, network, &folder, &options.settings(), own_disks)?;
         if let Some(released) = &options.upgrade_from {
             upgrade::install(&mut cluster, released);
         }
         if let Some(measure) = options.measure {
             measure::run(options, measure, &mut cluster, &folder)?;
-            if options.keep {
-                println!("data and logs: {}", folder.display());
-            } else {
-                let _ = std::fs::remove_dir_all(&folder);
-            }
+            files::delete_unless(options.run.keep, &folder, "data and logs");
             continue;
         }
         let outcome = disturb(options, &mut cluster, &folder);
-        cluster.nodes.iter_mut().for_each(|node| node.kill());
+        cluster.kill_all();
         // Unmounting keeps the data: it is in the image files.
         cluster.disks.clear();
-        let good = matches!(&outcome, Ok(report) if report.is_expected(options.control));
-        if options.keep || !good {
-            println!("data, logs and history: {}", folder.display());
-        } else {
-            let _ = std::fs::remove_dir_all(&folder);
-        }
-        outcome?.print(options.json);
-        if !good {
-            let result = if options.control {
+        if !options.run.conclude(outcome, &folder)? {
+            let result = if options.run.control {
                 "data was destroyed, but the judge did not notice".to_string()
             } else {
-                format!("promises were broken with --seed {} --layout {layout}", options.seed)
+                format!("promises were broken with --seed {} --layout {layout}", options.run.seed)
             };
             return Err(format!("{task}: {result}"));
         }
@@ -134,60 +106,50 @@ fn disturb(
     folder: &Path,
 ) -> Result<TortureReport, String> {
     let start = Instant::now();
-    let mut report = TortureReport::new(options.seed);
+    let mut report = TortureReport::new(options.run.seed);
     report.served(cluster.start()?);
     create_topics(cluster)?;
-    let load = DriverLoad {
-        clients: options.clients.clone(),
-        seed: options.seed,
-        rate: options.rate,
-        topics: TOPICS.to_vec(),
-        bootstrap: cluster.bootstrap(),
-    };
-    let mut drivers = Drivers::start(&load, folder)?;
-    drivers.await_acks(0, PROGRESS_LIMIT, || cluster.check())?;
-    if let (Some(_), Some(binary)) = (&options.upgrade_from, &options.binary) {
+    let mut drivers = Drivers::start(&options.run, &TOPICS, &cluster.bootstrap(), folder)?;
+    drivers.await_acks(|| cluster.check())?;
+    if let (Some(_), Some(binary)) = (&options.upgrade_from, &options.run.binary) {
         upgrade::node_by_node(cluster, binary, &mut drivers, &mut report)?;
     }
     // The control also destroys topics, so none are created and deleted then.
-    let churn = options.churns().then(|| Churn::start(cluster.addresses(), options.seed));
+    let churn = options.churns().then(|| Churn::start(cluster.addresses(), options.run.seed));
     let (can_cut, has_power) = (cluster.network.can_be_cut(), !cluster.disks.is_empty());
-    let acts = options.acts.iter().copied();
-    let acts = acts.filter(|act| can_cut || !act.is_of_network());
-    let acts = acts.filter(|act| has_power || !act.is_of_power());
-    let mut plan = ChaosRounds::new(options.seed, acts.collect());
-    for number in 1..=options.rounds {
-        if options.limit.is_some_and(|limit| start.elapsed() >= limit) {
-            break;
-        }
-        if options.control && number == options.rounds.div_ceil(2) {
+    let mut acts = options.acts.clone();
+    acts.retain(|act| (can_cut || !act.is_of_network()) && (has_power || !act.is_of_power()));
+    let mut random = SeededRandom(options.run.seed);
+    for (number, control) in options.run.numbered_rounds(start) {
+        if control {
             destroy(cluster, &mut report)?;
         }
-        let text = one_round(cluster, &plan.round(), &mut drivers, &mut report)?;
+        let round = ChaosRound::draw(&mut random, &acts);
+        report.did(&round.act.name());
+        let text = one_round(cluster, &round, &mut drivers)?;
         drivers.check()?;
         if number % IN_SYNC_EVERY == 0 {
             cluster.await_in_sync(PROGRESS_LIMIT)?;
         }
-        report.round(number, options.rounds, &text, drivers.counts());
+        report.round(number, options.run.rounds, &text, drivers.counts());
     }
     if options.acts.contains(&Act::Shift) {
-        report.figures.push(("replicas sent to another directory", cluster.shifted.to_string()));
+        report.figure("replicas sent to another directory", cluster.shifted);
         if cluster.shifted == 0 {
-            report.wrong("no replica was moved to another log directory".to_string());
+            report.wrong.push("no replica was moved to another log directory".to_string());
         }
     }
-    end(cluster, &load, drivers, churn, folder, &mut report)?;
-    println!("judging");
+    end(cluster, drivers, churn, folder, &mut report)?;
     report.judge(folder, start.elapsed())?;
     Ok(report)
 }
 
 fn create_topics(cluster: &mut TestCluster) -> Result<(), String> {
-    for (topic, partitions) in TOPICS.into_iter().chain([drivers::LEDGER]) {
-        let (replicas, in_sync) = if topic == MOVED { (2, "1") } else { (3, "2") };
+    for (name, partitions) in TOPICS.into_iter().chain([drivers::LEDGER]) {
+        let (replicas, in_sync) = if name == MOVED { (2, "1") } else { (3, "2") };
         let mut settings = KEPT.to_vec();
         settings.push(("min.insync.replicas", in_sync));
-        cluster.create_topic(topic, partitions as i32, replicas, &settings)?;
+        cluster.create_topic(PlannedTopic { name, partitions, replicas, settings: &settings })?;
     }
     Ok(())
 }
@@ -197,23 +159,15 @@ fn one_round(
     cluster: &mut TestCluster,
     round: &ChaosRound,
     drivers: &mut Drivers,
-    report: &mut TortureReport,
 ) -> Result<String, String> {
     std::thread::sleep(round.alive);
     cluster.check()?;
     let target = target(cluster, round.target);
-    report.did(round.act.name());
     act(cluster, round, target)?;
     let healed = Instant::now();
-    for id in 1..=cluster.len() {
-        if !cluster.node(id).is_running() {
-            cluster.spawn(id)?;
-        }
-    }
-    let acks = drivers.counts().acks;
-    let flowed = drivers.await_acks(acks, PROGRESS_LIMIT, || cluster.check());
-    if let Err(silent) = flowed {
-        let states = cluster.partitions(None);
+    cluster.spawn_missing()?;
+    if let Err(silent) = drivers.await_acks(|| cluster.check()) {
+        let states = cluster.partitions();
         return Err(format!("after {:?} of node {target}: {silent}\n{states:?}", round.act));
     }
     let (alive, held) = (round.alive.as_millis(), round.held.as_millis());
@@ -226,16 +180,14 @@ fn one_round(
 
 /// The id of the target node; 1 if it cannot be determined.
 fn target(cluster: &TestCluster, target: ActTarget) -> u16 {
-    let count = cluster.len();
-    match target {
-        ActTarget::Node(number) => number % count + 1,
-        ActTarget::Controller => cluster.controller().unwrap_or(1),
+    let found = match target {
+        ActTarget::Node(number) => Ok(number % cluster.len() + 1),
+        ActTarget::Controller => cluster.ask(admin::quorum_leader),
         ActTarget::Leader(partition) => {
-            let found = cluster.partitions(Some(&[TOPICS[0].0])).unwrap_or_default();
-            let leader = found.iter().find(|state| state.partition == partition);
-            leader.and_then(|state| u16::try_from(state.leader).ok()).unwrap_or(1)
+            cluster.describe(TOPICS[0].0).and_then(|t| t.leader(partition))
         }
-    }
+    };
+    found.unwrap_or(1)
 }
 
 /// Disturbs a node for the length of the round, then ends the disturbance. The caller restarts killed nodes.
@@ -246,10 +198,10 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
     match round.act {
         Act::Kill => cluster.node(target).kill(),
         Act::KillTwo => [target, next].into_iter().for_each(|id| cluster.node(id).kill()),
-        Act::KillAll => cluster.nodes.iter_mut().for_each(|node| node.kill()),
+        Act::KillAll => cluster.kill_all(),
         Act::Power => cluster.lose_power(target)?,
         Act::PowerAll => {
-            cluster.nodes.iter_mut().for_each(|node| node.kill());
+            cluster.kill_all();
             (1..=count).try_for_each(|id| cluster.lose_power(id))?;
         }
         Act::Restart => {
@@ -263,7 +215,7 @@ fn act(cluster: &mut TestCluster, round: &ChaosRound, target: u16) -> Result<(),
             replicas.rotate_left(usize::from(target) % count.max(1));
             replicas.truncate(2);
             let partition = i32::from(next % 2);
-            cluster.reassign(MOVED, partition, &replicas);
+            let _ = cluster.ask(|address| admin::reassign(address, MOVED, partition, &replicas));
         }
         Act::Shift => cluster.shift(target, TOPICS[0].0, TOPICS[0].1),
         Act::Unplug => cluster.network.unplug(target)?,
@@ -305,24 +257,23 @@ fn destroy(cluster: &mut TestCluster, report: &mut TortureReport) -> Result<(), 
     // The system writes data at any time by itself. Sync now, so that only newer data can be lost.
     cluster.disks.iter().try_for_each(NodeDisk::sync)?;
     std::thread::sleep(CONTROL_LIFE);
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.kill_all();
     if !cluster.disks.is_empty() {
         report.did("power cut on all nodes");
         (1..=cluster.len()).try_for_each(|id| cluster.lose_power(id))?;
-        return (1..=cluster.len()).try_for_each(|id| cluster.spawn(id));
+        return cluster.spawn_missing();
     }
     report.did("all nodes killed, bytes cut off");
     for (id, data) in cluster.data() {
         let cut = damage::cut_last_groups(&data)?;
         println!("  node {id}: {cut} groups of the write-ahead log wiped out");
     }
-    (1..=cluster.len()).try_for_each(|id| cluster.spawn(id))
+    cluster.spawn_missing()
 }
 
 /// Stops clients and nodes in good order, reads everything back, and compares the replicas.
 fn end(
     cluster: &mut TestCluster,
-    load: &DriverLoad,
     mut drivers: Drivers,
     churn: Option<Churn>,
     folder: &Path,
@@ -333,38 +284,27 @@ fn end(
     if let Some(churned) = &mut churned {
         churned.check(&cluster.addresses());
     }
-    let acks = drivers.counts().acks;
-    if let Err(silent) = drivers.await_acks(acks, PROGRESS_LIMIT, || cluster.check()) {
-        report.wrong(silent);
-    }
-    drivers.await_reads(PROGRESS_LIMIT).into_iter().for_each(|silent| report.wrong(silent));
-    println!("stopping the clients");
-    drivers.stop()?.into_iter().for_each(|late| report.wrong(late));
+    report.wrong.extend(drivers.finish(|| cluster.check())?);
     match cluster.await_in_sync(PROGRESS_LIMIT) {
-        Ok(took) => {
-            report.figures.push(("in sync after the end, ms", took.as_millis().to_string()))
-        }
-        Err(behind) => report.wrong(behind),
+        Ok(took) => report.figure("in sync after the end, ms", took.as_millis()),
+        Err(behind) => report.wrong.push(behind),
     }
-    println!("reading everything back");
-    drivers::read_back(load, folder)?;
-    let partitions = cluster.partitions(None)?;
-    cluster.stop().into_iter().for_each(|late| report.wrong(late));
+    drivers.read_back(folder)?;
+    let partitions = cluster.partitions()?;
+    report.wrong.extend(cluster.stop());
     if let Some(mut churned) = churned {
         churned.check_files(&cluster.data());
-        report.figures.push(("topics created", churned.made.to_string()));
-        report.figures.push(("topics deleted", churned.deleted.to_string()));
-        report
-            .figures
-            .push(("topics that existed at the first attempt", churned.there_already.to_string()));
-        churned.wrong.into_iter().for_each(|text| report.wrong(text));
+        report.figure("topics created", churned.made);
+        report.figure("topics deleted", churned.deleted);
+        report.figure("topics that existed at the first attempt", churned.there_already);
+        report.wrong.extend(churned.wrong);
     }
     let mut topics = TOPICS.map(|(name, _)| name).to_vec();
     topics.push(drivers::LEDGER.0);
     let compared = replicas::compare(&cluster.data(), &partitions, &topics)?;
-    report.figures.push(("replicated partitions compared", compared.partitions.to_string()));
-    report.figures.push(("batches compared", compared.batches.to_string()));
-    report.figures.push(("bytes compared", compared.bytes.to_string()));
-    compared.differences.into_iter().for_each(|text| report.wrong(text));
+    report.figure("replicated partitions compared", compared.partitions);
+    report.figure("batches compared", compared.batches);
+    report.figure("bytes compared", compared.bytes);
+    report.wrong.extend(compared.differences);
     Ok(())
 }

@@ -5,38 +5,23 @@ pub(crate) mod disks;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod replicas;
-pub(crate) mod topics;
 pub(crate) mod wire;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use admin::{AskedTopic, ListedPartition, ListedTopic, PlannedTopic};
 use disks::NodeDisk;
 use network::TestNetwork;
-use node::{ClusterNode, Software};
+use node::{ClusterNode, NodeSeat};
+use wire::{RequestFailure, WireResult};
 
 /// Limit for a cluster to answer after a start.
 const START_LIMIT: Duration = Duration::from_secs(90);
-/// Any sixteen bytes, in base64 as Kafka writes them.
-pub(crate) const CLUSTER_ID: &str = "b3R0bGEtY2hhb3MtMDAwMQ";
-/// Release version for formatting Kafka's data directories.
-const RELEASE: &str = "4.3";
-
-/// Software and roles of a node.
-#[derive(Debug, Clone)]
-pub(crate) struct NodeSeat {
-    pub(crate) software: Software,
-    pub(crate) is_broker: bool,
-    pub(crate) is_controller: bool,
-    pub(crate) has_two_directories: bool,
-}
-
-impl NodeSeat {
-    /// A node with one log directory.
-    pub(crate) fn new(software: Software, is_broker: bool, is_controller: bool) -> NodeSeat {
-        NodeSeat { software, is_broker, is_controller, has_two_directories: false }
-    }
-}
+/// Limit for the creation of a topic, also one with thousands of partitions.
+const CREATE_LIMIT: Duration = Duration::from_secs(35);
+/// Pause between two questions about the state of the cluster.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// The nodes, numbered from 1, and their network.
 pub(crate) struct TestCluster {
@@ -58,51 +43,45 @@ impl TestCluster {
         more: &[String],
         own_disks: bool,
     ) -> Result<TestCluster, String> {
-        let seat = |(index, seat): (usize, &NodeSeat)| {
-            let id = index as u16 + 1;
-            let roles = (seat.is_broker, seat.is_controller);
-            let mut node = ClusterNode::new(id, seat.software.clone(), roles, &network, folder);
-            node.has_two_directories = seat.has_two_directories;
-            node
-        };
-        let nodes: Vec<ClusterNode> = seats.iter().enumerate().map(seat).collect();
+        let node =
+            |(seat, id): (&NodeSeat, u16)| ClusterNode::new(id, seat.clone(), &network, folder);
+        let nodes: Vec<ClusterNode> = seats.iter().zip(1..).map(node).collect();
         let places: Vec<PathBuf> = nodes.iter().map(ClusterNode::disk).collect();
         let disks = if own_disks { disks::make(&places) } else { Vec::new() };
         let cluster = TestCluster { nodes, network, disks, shifted: 0 };
         for node in &cluster.nodes {
-            node.prepare(&cluster.settings(node, more), CLUSTER_ID, RELEASE)?;
+            node.prepare(&cluster.properties(node, more))?;
         }
         Ok(cluster)
     }
 
-    fn settings(&self, node: &ClusterNode, more: &[String]) -> Vec<(String, String)> {
-        let controllers = self.nodes.iter().filter(|node| node.is_controller);
+    fn properties(&self, node: &ClusterNode, more: &[String]) -> String {
+        let controllers = self.nodes.iter().filter(|node| node.seat.is_controller);
         let voter =
             |node: &ClusterNode| format!("{}@{}", node.id, self.network.controller(node.id));
         let voters: Vec<String> = controllers.map(voter).collect();
         let (client, controller) =
             (self.network.address(node.id), self.network.controller(node.id));
-        let (roles, listeners) = match (node.is_broker, node.is_controller) {
+        let (roles, listeners) = match (node.seat.is_broker, node.seat.is_controller) {
             (true, true) => {
                 ("broker,controller", format!("PLAINTEXT://{client},CONTROLLER://{controller}"))
             }
             (true, false) => ("broker", format!("PLAINTEXT://{client}")),
             (false, _) => ("controller", format!("CONTROLLER://{controller}")),
         };
-        let brokers = self.nodes.iter().filter(|node| node.is_broker).count();
+        let brokers = self.brokers().count();
         let factor = brokers.min(3).to_string();
         let in_sync = brokers.min(2).to_string();
         let data: Vec<String> =
             node.data().iter().map(|directory| directory.display().to_string()).collect();
-        let data = data.join(",");
-        let id = node.id.to_string();
-        let mut settings: Vec<(String, String)> = [
+        let (id, voters, data) = (node.id.to_string(), voters.join(","), data.join(","));
+        let mut settings = vec![
             ("node.id", id.as_str()),
             ("process.roles", roles),
             ("listeners", &listeners),
             ("controller.listener.names", "CONTROLLER"),
             ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"),
-            ("controller.quorum.voters", &voters.join(",")),
+            ("controller.quorum.voters", &voters),
             ("log.dirs", &data),
             ("offsets.topic.num.partitions", "3"),
             ("offsets.topic.replication.factor", &factor),
@@ -114,14 +93,12 @@ impl TestCluster {
             ("min.insync.replicas", &in_sync),
             ("group.initial.rebalance.delay.ms", "0"),
             ("group.min.session.timeout.ms", "1000"),
-        ]
-        .map(|(key, value)| (key.to_string(), value.to_string()))
-        .to_vec();
+        ];
         for (key, value) in more.iter().filter_map(|setting| setting.split_once('=')) {
-            settings.retain(|(other, _)| other != key);
-            settings.push((key.to_string(), value.to_string()));
+            settings.retain(|(other, _)| *other != key);
+            settings.push((key, value));
         }
-        settings
+        settings.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 
     pub(crate) fn len(&self) -> u16 {
@@ -132,57 +109,44 @@ impl TestCluster {
         &mut self.nodes[usize::from(id) - 1]
     }
 
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = &ClusterNode> {
+        self.nodes.iter().filter(|node| node.seat.is_broker)
+    }
+
+    /// host:port of the brokers, in the order of their ids.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.brokers().map(|node| node.address.clone()).collect()
+    }
+
+    pub(crate) fn broker_ids(&self) -> Vec<i32> {
+        self.brokers().map(|node| i32::from(node.id)).collect()
+    }
+
     /// host:port of every broker, separated by commas.
     pub(crate) fn bootstrap(&self) -> String {
-        let brokers = self.nodes.iter().filter(|node| node.is_broker);
-        brokers.map(|node| node.address.as_str()).collect::<Vec<_>>().join(",")
+        self.addresses().join(",")
     }
 
     /// Starts all nodes and waits until every broker knows every other.
     pub(crate) fn start(&mut self) -> Result<Duration, String> {
         let start = Instant::now();
-        for id in 1..=self.len() {
-            self.spawn(id)?;
-        }
+        self.spawn_missing()?;
         self.await_brokers(START_LIMIT)?;
         Ok(start.elapsed())
     }
 
-    pub(crate) fn spawn(&mut self, id: u16) -> Result<(), String> {
-        let TestCluster { nodes, network, .. } = self;
-        nodes[usize::from(id) - 1].spawn(network, CLUSTER_ID)
+    /// Starts the nodes that do not run, without waiting for them to serve.
+    pub(crate) fn spawn_missing(&mut self) -> Result<(), String> {
+        let mut missing = self.nodes.iter_mut().filter(|node| !node.is_running());
+        missing.try_for_each(|node| node.spawn(&self.network))
     }
 
-    /// Waits until every broker knows all others as alive.
-    pub(crate) fn await_brokers(&mut self, limit: Duration) -> Result<(), String> {
-        let start = Instant::now();
-        let all = self.broker_ids();
-        loop {
-            self.check()?;
-            let mut missing = Vec::new();
-            for node in self.of_brokers() {
-                let mut known = admin::brokers(&node.address);
-                if let Ok(known) = &mut known {
-                    known.sort_unstable();
-                }
-                if known.as_ref() != Ok(&all) {
-                    missing.push(format!("node {}: {known:?}", node.id));
-                }
-            }
-            if missing.is_empty() {
-                return Ok(());
-            }
-            if start.elapsed() > limit {
-                let logs: Vec<String> =
-                    self.nodes.iter().map(|n| format!("node {}:\n{}", n.id, n.last())).collect();
-                return Err(format!(
-                    "not all brokers know each other after {limit:?}: {}\n{}",
-                    missing.join("; "),
-                    logs.join("\n")
-                ));
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+    pub(crate) fn spawn(&mut self, id: u16) -> Result<(), String> {
+        self.nodes[usize::from(id) - 1].spawn(&self.network)
+    }
+
+    pub(crate) fn kill_all(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.kill());
     }
 
     /// Kills a node and discards data that it has not synced.
@@ -191,112 +155,93 @@ impl TestCluster {
         self.disks[usize::from(id) - 1].lose_power()
     }
 
-    fn of_brokers(&self) -> Vec<&ClusterNode> {
-        self.nodes.iter().filter(|node| node.is_broker).collect()
-    }
-
     /// Fails if a node ended unexpectedly.
     pub(crate) fn check(&mut self) -> Result<(), String> {
         self.nodes.iter_mut().try_for_each(|node| node.check())
     }
 
-    /// State of these topics' partitions, from the first broker that answers.
-    pub(crate) fn partitions(
-        &self,
-        topics: Option<&[&str]>,
-    ) -> Result<Vec<admin::ListedPartition>, String> {
-        let mut last = "no broker runs".to_string();
-        for node in self.of_brokers().into_iter().filter(|node| node.is_running()) {
-            match admin::partitions(&node.address, topics) {
-                Ok(found) => return Ok(found),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+    /// Repeats an attempt until it succeeds, the limit has passed, or a node has ended unexpectedly.
+    fn retry(
+        &mut self,
+        limit: Duration,
+        mut attempt: impl FnMut(&TestCluster) -> Result<(), String>,
+    ) -> Result<(), String> {
+        harness::retry(limit, PAUSE, || match self.check() {
+            Ok(()) => attempt(self).map(Ok),
+            ended => Ok(ended),
+        })?
     }
 
-    /// The leader of the metadata quorum, from the first broker that answers.
-    pub(crate) fn controller(&self) -> Result<u16, String> {
-        let mut last = "no broker runs".to_string();
-        for node in self.of_brokers().into_iter().filter(|node| node.is_running()) {
-            match admin::quorum(&node.address) {
-                Ok((leader, _)) => return u16::try_from(leader).map_err(|error| error.to_string()),
-                Err(error) => last = error,
+    /// Waits until every broker knows all others as alive.
+    pub(crate) fn await_brokers(&mut self, limit: Duration) -> Result<(), String> {
+        let all = self.broker_ids();
+        let waited = self.retry(limit, |cluster| {
+            let answers = cluster.brokers().map(|node| (node.id, admin::brokers(&node.address)));
+            let wrong = answers.filter(|(_, known)| known.as_ref() != Ok(&all));
+            let missing: Vec<_> =
+                wrong.map(|(id, known)| format!("node {id}: {known:?}")).collect();
+            if missing.is_empty() {
+                return Ok(());
             }
-        }
-        Err(last)
+            Err(format!("not all brokers know each other after {limit:?}: {}", missing.join("; ")))
+        });
+        let logs = self.nodes.iter().map(|node| format!("\nnode {}:\n{}", node.id, node.last()));
+        waited.map_err(|error| error + &logs.collect::<String>())
     }
 
     /// Waits until every partition has a leader and all of its replicas in sync. Returns the time it took.
     pub(crate) fn await_in_sync(&mut self, limit: Duration) -> Result<Duration, String> {
         let start = Instant::now();
-        loop {
-            self.check()?;
-            let found = self.partitions(None);
-            let behind = match &found {
-                Ok(found) => found
-                    .iter()
-                    .filter(|p| p.leader < 0 || p.isr.len() < p.replicas.len())
-                    .map(|p| format!("{}-{} {:?} of {:?}", p.topic, p.partition, p.isr, p.replicas))
-                    .collect(),
-                Err(error) => vec![error.clone()],
-            };
+        self.retry(limit, |cluster| {
+            let behind: Vec<String> = (cluster.partitions()?.iter())
+                .filter(|p| p.leader < 0 || p.isr.len() < p.replicas.len())
+                .map(|p| format!("{}-{} {:?} of {:?}", p.topic, p.partition, p.isr, p.replicas))
+                .collect();
             if behind.is_empty() {
-                return Ok(start.elapsed());
+                return Ok(());
             }
-            if start.elapsed() > limit {
-                return Err(format!(
-                    "{} partitions are not in sync {limit:?} after the disturbance: {}",
-                    behind.len(),
-                    behind[..behind.len().min(5)].join("; ")
-                ));
+            let (count, first) = (behind.len(), behind[..behind.len().min(5)].join("; "));
+            Err(format!(
+                "{count} partitions are not in sync {limit:?} after the disturbance: {first}"
+            ))
+        })?;
+        Ok(start.elapsed())
+    }
+
+    /// The result of the first running broker for which a request succeeds.
+    pub(crate) fn ask<T>(&self, request: impl Fn(&str) -> WireResult<T>) -> Result<T, String> {
+        let mut last = "no broker runs".to_string();
+        for node in self.brokers().filter(|node| node.is_running()) {
+            match request(&node.address) {
+                Ok(found) => return Ok(found),
+                Err(failure) => last = format!("node {}: {failure:?}", node.id),
             }
-            std::thread::sleep(Duration::from_millis(50));
         }
+        Err(last)
     }
 
-    /// Creates a topic, and retries until the cluster accepts it.
-    pub(crate) fn create_topic(
-        &mut self,
-        name: &str,
-        partitions: i32,
-        replicas: u16,
-        settings: &[(&str, &str)],
-    ) -> Result<(), String> {
-        let brokers: Vec<String> =
-            self.of_brokers().iter().map(|node| node.address.clone()).collect();
-        let replicas = replicas.min(brokers.len() as u16) as i16;
-        let start = Instant::now();
-        loop {
-            let address = &brokers[start.elapsed().as_millis() as usize % brokers.len()];
-            match admin::create_topic(address, name, partitions, replicas, settings) {
-                Ok(()) => return Ok(()),
-                Err(error) if start.elapsed() > START_LIMIT => return Err(error),
-                Err(_) => std::thread::sleep(Duration::from_millis(100)),
-            }
-            self.check()?;
-        }
+    /// State of all partitions.
+    pub(crate) fn partitions(&self) -> Result<Vec<ListedPartition>, String> {
+        self.ask(admin::partitions)
     }
 
-    /// Requests a reassignment of a partition. Returns whether the cluster accepted it.
-    pub(crate) fn reassign(&self, topic: &str, partition: i32, replicas: &[i32]) -> bool {
-        let running = self.of_brokers().into_iter().filter(|node| node.is_running());
-        let mut asked = running.map(|n| admin::reassign(&n.address, topic, partition, replicas));
-        asked.any(|answer| answer.is_ok())
+    pub(crate) fn describe(&self, topic: &str) -> Result<ListedTopic, String> {
+        self.ask(|address| admin::describe(address, AskedTopic::Name(topic)))
     }
 
-    /// host:port of the brokers, in the order of their ids.
-    pub(crate) fn addresses(&self) -> Vec<String> {
-        self.of_brokers().iter().map(|node| node.address.clone()).collect()
-    }
-
-    /// Ids of the brokers.
-    pub(crate) fn broker_ids(&self) -> Vec<i32> {
-        self.of_brokers().iter().map(|node| i32::from(node.id)).collect()
+    /// Creates a topic with at most one replica a broker, and retries until the cluster has it.
+    pub(crate) fn create_topic(&mut self, mut topic: PlannedTopic) -> Result<(), String> {
+        topic.replicas = topic.replicas.min(self.brokers().count() as i16);
+        let create = |address: &str| match admin::create(address, &topic, CREATE_LIMIT) {
+            Ok(_) | Err(RequestFailure::Refused(admin::TOPIC_EXISTS, _)) => Ok(()),
+            Err(failure) => Err(failure),
+        };
+        let created = self.retry(START_LIMIT, |cluster| cluster.ask(create));
+        created.map_err(|error| format!("topic {}: {error}", topic.name))
     }
 
     /// Moves a node's replicas of a topic to its other log directory. Requests that the node rejects are not repeated.
-    pub(crate) fn shift(&mut self, id: u16, topic: &str, partitions: u32) {
+    pub(crate) fn shift(&mut self, id: u16, topic: &str, partitions: i32) {
         let Some(node) = self.nodes.iter().find(|node| node.id == id) else { return };
         let directories = node.data();
         let moved = (0..partitions).filter(|partition| {
@@ -305,7 +250,7 @@ impl TestCluster {
             // Moves nothing if the node is down or has no such replica.
             other.is_some_and(|other| {
                 let path = other.display().to_string();
-                admin::alter_log_dir(&node.address, topic, *partition as i32, &path).is_ok()
+                admin::alter_log_dir(&node.address, topic, *partition, &path).is_ok()
             })
         });
         self.shifted += moved.count();

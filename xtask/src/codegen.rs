@@ -13,7 +13,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::error_at;
 use schema::{MessageKind, MessageSchema};
+
+use crate::files::list;
 
 pub(crate) fn run(check: bool) -> Result<(), String> {
     let messages = load()?;
@@ -25,14 +28,10 @@ pub(crate) fn run(check: bool) -> Result<(), String> {
 /// Every schema, sorted by name.
 pub(crate) fn load() -> Result<Vec<MessageSchema>, String> {
     let mut messages = Vec::new();
-    for folder in entries(&protocol_dir().join("schema"))? {
-        if !folder.is_dir() {
-            continue;
-        }
-        for path in entries(&folder)? {
-            let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-            let message = schema::parse(&text).map_err(|e| format!("{}: {e}", path.display()))?;
-            messages.push(message);
+    for folder in list(&protocol_dir().join("schema"), "")?.iter().filter(|path| path.is_dir()) {
+        for path in list(folder, "")? {
+            let text = fs::read_to_string(&path).map_err(error_at(&path))?;
+            messages.push(schema::parse(&text).map_err(error_at(&path))?);
         }
     }
     messages.sort_by(|a, b| a.name.cmp(&b.name));
@@ -41,16 +40,6 @@ pub(crate) fn load() -> Result<Vec<MessageSchema>, String> {
 
 pub(crate) fn protocol_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../pure/ottla-protocol")
-}
-
-fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let listing = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let mut paths = Vec::new();
-    for entry in listing {
-        paths.push(entry.map_err(|e| e.to_string())?.path());
-    }
-    paths.sort();
-    Ok(paths)
 }
 
 /// Contents of the generated files, by file name.
@@ -104,17 +93,9 @@ fn write(files: &BTreeMap<String, String>, target: &Path) -> Result<(), String> 
 /// Generated files without a schema.
 fn leftovers(files: &BTreeMap<String, String>, target: &Path) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
-    for folder in ["", "json"] {
-        let folder = target.join(folder);
-        if !folder.exists() {
-            continue;
-        }
-        for path in entries(&folder)? {
-            let name = path.strip_prefix(target).map_err(|e| e.to_string())?;
-            if path.is_file() && !files.contains_key(&name.to_string_lossy().into_owned()) {
-                found.push(path);
-            }
-        }
+    for folder in [target.to_path_buf(), target.join("json")].iter().filter(|one| one.exists()) {
+        found.extend(list(folder, "")?);
     }
+    found.retain(|path| path.is_file() && !files.keys().any(|name| target.join(name) == *path));
     Ok(found)
 }

@@ -4,40 +4,46 @@
 mod clients;
 mod several;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clients::{CLIENTS, ConformanceClient, LONG_ONLY, SETTINGS, WITH_OWN_NODES};
 use harness::SingleNode;
 
 use crate::source;
 
-const USAGE: &str = "usage: cargo xtask conformance [CLIENT...] [OPTIONS]
-
-  --against HOST:PORT   use this running broker
-  --binary PATH         the broker; built with --release by default
-  --nodes N             start a cluster of N nodes; all are bootstrap servers
-  --restarting          restart one node after the other, every ten seconds
-  --killing             the same, but the nodes are killed
-  --every MS            time between restarts, instead of ten seconds
-  --long                run Kafka Streams, Kafka Connect, Kafka's copier and large groups for minutes, and kill their
-                        processes often
-  --kafka VERSION       with --nodes: run Apache Kafka on the nodes, for comparison
-  --run COMMAND         with --nodes: run this bash command instead of clients; the addresses are in BOOTSTRAP";
-
-/// The parsed options.
-struct ConformanceOptions {
+#[derive(clap::Args)]
+pub(crate) struct ConformanceOptions {
+    /// By default, all that fit the number of nodes
+    #[arg(value_parser = client_named)]
     clients: Vec<&'static ConformanceClient>,
+    /// Use this running broker
+    #[arg(long, value_name = "HOST:PORT")]
     against: Option<String>,
-    binary: Option<String>,
+    /// The broker; built with --release by default
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// Start a cluster of so many nodes; all are bootstrap servers
+    #[arg(long, default_value_t = 1)]
     nodes: u16,
+    /// Restart one node after the other
+    #[arg(long)]
     restarting: bool,
-    /// Nodes are killed instead of stopped.
+    /// The same, but the nodes are killed
+    #[arg(long)]
     killing: bool,
-    every: Duration,
+    /// Time between restarts
+    #[arg(long, value_name = "MS", default_value_t = 10_000)]
+    every: u64,
+    /// Run Kafka Streams, Kafka Connect, Kafka's copier and large groups for minutes, and kill their processes often
+    #[arg(long)]
     long: bool,
+    /// With --nodes: run Apache Kafka on the nodes, for comparison
+    #[arg(long, value_name = "VERSION")]
     kafka: Option<String>,
+    /// With --nodes: run this bash command instead of clients; the addresses are in BOOTSTRAP
+    #[arg(long, value_name = "COMMAND")]
     run: Option<String>,
 }
 
@@ -46,16 +52,20 @@ struct ConformanceTarget {
     /// host:port of the brokers, separated by commas.
     bootstrap: String,
     /// Data directory of node 1; empty if it is unknown.
-    data: std::path::PathBuf,
-    /// Number of nodes.
+    data: PathBuf,
     nodes: u16,
     /// Whether nodes are being restarted.
     restarting: bool,
 }
 
 /// Starts the binary on a free port, runs the clients, and prints the table.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let options = parse(args)?;
+pub(crate) fn run(mut options: ConformanceOptions) -> Result<(), String> {
+    options.restarting |= options.killing;
+    if options.clients.is_empty() {
+        let fitting = CLIENTS.iter().filter(|client| client.nodes <= options.nodes);
+        let chosen = fitting.filter(|client| options.long || !LONG_ONLY.contains(&client.name));
+        options.clients = chosen.collect();
+    }
     let clients = |target: &ConformanceTarget| -> Vec<ClientResult> {
         match &options.run {
             Some(command) => vec![run_command(command, target)],
@@ -72,93 +82,32 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         }
     };
     println!("\n{:<16} {:>6} {:>6}  failures", "client", "passed", "failed");
-    let mut failed = 0;
-    let mut passed = 0;
-    for row in &rows {
-        println!(
-            "{:<16} {:>6} {:>6}  {}",
-            row.name,
-            row.passed,
-            row.failed.len(),
-            row.failed.join("; ")
-        );
-        passed += row.passed;
-        failed += row.failed.len();
+    let mut named = Vec::new();
+    for ClientResult { name, passed, failed } in &rows {
+        let failures = failed.join("; ");
+        println!("{name:<16} {passed:>6} {:>6}  {failures}", failed.len());
+        if !failed.is_empty() {
+            named.push(format!("{name}: {failures}"));
+        }
     }
+    let passed: usize = rows.iter().map(|row| row.passed).sum();
+    let failed: usize = rows.iter().map(|row| row.failed.len()).sum();
     println!("{passed} passed, {failed} failed");
     // The end of the output names the failures, because logs are read from there.
-    let failing = rows.iter().filter(|row| !row.failed.is_empty());
-    let named: Vec<_> =
-        failing.map(|row| format!("{}: {}", row.name, row.failed.join("; "))).collect();
     if failed == 0 { Ok(()) } else { Err(format!("conformance: {}", named.join("\n"))) }
 }
 
-/// Installs a client.
-pub(crate) fn install(name: &str) -> Result<(), String> {
+pub(crate) fn client_named(name: &str) -> Result<&'static ConformanceClient, String> {
+    let names = CLIENTS.map(|client| client.name).join(", ");
     let client = CLIENTS.iter().find(|client| client.name == name);
-    client.ok_or_else(|| format!("unknown client {name}"))?.install()
+    client.ok_or_else(|| format!("unknown client {name}; there are {names}"))
 }
 
 impl ConformanceTarget {
     fn of(address: &str, data: &Path) -> ConformanceTarget {
-        ConformanceTarget {
-            bootstrap: address.to_string(),
-            data: data.to_path_buf(),
-            nodes: 1,
-            restarting: false,
-        }
+        let (bootstrap, data) = (address.to_string(), data.to_path_buf());
+        ConformanceTarget { bootstrap, data, nodes: 1, restarting: false }
     }
-}
-
-fn parse(args: &[String]) -> Result<ConformanceOptions, String> {
-    let mut options = ConformanceOptions {
-        clients: Vec::new(),
-        against: None,
-        binary: None,
-        nodes: 1,
-        restarting: false,
-        killing: false,
-        every: several::EVERY,
-        long: false,
-        kafka: None,
-        run: None,
-    };
-    let mut words = args.iter();
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--against" => options.against = words.next().cloned(),
-            "--binary" => options.binary = words.next().cloned(),
-            "--kafka" => options.kafka = words.next().cloned(),
-            "--run" => options.run = words.next().cloned(),
-            "--nodes" => {
-                let number = words.next().and_then(|word| word.parse().ok());
-                options.nodes = number.ok_or(USAGE)?;
-            }
-            "--every" => {
-                let number = words.next().and_then(|word| word.parse().ok());
-                options.every = Duration::from_millis(number.ok_or(USAGE)?);
-            }
-            "--restarting" => options.restarting = true,
-            "--killing" => (options.restarting, options.killing) = (true, true),
-            "--long" => options.long = true,
-            "--help" => return Err(USAGE.to_string()),
-            name => {
-                let names: Vec<_> = CLIENTS.iter().map(|client| client.name).collect();
-                let client =
-                    CLIENTS.iter().find(|client| client.name == name).ok_or_else(|| {
-                        format!("unknown client {name}; there are {}", names.join(", "))
-                    })?;
-                options.clients.push(client);
-            }
-        }
-    }
-    if options.clients.is_empty() {
-        let fitting = CLIENTS.iter().filter(|client| client.nodes <= options.nodes);
-        options
-            .clients
-            .extend(fitting.filter(|client| options.long || !LONG_ONLY.contains(&client.name)));
-    }
-    Ok(options)
 }
 
 /// Results of one client.
@@ -170,18 +119,11 @@ struct ClientResult {
 
 /// Runs the command of `--run`. Its output is not parsed.
 fn run_command(command: &str, target: &ConformanceTarget) -> ClientResult {
-    let status = Command::new("bash")
-        .args(["-c", command])
-        .current_dir(source::root().join("conformance"))
-        .env("BOOTSTRAP", &target.bootstrap)
-        .env("NODES", target.nodes.to_string())
-        .status();
-    let (passed, failed) = match status {
-        Ok(status) if status.success() => (1, Vec::new()),
-        Ok(status) => (0, vec![status.to_string()]),
-        Err(error) => (0, vec![error.to_string()]),
-    };
-    ClientResult { name: "command", passed, failed }
+    let mut bash = Command::new("bash");
+    bash.args(["-c", command]).current_dir(source::root().join("conformance"));
+    bash.env("BOOTSTRAP", &target.bootstrap).env("NODES", target.nodes.to_string());
+    let failed = Vec::from_iter(harness::run(&mut bash).err());
+    ClientResult { name: "command", passed: usize::from(failed.is_empty()), failed }
 }
 
 /// Runs the clients in two lines, because they mostly wait: those that share the target, and those with their own nodes.
@@ -220,7 +162,7 @@ fn run_client(
     let begin = Instant::now();
     let mut row = ClientResult { name: client.name, passed: 0, failed: Vec::new() };
     let built = || harness::target().join("release/ottla");
-    let binary = std::path::absolute(binary.as_ref().map_or_else(built, std::path::PathBuf::from));
+    let binary = std::path::absolute(binary.clone().unwrap_or_else(built));
     let output = Command::new("timeout")
         .args([if *long { "3600" } else { "600" }, "bash", "-c", client.run])
         .env("OTTLA", binary.unwrap_or_default())
@@ -234,10 +176,7 @@ fn run_client(
         .output();
     let output = match output {
         Ok(output) => output,
-        Err(error) => {
-            row.failed.push(error.to_string());
-            return row;
-        }
+        Err(error) => return ClientResult { failed: vec![error.to_string()], ..row },
     };
     let text = String::from_utf8_lossy(&output.stdout);
     println!("== {}, in {} s\n{}", client.name, begin.elapsed().as_secs(), text.trim_end());

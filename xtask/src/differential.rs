@@ -5,14 +5,15 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use harness::kafka;
 
+use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::Software;
-use crate::cluster::{NodeSeat, TestCluster};
-use crate::source;
+use crate::cluster::node::{NodeSeat, Software};
+use crate::{files, source};
 
 /// Limit for a cluster to recover, also one of Kafka.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
@@ -34,16 +35,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 
 fn play(args: &[String]) -> Result<(), String> {
     let program = harness::debug_program("differential", "differential")?;
-    let status = std::process::Command::new(program)
-        .args(args)
-        .current_dir(source::root())
-        .status()
-        .map_err(|error| format!("differential: {error}"))?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err("differential: some responses differ from Kafka's".to_string())
-    }
+    let played = harness::run(Command::new(program).args(args).current_dir(source::root()));
+    played.map_err(|error| format!("{error}\ndifferential: some responses differ from Kafka's"))
 }
 
 /// Removes an option and its value from the arguments, and returns the value.
@@ -58,24 +51,16 @@ fn several(brokers: u16, mut args: Vec<String>) -> Result<(), String> {
     let version = take(&mut args, "--kafka");
     let binary = harness::ottla_binary(take(&mut args, "--binary"))?;
     let ottla = start("ottla", &Software::Ottla { binary }, brokers)?;
-    let kafka = match version {
-        Some(version) => {
-            Some(start("kafka", &Software::Kafka { libs: kafka::jars(&version)? }, brokers)?)
-        }
-        None => None,
-    };
-    let both = [("ottla", Some(ottla)), ("kafka", kafka)];
+    let mut clusters = vec![("--ottla", "--control", ottla)];
+    if let Some(version) = version {
+        let kafka = start("kafka", &Software::Kafka { libs: kafka::jars(&version)? }, brokers)?;
+        clusters.push(("--kafka", "--kafka-control", kafka));
+    }
     let mut folders = Vec::new();
-    for (name, prepared) in both {
-        let Some((mut cluster, folder)) = prepared else { continue };
+    for (flag, control_flag, (mut cluster, folder)) in clusters {
         let control = TcpListener::bind("127.0.0.1:0").map_err(|error| error.to_string())?;
         let address = control.local_addr().map_err(|error| error.to_string())?.to_string();
-        let words = match name {
-            "ottla" => ["--ottla", "--control"],
-            _ => ["--kafka", "--kafka-control"],
-        };
-        let options = [(words[0], cluster.bootstrap()), (words[1], address.clone())];
-        args.extend(options.into_iter().flat_map(|(word, value)| [word.to_string(), value]));
+        args.extend([flag, &cluster.bootstrap(), control_flag, &address].map(str::to_string));
         let served = std::thread::spawn(move || serve(&mut cluster, &control));
         folders.push((address, served, folder));
     }
@@ -94,7 +79,7 @@ fn start(name: &str, software: &Software, brokers: u16) -> Result<(TestCluster, 
     let seat = |is_broker| NodeSeat::new(software.clone(), is_broker, !is_broker);
     let mut seats = vec![seat(true); usize::from(brokers)];
     seats.push(seat(false));
-    let folder = std::env::temp_dir().join(format!("ottla-diff-{name}-{}", std::process::id()));
+    let folder = files::scratch(&format!("diff-{name}"))?;
     let network = TestNetwork::loopback(brokers + 1)?;
     let mut more = SETTINGS.map(str::to_string).to_vec();
     if let Software::Ottla { .. } = software {
@@ -109,12 +94,10 @@ fn start(name: &str, software: &Software, brokers: u16) -> Result<(TestCluster, 
 fn serve(cluster: &mut TestCluster, control: &TcpListener) {
     for stream in control.incoming().filter_map(Result::ok) {
         let mut line = String::new();
-        let Ok(copy) = stream.try_clone() else { return };
-        let _ = BufReader::new(copy).read_line(&mut line);
+        let _ = BufReader::new(&stream).read_line(&mut line);
         let done = carry_out(cluster, line.trim());
         let answer = done.err().unwrap_or_else(|| "done".to_string()).replace('\n', " ");
-        let mut stream = stream;
-        let _ = writeln!(stream, "{answer}");
+        let _ = writeln!(&stream, "{answer}");
         if line.trim() == "end" {
             return;
         }
@@ -123,39 +106,21 @@ fn serve(cluster: &mut TestCluster, control: &TcpListener) {
 
 fn carry_out(cluster: &mut TestCluster, line: &str) -> Result<(), String> {
     let (order, id) = line.split_once(' ').unwrap_or((line, ""));
-    let id = || match id.parse() {
-        Ok(id) if (1..=cluster.len()).contains(&id) => Ok(id),
-        _ => Err(format!("there is no node {id:?}")),
-    };
+    let known = id.parse().ok().filter(|id| (1..=cluster.len()).contains(id));
+    let id = known.ok_or_else(|| format!("there is no node {id:?}"));
     match order {
-        "stop" => {
-            let id = id()?;
-            cluster.node(id).stop().map(drop)
-        }
-        "kill" => {
-            let id = id()?;
-            cluster.node(id).kill();
-            Ok(())
-        }
-        "start" => {
-            let id = id()?;
-            cluster.spawn(id)
-        }
+        "stop" => drop(cluster.node(id?).stop()?),
+        "kill" => cluster.node(id?).kill(),
+        "start" => cluster.spawn(id?)?,
         "settle" => {
-            for id in 1..=cluster.len() {
-                if !cluster.node(id).is_running() {
-                    cluster.spawn(id)?;
-                }
-            }
+            cluster.spawn_missing()?;
             cluster.await_brokers(SETTLE_LIMIT)?;
-            cluster.await_in_sync(SETTLE_LIMIT).map(drop)
+            cluster.await_in_sync(SETTLE_LIMIT)?;
         }
-        "end" => {
-            cluster.stop();
-            Ok(())
-        }
-        _ => Err(format!("unknown command {order}")),
+        "end" => drop(cluster.stop()),
+        _ => return Err(format!("unknown command {order}")),
     }
+    Ok(())
 }
 
 fn order(address: &str, order: &str) -> std::io::Result<()> {

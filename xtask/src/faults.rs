@@ -13,25 +13,12 @@ use std::time::{Duration, Instant};
 use inject::{CallFault, CallKind, InjectedError};
 use life::{FaultRound, FaultWorld, LifeOutcome, NodeLife};
 
-const USAGE: &str = "usage: cargo xtask faults [OPTIONS]
+use crate::files;
 
-  --life L          first: start with an empty directory, then kill; second: start with the directory of a killed
-                    node, then stop; both by default
-  --only CALL:PART  only these calls, such as write:/wal/ or *:meta.properties; numbers in paths are written N.
-                    CALL is one of open, stat, list, read, write, sync, writeback, truncate, allocate, lock, rename,
-                    remove, mkdir
-  --at N            only the N-th of them. Without --only and --at, the first sixteen of equal calls fail in turn,
-                    then ever fewer: filling a file with zeroes takes thousands
-  --list            list the calls, and let none fail
-  --error E         EIO, ENOSPC, EMFILE, ..., late:EIO (the call is carried out, then reports an error), short (half
-                    a write), sleep:MS; by default, errors that fit the call, in turn
-  --every K         only every K-th call (1)
-  --seed X          seed that chooses errors, and the first call for --every (1)
-  --seconds S       start no further round after this time
-  --binary PATH     the broker; built with --release by default
-  --set KEY=VALUE   a setting of the broker; repeat for more
-  --keep            keep the last round's data and logs
-  --if-possible     succeed without doing anything if the machine does not allow watching a program's calls";
+const CALLS: &str = "\
+CALL is one of open, stat, list, read, write, sync, writeback, truncate, allocate, lock, rename, remove, mkdir.
+Without --only and --at, the first sixteen of equal calls fail in turn, then ever fewer: filling a file with zeroes
+takes thousands.";
 
 /// This many calls of one kind fail in turn. After that, only every call whose number is a power of two.
 const ALIKE_MAX: usize = 16;
@@ -39,18 +26,45 @@ const ALIKE_MAX: usize = 16;
 /// Distance between one failing call and the next within a pass over all calls.
 const STEP: usize = 17;
 
-struct FaultOptions {
-    lives: Vec<NodeLife>,
-    only: Option<CallKind>,
+#[derive(clap::Parser)]
+#[command(after_help = CALLS)]
+pub(crate) struct FaultOptions {
+    /// The run in which the call fails; both by default
+    #[arg(long)]
+    life: Option<NodeLife>,
+    /// Only these calls, such as write:/wal/ or *:meta.properties; numbers in paths are written N
+    #[arg(long, value_name = "CALL:PART")]
+    only: Option<String>,
+    /// Only the N-th of them
+    #[arg(long, value_name = "N")]
     at: Option<usize>,
+    /// List the calls, and let none fail
+    #[arg(long)]
     list: bool,
+    /// EIO, ENOSPC, EMFILE, ..., late:EIO (the call is carried out, then reports an error), short (half a write),
+    /// sleep:MS; by default, errors that fit the call, in turn
+    #[arg(long, value_parser = InjectedError::parse)]
     error: Option<InjectedError>,
+    /// Only every K-th call
+    #[arg(long, value_name = "K", default_value_t = 1)]
     every: usize,
+    /// Chooses errors, and the first call for --every
+    #[arg(long, default_value_t = 1)]
     seed: usize,
-    limit: Option<Duration>,
+    /// Start no further round after this time
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// The broker; built with --release by default
+    #[arg(long)]
     binary: Option<PathBuf>,
+    /// A setting of the broker; repeat for more
+    #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// Keep the last round's data and logs
+    #[arg(long)]
     keep: bool,
+    /// Succeed without doing anything if the machine does not allow watching a program's calls
+    #[arg(long)]
     if_possible: bool,
 }
 
@@ -63,8 +77,7 @@ struct FaultTally {
 }
 
 /// Runs the campaign.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let options = parse(args)?;
+pub(crate) fn run(options: &FaultOptions) -> Result<(), String> {
     if let Err(reason) = inject::probe() {
         let text = format!("this machine does not allow watching the calls of a program: {reason}");
         if !options.if_possible {
@@ -75,18 +88,11 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     }
     let binary = harness::ottla_binary(options.binary.as_ref())?;
     let client = harness::debug_program("loads", "faults-load")?;
-    let folder = std::env::temp_dir().join(format!("ottla-faults-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-    // Watched calls report canonical paths.
-    let folder = folder.canonicalize().map_err(|error| error.to_string())?;
-    let settings = options.settings.clone();
-    let world = FaultWorld { binary, client, settings, folder: folder.clone() };
-    let outcome = campaign(&options, &world);
-    if options.keep {
-        println!("data and logs: {}", folder.display());
-    } else {
-        let _ = std::fs::remove_dir_all(&folder);
-    }
+    // Watched calls report canonical paths, as this one is.
+    let folder = files::scratch("faults")?;
+    let world = FaultWorld { binary, client, settings: options.settings.clone(), folder };
+    let outcome = campaign(options, &world);
+    files::delete_unless(options.keep, &world.folder, "data and logs");
     match outcome? {
         0 => Ok(()),
         broken => Err(format!(
@@ -101,33 +107,26 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
     let mut tallies: BTreeMap<String, FaultTally> = BTreeMap::new();
     let (mut rounds, mut broken) = (0, 0);
     let mut plans = Vec::new();
-    for life in &options.lives {
-        let clean = world.play(*life, None)?;
+    for life in options.life.map_or(vec![NodeLife::First, NodeLife::Second], |life| vec![life]) {
+        let (name, clean) = (life.name(), world.play(life, None)?);
         if !clean.broken.is_empty() || clean.outcome != LifeOutcome::Served {
-            return Err(format!(
-                "the {} life fails without an injected error: {:?}",
-                life.name(),
-                clean.broken
-            ));
+            let broken = clean.broken;
+            return Err(format!("the {name} life fails without an injected error: {broken:?}"));
         }
         if options.list {
-            list(*life, &clean.seen.calls);
+            list(life, &clean.seen.calls);
             continue;
         }
         let faults = faults(options, &clean.seen.calls);
-        println!(
-            "{} life: {} calls on its data, {} of them will fail in turn",
-            life.name(),
-            clean.seen.calls.len(),
-            faults.len()
-        );
-        plans.push(faults.into_iter().map(|fault| (*life, fault)));
+        let (calls, chosen) = (clean.seen.calls.len(), faults.len());
+        println!("{name} life: {calls} calls on its data, {chosen} of them will fail in turn");
+        plans.push(faults.into_iter().map(move |fault| (life, fault)));
     }
     // Alternate between the lives, so that a campaign that is cut short has covered both.
     while let Some(at) = (0..plans.len()).max_by_key(|at| plans[*at].len()) {
         let Some((life, fault)) = plans[at].next() else { break };
         // A slow machine must not pass without a round.
-        if rounds > 0 && options.limit.is_some_and(|limit| start.elapsed() >= limit) {
+        if rounds > 0 && options.seconds.is_some_and(|limit| start.elapsed().as_secs() >= limit) {
             break;
         }
         let round = world.play(life, Some(fault.clone()))?;
@@ -155,14 +154,15 @@ fn list(life: NodeLife, calls: &[CallKind]) {
 
 /// The faults for one life, each for one call.
 fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
+    let (only, every) = (options.only.as_deref().map(CallKind::parse), options.every.max(1));
     let mut found = Vec::new();
     for (index, seen) in calls.iter().enumerate() {
-        let kind = options.only.as_ref().unwrap_or(seen);
+        let kind = only.as_ref().unwrap_or(seen);
         // Count as the watching thread counts: `--only` may match several kinds of calls.
         let at = calls[..=index].iter().filter(|call| kind.has(call)).count();
         let is_wanted = match options.at {
             Some(wanted) => at == wanted,
-            None => options.only.is_some() || at <= ALIKE_MAX || at.is_power_of_two(),
+            None => only.is_some() || at <= ALIKE_MAX || at.is_power_of_two(),
         };
         if !kind.has(seen) || !is_wanted {
             continue;
@@ -174,7 +174,7 @@ fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
     }
     // In several passes with large steps, so that a campaign that is cut short has covered the whole life.
     let passes = (0..STEP).flat_map(|first| found.iter().skip(first).step_by(STEP));
-    passes.skip(options.seed % options.every).step_by(options.every).cloned().collect()
+    passes.skip(options.seed % every).step_by(every).cloned().collect()
 }
 
 /// Errors that this call has on real machines.
@@ -224,60 +224,16 @@ fn table(tallies: &BTreeMap<String, FaultTally>, rounds: usize, broken: usize, t
     println!("\n{rounds} rounds in {} s, promises broken in {broken}", took.as_secs());
 }
 
-fn parse(args: &[String]) -> Result<FaultOptions, String> {
-    let mut options = FaultOptions {
-        lives: vec![NodeLife::First, NodeLife::Second],
-        only: None,
-        at: None,
-        list: false,
-        error: None,
-        every: 1,
-        seed: 1,
-        limit: None,
-        binary: None,
-        settings: Vec::new(),
-        keep: false,
-        if_possible: false,
-    };
-    let mut words = args.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"));
-        let number = |word: &String| {
-            word.parse::<usize>().map_err(|_| format!("\"{word}\" is not a number\n{USAGE}"))
-        };
-        match word.as_str() {
-            "--life" => {
-                options.lives = match value()?.as_str() {
-                    "first" => vec![NodeLife::First],
-                    "second" => vec![NodeLife::Second],
-                    _ => return Err(USAGE.to_owned()),
-                }
-            }
-            "--only" => options.only = Some(CallKind::parse(value()?)),
-            "--at" => options.at = Some(number(value()?)?),
-            "--list" => options.list = true,
-            "--error" => options.error = Some(InjectedError::parse(value()?)?),
-            "--every" => options.every = number(value()?)?.max(1),
-            "--seed" => options.seed = number(value()?)?,
-            "--seconds" => options.limit = Some(Duration::from_secs(number(value()?)? as u64)),
-            "--binary" => options.binary = Some(PathBuf::from(value()?)),
-            "--set" => options.settings.push(value()?.clone()),
-            "--keep" => options.keep = true,
-            "--if-possible" => options.if_possible = true,
-            _ => return Err(USAGE.to_owned()),
-        }
-    }
-    Ok(options)
-}
-
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
 
     fn failed(words: &str, calls: &[&str]) -> Vec<String> {
-        let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
+        let options = FaultOptions::parse_from(format!("faults {words}").split_whitespace());
         let calls: Vec<CallKind> = calls.iter().map(|call| CallKind::parse(call)).collect();
-        let found = faults(&parse(&words).unwrap(), &calls);
+        let found = faults(&options, &calls);
         found.iter().map(|fault| format!("{} {} {}", fault.kind, fault.at, fault.error)).collect()
     }
 

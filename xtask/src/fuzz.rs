@@ -6,19 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::source;
+use crate::{files, source};
 
-const USAGE: &str = "usage: cargo xtask fuzz [OPTIONS]
-
-  --execs N      executions of each target (100,000)
-  --target T     run only this target; repeat for more
-  --max-len N    longest input in bytes (4096)
-  --seed N       seed for libFuzzer (1)
-  --asan         use the address sanitizer, which is slower
-  --short        10,000 executions of each target
-  --stable       run seeds and mutations of them on a stable compiler, without libFuzzer
-  --list         list the targets
-Needs a nightly compiler and a C++ compiler. `cargo test --no-default-features` in fuzz/ needs neither.";
+const NEEDS: &str = "Needs a nightly compiler and a C++ compiler. `cargo test --no-default-features` in fuzz/ needs neither.";
 
 /// Compiler flags for libFuzzer's coverage, as cargo-fuzz sets them.
 const COVERAGE: [&str; 7] = [
@@ -33,16 +23,38 @@ const COVERAGE: [&str; 7] = [
 /// Given explicitly, so that build scripts are not instrumented.
 const MACHINE: &str = "x86_64-unknown-linux-gnu";
 
-struct FuzzOptions {
+#[derive(clap::Args)]
+#[command(after_help = NEEDS)]
+pub(crate) struct FuzzOptions {
+    /// Executions of each target
+    #[arg(long = "execs", value_parser = number, default_value = "100,000")]
+    #[arg(default_value_if("short", "true", "10,000"))]
     executions: u64,
+    /// Run only this target; repeat for more
+    #[arg(long = "target")]
     targets: Vec<String>,
+    /// Longest input in bytes
+    #[arg(long = "max-len", value_parser = number, default_value = "4096")]
     longest: u64,
+    /// Seed for libFuzzer
+    #[arg(long, value_parser = number, default_value = "1")]
     seed: u64,
+    /// Use the address sanitizer, which is slower
+    #[arg(long)]
     asan: bool,
+    /// 10,000 executions of each target
+    #[arg(long)]
+    short: bool,
+    /// Run seeds and mutations of them on a stable compiler, without libFuzzer
+    #[arg(long)]
     stable: bool,
+    /// List the targets
+    #[arg(long)]
+    list: bool,
 }
 
 /// Results of one target.
+#[derive(Default)]
 struct TargetResult {
     target: String,
     executions: u64,
@@ -55,12 +67,13 @@ struct TargetResult {
 }
 
 /// Builds the targets and runs them one after the other.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    if args.iter().any(|word| word == "--list") {
-        targets()?.iter().for_each(|target| println!("{target}"));
+pub(crate) fn run(mut options: FuzzOptions) -> Result<(), String> {
+    let all = files::stems(&fuzz_dir().join("fuzz_targets"), ".rs")?;
+    if options.list {
+        println!("{}", all.join("\n"));
         return Ok(());
     }
-    let options = parse(args)?;
+    options.targets = crate::choose("target", &options.targets, all)?;
     if options.stable {
         return stable();
     }
@@ -73,17 +86,12 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         "\n{:<16} {:>12} {:>9} {:>10} {:>10} {:>14}  result",
         "target", "executions", "seconds", "a second", "coverage", "bytes held"
     );
-    for row in &rows {
-        let seconds = row.took.as_secs_f64();
+    for TargetResult { target, executions, took, coverage, held, fault } in &rows {
+        let seconds = took.as_secs_f64();
+        let rate = *executions as f64 / seconds.max(0.001);
+        let result = fault.as_deref().unwrap_or("good");
         println!(
-            "{:<16} {:>12} {:>9.0} {:>10.0} {:>10} {:>14}  {}",
-            row.target,
-            row.executions,
-            seconds,
-            row.executions as f64 / seconds.max(0.001),
-            row.coverage,
-            row.held,
-            row.fault.as_deref().unwrap_or("good")
+            "{target:<16} {executions:>12} {seconds:>9.0} {rate:>10.0} {coverage:>10} {held:>14}  {result}"
         );
     }
     match rows.iter().filter(|row| row.fault.is_some()).count() {
@@ -92,68 +100,22 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     }
 }
 
-fn parse(args: &[String]) -> Result<FuzzOptions, String> {
-    let mut options = FuzzOptions {
-        executions: 100_000,
-        targets: Vec::new(),
-        longest: 4096,
-        seed: 1,
-        asan: false,
-        stable: false,
-    };
-    let all = targets()?;
-    let mut words = args.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"));
-        let number = |text: &String| text.replace(['_', ','], "").parse().map_err(|_| USAGE);
-        match word.as_str() {
-            "--execs" => options.executions = number(value()?)?,
-            "--max-len" => options.longest = number(value()?)?,
-            "--seed" => options.seed = number(value()?)?,
-            "--asan" => options.asan = true,
-            "--short" => options.executions = 10_000,
-            "--stable" => options.stable = true,
-            "--target" => {
-                let name = value()?;
-                if !all.contains(name) {
-                    return Err(format!("unknown target {name}; there are {}", all.join(", ")));
-                }
-                options.targets.push(name.clone());
-            }
-            _ => return Err(USAGE.to_string()),
-        }
-    }
-    if options.targets.is_empty() {
-        options.targets = all;
-    }
-    Ok(options)
+/// Parses a number whose digits may be grouped.
+fn number(text: &str) -> Result<u64, std::num::ParseIntError> {
+    text.replace(['_', ','], "").parse()
 }
 
 /// Runs the targets without libFuzzer.
 fn stable() -> Result<(), String> {
-    let status = Command::new("cargo")
-        .args(["test", "--release", "--locked", "--no-default-features"])
-        // The build takes far longer than the run.
-        .envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")])
-        .current_dir(fuzz_dir())
-        .status()
-        .map_err(|error| format!("cargo: {error}"))?;
-    if status.success() { Ok(()) } else { Err("fuzz: a target failed".to_string()) }
+    let mut cargo = Command::new("cargo");
+    cargo.args(["test", "--release", "--locked", "--no-default-features"]).current_dir(fuzz_dir());
+    // The build takes far longer than the run.
+    cargo.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")]);
+    harness::run(&mut cargo).map_err(|error| format!("{error}\nfuzz: a target failed"))
 }
 
 fn fuzz_dir() -> PathBuf {
     source::root().join("fuzz")
-}
-
-/// The names of the files in `fuzz/fuzz_targets`.
-fn targets() -> Result<Vec<String>, String> {
-    let listed = std::fs::read_dir(fuzz_dir().join("fuzz_targets")).map_err(|e| e.to_string())?;
-    let mut names: Vec<String> = listed
-        .flatten()
-        .filter_map(|entry| entry.path().file_stem()?.to_str().map(str::to_string))
-        .collect();
-    names.sort();
-    Ok(names)
 }
 
 /// Builds the targets with coverage. Returns the directory of the programs.
@@ -172,18 +134,13 @@ fn build(options: &FuzzOptions) -> Result<PathBuf, String> {
     for target in &options.targets {
         cargo.args(["--bin", target]);
     }
-    let status = cargo.status().map_err(|error| format!("cargo: {error}"))?;
-    if !status.success() {
-        return Err(format!("the targets do not build: {status}\n{USAGE}"));
-    }
+    harness::run(&mut cargo)
+        .map_err(|error| format!("the targets do not build: {error}\n{NEEDS}"))?;
     Ok(into.join(MACHINE).join("release"))
 }
 
 fn fuzz(target: &str, folder: &Path, options: &FuzzOptions) -> Result<TargetResult, String> {
-    let place = |name: &str| {
-        let path = fuzz_dir().join(name).join(target);
-        std::fs::create_dir_all(&path).map_err(|error| error.to_string()).map(|()| path)
-    };
+    let place = |name: &str| files::folder(fuzz_dir().join(name).join(target));
     let (corpus, artifacts) = (place("corpus")?, place("artifacts")?);
     let mut command = Command::new(folder.join(target));
     command
@@ -197,16 +154,9 @@ fn fuzz(target: &str, folder: &Path, options: &FuzzOptions) -> Result<TargetResu
         .stderr(Stdio::piped())
         .stdout(Stdio::null());
     let start = Instant::now();
-    let mut child = command.spawn().map_err(|error| format!("{target}: {error}"))?;
+    let mut child = harness::spawn(&mut command)?;
     let out = child.stderr.take().ok_or("no output")?;
-    let mut row = TargetResult {
-        target: target.to_string(),
-        executions: 0,
-        took: Duration::ZERO,
-        coverage: 0,
-        held: 0,
-        fault: None,
-    };
+    let mut row = TargetResult { target: target.to_string(), ..TargetResult::default() };
     let mut reported = Instant::now();
     for line in BufReader::new(out).lines().map_while(Result::ok) {
         row.note(&line);
@@ -255,20 +205,11 @@ impl TargetResult {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::TargetResult;
 
     #[test]
     fn libfuzzers_output_becomes_a_row() {
-        let mut row = TargetResult {
-            target: "t".to_string(),
-            executions: 0,
-            took: Duration::ZERO,
-            coverage: 0,
-            held: 0,
-            fault: None,
-        };
+        let mut row = TargetResult::default();
         row.note("#65536\tpulse  cov: 312 ft: 801 corp: 90/3Kb exec/s: 32768 rss: 40Mb");
         assert_eq!((row.executions, row.coverage), (65_536, 312));
         row.note("HELD 8192 bytes beyond four times an input of 40");

@@ -8,10 +8,12 @@ mod compatible;
 mod conformance;
 mod differential;
 mod faults;
+mod files;
 mod fuzz;
 mod instructions;
 mod migration;
 mod oracle;
+mod random;
 mod released;
 mod sim;
 mod source;
@@ -22,65 +24,90 @@ mod verify;
 
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: cargo xtask COMMAND
+use clap::{Args, Parser};
 
-  tidy                    check floors, module order, sizes, purity, paths in docs, and generated files
-  codegen [--check]       write (or check) the generated protocol code
-  oracle [--values N] [--seed N] [--write-vectors]
-                          compare our messages with those of Apache Kafka's own serializers
-  compatible [--short] [--release COMMIT]
-                          check that programs written for the releases still compile
-  released COMMIT         build the binary of a release, and print its path
-  verify [--quick]        run fmt, clippy, deny, tidy, tests; changes no file
-  fix                     format, apply clippy's suggestions, regenerate code
-  conformance [CLIENT...] [--against HOST:PORT] [--binary PATH]
-                          run real clients against the real binary (or another broker)
-  bench [--quick] [--cells A,B] [--minutes M] [--help]
-                          measure Ottla and Apache Kafka side by side; see docs/benchmarks
-  torture [--rounds N] [--seed X] [--control] [--help]
-                          kill the real binary under load; no acknowledged record may be lost
-  chaos [--rounds N] [--seed X] [--measure leader|controller] [--control] [--help]
-                          kill, pause and disconnect nodes of a real cluster under load, then check all records
-  mixed [--layout A,B,C] [--kafka VERSION] [--help]
-                          the same for clusters of Ottla and Apache Kafka
-  migration [--nodes 3] [--steps N] [--kafka VERSION] [--help]
-                          replace nodes of Apache Kafka by Ottla on their own data, and back
-  faults [--every K] [--only CALL:PART] [--at N] [--error E] [--help]
-                          make each system call of the real binary on its data fail in turn, then check all records
-  sim [--seconds S] [--only NAME] [--start X] [--short]
-                          run campaigns of the simulator, and print a table
-  fuzz [--execs N] [--target T] [--asan]
-                          run the fuzz targets, each for a number of executions
-  instructions [--write]  count the instructions of the hot paths, and compare them with the recorded figures
-  suites [NAME...] [--only WORD] [--short] [--against HOST:PORT] [--binary PATH] [--source DIR] [-o json]
-                          run test suites of other projects; conformance/suites/NAME.allow lists accepted failures
-  differential [NAME...] [--nodes 3] [--kafka HOST:PORT] [--record] [--binary PATH] [-o json]
-                          send raw requests, and compare each response with Apache Kafka's; see --help";
+/// Tasks of this repository.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask", args_override_self = true)]
+enum RepositoryTask {
+    /// Check floors, module order, sizes, purity, paths in docs, and generated files
+    Tidy,
+    /// Write the generated protocol code
+    Codegen {
+        /// Write nothing, and fail if the code is stale
+        #[arg(long)]
+        check: bool,
+    },
+    /// Compare our messages with those of Apache Kafka's own serializers
+    Oracle(oracle::OracleOptions),
+    /// Check that programs written for the releases still compile
+    Compatible(PassedOn),
+    /// Build the binary of a release, and print its path
+    Released(PassedOn),
+    /// Run fmt, clippy, deny, tidy and the tests; changes no file
+    Verify {
+        /// Leave out the tests
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Format, apply clippy's suggestions, regenerate code
+    Fix,
+    /// Run real clients against the real binary, or another broker
+    Conformance(conformance::ConformanceOptions),
+    /// Measure Ottla and Apache Kafka side by side; see docs/benchmarks
+    Bench(PassedOn),
+    /// Kill the real binary under load; no acknowledged record may be lost
+    Torture(torture::TortureOptions),
+    /// Kill, pause and disconnect nodes of a real cluster under load, then check all records
+    Chaos(chaos::ChaosOptions),
+    /// The same for clusters of Ottla and Apache Kafka
+    #[command(mut_arg("layouts", |layouts| layouts.default_values(chaos::MIXED_LAYOUTS)))]
+    Mixed(chaos::ChaosOptions),
+    /// Replace nodes of Apache Kafka by Ottla on their own data, and back
+    Migration(migration::MigrationOptions),
+    /// Make each system call of the real binary on its data fail in turn, then check all records
+    Faults(faults::FaultOptions),
+    /// Run campaigns of the simulator, and print a table
+    Sim(sim::SimOptions),
+    /// Run the fuzz targets, each for a number of executions
+    Fuzz(fuzz::FuzzOptions),
+    /// Count the instructions of the hot paths, and compare them with the recorded figures
+    Instructions(PassedOn),
+    /// Run test suites of other projects; conformance/suites/NAME.allow lists accepted failures
+    Suites(suites::SuiteOptions),
+    /// Send raw requests, and compare each response with Apache Kafka's
+    Differential(PassedOn),
+}
+
+/// Arguments that the task or its program parses, `--help` among them.
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+struct PassedOn {
+    #[arg(allow_hyphen_values = true)]
+    args: Vec<String>,
+}
 
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let rest = args.get(1..).unwrap_or_default();
-    let outcome = match args.first().map(String::as_str) {
-        Some("bench") => bench::run(rest),
-        Some("tidy") => tidy::run(),
-        Some("codegen") => codegen::run(rest.iter().any(|a| a == "--check")),
-        Some("compatible") => compatible::run(rest),
-        Some("oracle") => oracle::run(rest),
-        Some("released") => released::run(rest),
-        Some("verify") => verify::verify(rest.iter().any(|a| a == "--quick")),
-        Some("fix") => verify::fix(),
-        Some("conformance") => conformance::run(rest),
-        Some("faults") => faults::run(rest),
-        Some("fuzz") => fuzz::run(rest),
-        Some("instructions") => instructions::run(rest),
-        Some("chaos") => chaos::run(rest),
-        Some("mixed") => chaos::run_mixed(rest),
-        Some("migration") => migration::run(rest),
-        Some("sim") => sim::run(rest),
-        Some("torture") => torture::run(rest),
-        Some("suites") => suites::run(rest),
-        Some("differential") => differential::run(rest),
-        _ => Err(USAGE.to_string()),
+    let outcome = match RepositoryTask::parse() {
+        RepositoryTask::Tidy => tidy::run(),
+        RepositoryTask::Codegen { check } => codegen::run(check),
+        RepositoryTask::Oracle(options) => oracle::run(&options),
+        RepositoryTask::Compatible(passed) => compatible::run(&passed.args),
+        RepositoryTask::Released(passed) => released::run(&passed.args),
+        RepositoryTask::Verify { quick } => verify::verify(quick),
+        RepositoryTask::Fix => verify::fix(),
+        RepositoryTask::Conformance(options) => conformance::run(options),
+        RepositoryTask::Bench(passed) => bench::run(&passed.args),
+        RepositoryTask::Torture(options) => torture::run(&options),
+        RepositoryTask::Chaos(options) => chaos::run("chaos", options),
+        RepositoryTask::Mixed(options) => chaos::run("mixed", options),
+        RepositoryTask::Migration(options) => migration::run(options),
+        RepositoryTask::Faults(options) => faults::run(&options),
+        RepositoryTask::Sim(options) => sim::run(&options),
+        RepositoryTask::Fuzz(options) => fuzz::run(options),
+        RepositoryTask::Instructions(passed) => instructions::run(&passed.args),
+        RepositoryTask::Suites(options) => suites::run(&options),
+        RepositoryTask::Differential(passed) => differential::run(&passed.args),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -88,5 +115,13 @@ fn main() -> ExitCode {
             eprintln!("{message}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// The names that the command line gives, or all if it gives none.
+fn choose(kind: &str, given: &[String], all: Vec<String>) -> Result<Vec<String>, String> {
+    match given.iter().find(|name| !all.contains(name)) {
+        Some(name) => Err(format!("unknown {kind} {name}; there are {}", all.join(", "))),
+        None => Ok(if given.is_empty() { all } else { given.to_vec() }),
     }
 }

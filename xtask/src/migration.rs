@@ -3,23 +3,16 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{ChildStdout, Command, Output, Stdio};
+use std::time::Duration;
 
-use harness::kafka;
+use harness::{OwnedChild, error_at, kafka};
 
+use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::Software;
-use crate::cluster::{CLUSTER_ID, NodeSeat, TestCluster};
-use crate::differential::take;
-use crate::source;
+use crate::cluster::node::{CLUSTER_ID, NodeSeat, Software};
+use crate::{files, source};
 
-const USAGE: &str = "usage: cargo xtask migration [--nodes 1|3] [--steps N] [--kafka VERSION] [--first kafka|ottla] \
-[--binary PATH] [--save DIR]
-
-  --steps N      end after N replacements; 2 is there and back for one node
-  --first ottla  Ottla makes the directories
-  --save DIR     pack the directories that Kafka left, for shell/ottla/tests/kafka";
 const CLIENT_VERSION: &str = "4.4.0";
 /// Limit for a node to come back into all ISRs.
 const SETTLE_LIMIT: Duration = Duration::from_secs(180);
@@ -41,6 +34,27 @@ const SETTINGS: [&str; 14] = [
     "metadata.max.retention.ms=1000",
 ];
 
+#[derive(clap::Args)]
+pub(crate) struct MigrationOptions {
+    #[arg(long, value_parser = ["1", "3"], default_value = "1")]
+    nodes: String,
+    /// End after so many replacements; 2 is there and back for one node
+    #[arg(long)]
+    steps: Option<usize>,
+    /// Version of Apache Kafka
+    #[arg(long, default_value = CLIENT_VERSION)]
+    kafka: String,
+    /// The software that makes the directories
+    #[arg(long, value_parser = ["kafka", "ottla"], default_value = "kafka")]
+    first: String,
+    /// The broker; built with --release by default
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// Pack the directories that Kafka left into this folder, for shell/ottla/tests/kafka
+    #[arg(long)]
+    save: Option<PathBuf>,
+}
+
 /// How a node ends before the other software takes its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NodeEnding {
@@ -57,25 +71,15 @@ struct Migration {
     save: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
+pub(crate) fn run(options: MigrationOptions) -> Result<(), String> {
     use NodeEnding::{Killed, Stopped};
-    let args = &mut args.to_vec();
-    let (nodes, mut steps) = match take(args, "--nodes").as_deref() {
-        None | Some("1") => (1, vec![(1, Killed), (1, Stopped), (1, Stopped), (1, Killed)]),
-        Some("3") => (3, [(1, Stopped), (2, Killed), (3, Stopped)].repeat(2)),
-        Some(_) => return Err(USAGE.to_string()),
+    let (nodes, mut steps) = match options.nodes.as_str() {
+        "1" => (1, vec![(1, Killed), (1, Stopped), (1, Stopped), (1, Killed)]),
+        _ => (3, [(1, Stopped), (2, Killed), (3, Stopped)].repeat(2)),
     };
-    if let Some(count) = take(args, "--steps") {
-        steps.truncate(count.parse().map_err(|_| USAGE)?);
-    }
-    let version = take(args, "--kafka").unwrap_or(CLIENT_VERSION.to_string());
-    let first = take(args, "--first").unwrap_or("kafka".to_string());
-    let (binary, save) = (take(args, "--binary"), take(args, "--save").map(PathBuf::from));
-    if !args.is_empty() || !["kafka", "ottla"].contains(&first.as_str()) {
-        return Err(USAGE.to_string());
-    }
-    let binary = harness::ottla_binary(binary)?;
-    let folder = std::env::temp_dir().join(format!("ottla-migration-{}", std::process::id()));
+    steps.truncate(options.steps.unwrap_or(usize::MAX));
+    let binary = harness::ottla_binary(options.binary)?;
+    let folder = files::scratch("migration")?;
     let seat = NodeSeat::new(Software::Ottla { binary: binary.clone() }, true, true);
     let seats = vec![NodeSeat { has_two_directories: true, ..seat }; usize::from(nodes)];
     let mut settings = SETTINGS.map(str::to_string).to_vec();
@@ -84,20 +88,21 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     }
     let cluster =
         TestCluster::prepare(&seats, TestNetwork::loopback(nodes)?, &folder, &settings, false)?;
-    let (libs, is_adopted) = (kafka::jars(&version)?, first == "kafka");
+    let libs = kafka::jars(&options.kafka)?;
+    let (is_adopted, save) = (options.first == "kafka", options.save);
     let outcome = Migration { cluster, binary, libs, is_adopted, save }.play(&folder, &steps);
     outcome.map_err(|error| {
         format!("migration: {error}\nlogs and data are in {}", folder.display())
     })?;
-    std::fs::remove_dir_all(&folder).map_err(|error| error.to_string())
+    std::fs::remove_dir_all(&folder).map_err(error_at(&folder))
 }
 
 impl Migration {
     fn play(mut self, folder: &Path, steps: &[(u16, NodeEnding)]) -> Result<(), String> {
         for node in self.cluster.nodes.iter_mut().filter(|_| self.is_adopted) {
             // With Kafka's default features, as users have them.
-            kafka::format_with(&self.libs, &node.properties(), &["-t", CLUSTER_ID])?;
-            node.software = Software::Kafka { libs: self.libs.clone() };
+            kafka::format(&self.libs, &node.properties(), &["-t", CLUSTER_ID])?;
+            node.seat.software = Software::Kafka { libs: self.libs.clone() };
         }
         self.cluster.start()?;
         let mut client = MigrationClient::start(&self.cluster, folder)?;
@@ -119,21 +124,17 @@ impl Migration {
     }
 
     fn hand_to_ottla(&mut self, id: u16, ending: NodeEnding) -> Result<(), String> {
-        expect(
-            "an export beside a running Kafka",
-            &self.export(id)?,
-            false,
-            "in use by another process",
-        )?;
+        let export = self.export(id)?;
+        expect("an export beside a running Kafka", &export, false, "in use by another process")?;
         await_log_starts(&self.cluster.node(id).data())?;
         self.end(id, ending)?;
         if let Some(save) = &self.save {
             let archive = save.join(format!("{ending:?}.tar.gz").to_lowercase());
             let mut tar = Command::new("tar");
             tar.args(["--sparse", "--numeric-owner", "-czf"]).arg(archive).arg("-C");
-            expect("tar", &output(tar.arg(self.cluster.node(id).disk()).arg("."))?, true, "")?;
+            harness::output(tar.arg(self.cluster.node(id).disk()).arg("."))?;
         }
-        self.cluster.node(id).software = Software::Ottla { binary: self.binary.clone() };
+        self.cluster.node(id).seat.software = Software::Ottla { binary: self.binary.clone() };
         Ok(())
     }
 
@@ -146,7 +147,7 @@ impl Migration {
             expect("Kafka's start without an export", &ended, false, "run-ottla-storage-export")?;
             expect("the export", &self.export(id)?, true, "Exported")?;
         }
-        self.cluster.node(id).software = Software::Kafka { libs: self.libs.clone() };
+        self.cluster.node(id).seat.software = Software::Kafka { libs: self.libs.clone() };
         Ok(())
     }
 
@@ -167,21 +168,16 @@ impl Migration {
 /// Waits until Kafka stores log starts. Older versions begin after 30 s, and a kill before that brings deleted records
 /// back.
 fn await_log_starts(directories: &[PathBuf]) -> Result<(), String> {
-    let start = Instant::now();
     let is_stored = |directory: &PathBuf| {
         directory.join("log-start-offset-checkpoint").metadata().is_ok_and(|file| file.len() > 0)
     };
-    while !directories.iter().all(is_stored) {
-        if start.elapsed() > SETTLE_LIMIT {
-            return Err("Kafka does not write log-start-offset-checkpoint".to_string());
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    Ok(())
+    let look = || directories.iter().all(is_stored).then_some(());
+    let stored = harness::poll(SETTLE_LIMIT, Duration::from_millis(100), look);
+    Ok(stored.ok_or("Kafka does not write log-start-offset-checkpoint")?)
 }
 
 fn output(command: &mut Command) -> Result<Output, String> {
-    command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))
+    command.output().map_err(error_at(command.get_program()))
 }
 
 /// Checks how a command has ended, and that its output has `words`.
@@ -195,24 +191,19 @@ fn expect(what: &str, ended: &Output, succeeds: bool, words: &str) -> Result<(),
 
 /// The process of `Migration.java`. All of its waits have limits.
 struct MigrationClient {
-    child: Child,
+    child: OwnedChild,
     lines: BufReader<ChildStdout>,
 }
 
 impl MigrationClient {
     fn start(cluster: &TestCluster, folder: &Path) -> Result<MigrationClient, String> {
-        let log =
-            std::fs::File::create(folder.join("client.log")).map_err(|error| error.to_string())?;
-        let mut child = Command::new("java")
-            .args(["-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=log.properties", "-cp"])
-            .arg(kafka::jars(CLIENT_VERSION)?.join("*"))
-            .args(["Migration.java", &cluster.bootstrap(), &cluster.len().to_string()])
-            .current_dir(source::root().join("conformance/java"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .map_err(|error| format!("java: {error}"))?;
+        let mut java = Command::new("java");
+        java.args(["-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=log.properties", "-cp"]);
+        java.arg(kafka::jars(CLIENT_VERSION)?.join("*"));
+        java.args(["Migration.java", &cluster.bootstrap(), &cluster.len().to_string()]);
+        java.current_dir(source::root().join("conformance/java"));
+        java.stderr(files::create(folder.join("client.log"))?);
+        let mut child = harness::spawn(java.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let lines = BufReader::new(child.stdout.take().ok_or("the client has no output")?);
         Ok(MigrationClient { child, lines })
     }
@@ -225,12 +216,5 @@ impl MigrationClient {
         answered.map_err(|error| format!("the client has ended: {error}"))?;
         let line = line.trim_end().to_string();
         if line.starts_with("ok") { Ok(line) } else { Err(format!("the client failed: {line}")) }
-    }
-}
-
-impl Drop for MigrationClient {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -5,29 +5,32 @@ use std::process::Command;
 
 use crate::codegen::protocol_dir;
 
-const USAGE: &str = "usage: KAFKA_WIRE_ORACLE='command' cargo xtask oracle [--values N] [--seed N] [--write-vectors]
-The command must answer `list`, `encode NAME VERSION JSON` and `decode NAME VERSION HEX`, a line each.";
+const NEEDS: &str = "Needs a command in KAFKA_WIRE_ORACLE. It must answer `list`, `encode NAME VERSION JSON` and \
+`decode NAME VERSION HEX`, a line each.";
 
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    if std::env::var_os("KAFKA_WIRE_ORACLE").is_none() {
-        return Err(USAGE.to_string());
-    }
+#[derive(clap::Args)]
+#[command(after_help = NEEDS)]
+pub(crate) struct OracleOptions {
+    /// Number of random values to compare
+    #[arg(long, value_name = "N")]
+    values: Option<String>,
+    /// Chooses the values
+    #[arg(long, value_name = "N")]
+    seed: Option<String>,
+    /// Write Kafka's bytes to the vectors of the protocol's tests
+    #[arg(long)]
+    write_vectors: bool,
+}
+
+pub(crate) fn run(options: &OracleOptions) -> Result<(), String> {
+    std::env::var_os("KAFKA_WIRE_ORACLE").ok_or(NEEDS)?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["test", "--quiet", "--package", "ottla-protocol", "--test", "oracle"]);
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--values" => cargo.env("ORACLE_VALUES", args.next().ok_or(USAGE)?),
-            "--seed" => cargo.env("ORACLE_SEED", args.next().ok_or(USAGE)?),
-            "--write-vectors" => {
-                cargo.env("ORACLE_VECTORS", protocol_dir().join("tests/vectors/kafka-4.4.0.txt"))
-            }
-            _ => return Err(USAGE.to_string()),
-        };
+    cargo.envs(options.values.iter().map(|values| ("ORACLE_VALUES", values)));
+    cargo.envs(options.seed.iter().map(|seed| ("ORACLE_SEED", seed)));
+    if options.write_vectors {
+        cargo.env("ORACLE_VECTORS", protocol_dir().join("tests/vectors/kafka-4.4.0.txt"));
     }
-    match cargo.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err("oracle: some messages differ from Kafka's".to_string()),
-        Err(e) => Err(format!("cannot run cargo: {e}")),
-    }
+    harness::run(&mut cargo)
+        .map_err(|error| format!("{error}\noracle: some messages differ from Kafka's"))
 }

@@ -2,20 +2,12 @@
 //! its own process, which is killed when its time is up or when a seed hangs.
 
 use std::io::{BufRead, BufReader, IsTerminal, Write};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-pub(crate) const USAGE: &str = "usage: cargo xtask sim [OPTIONS]
-
-  --seconds S       total time for all scenarios (60)
-  --only NAME       one scenario: quorum, partition, controller, swarm-1, swarm-3, swarm-5, transactions,
-                    consumers, compaction-1, compaction-3, queues-1, queues-3, operator-1, operator-3,
-                    log-life, group-life, broker, log
-  --start X         the first seed (0)
-  --binary PATH     ottla-sim; built with --release by default
-  --short           30 seconds in total";
+use harness::OwnedChild;
 
 /// A scenario: its name, its arguments, and its share of the time.
 const SCENARIOS: [(&str, &[&str], u64); 18] = [
@@ -47,11 +39,23 @@ const PROGRESS: Duration = Duration::from_secs(30);
 /// Most findings to print per scenario.
 const FINDINGS_MAX: usize = 30;
 
-struct SimOptions {
+#[derive(clap::Args)]
+pub(crate) struct SimOptions {
+    /// Total time for all scenarios
+    #[arg(long, default_value_t = 60, default_value_if("short", "true", "30"))]
     seconds: u64,
+    /// One scenario
+    #[arg(long, value_parser = SCENARIOS.map(|(name, ..)| name))]
     only: Option<String>,
+    /// The first seed
+    #[arg(long, default_value_t = 0)]
     start: u64,
+    /// ottla-sim; built with --release by default
+    #[arg(long)]
     binary: Option<PathBuf>,
+    /// 30 seconds in total
+    #[arg(long)]
+    short: bool,
 }
 
 /// Totals of a scenario.
@@ -67,18 +71,11 @@ struct ScenarioTally {
 }
 
 /// Runs the campaigns. Fails if there are findings.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let options = parse(args)?;
-    let binary = match &options.binary {
-        Some(path) => path.clone(),
-        None => build()?,
-    };
+pub(crate) fn run(options: &SimOptions) -> Result<(), String> {
+    let binary = options.binary.clone().map_or_else(build, Ok)?;
     let chosen = |name: &str| options.only.as_deref().is_none_or(|only| only == name);
     let scenarios: Vec<_> = SCENARIOS.iter().filter(|(name, ..)| chosen(name)).collect();
     let shares: u64 = scenarios.iter().map(|(.., share)| share).sum();
-    if shares == 0 {
-        return Err(USAGE.to_owned());
-    }
     let mut done = Vec::new();
     for (name, arguments, share) in scenarios {
         let limit = Duration::from_millis(options.seconds * 1000 * share / shares);
@@ -90,26 +87,6 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if found == 0 { Ok(()) } else { Err(format!("sim: {found} seeds broke a promise")) }
 }
 
-fn parse(args: &[String]) -> Result<SimOptions, String> {
-    let mut options = SimOptions { seconds: 60, only: None, start: 0, binary: None };
-    let mut args = args.iter();
-    while let Some(flag) = args.next() {
-        if flag == "--short" {
-            options.seconds = 30;
-            continue;
-        }
-        let value = args.next().ok_or(USAGE)?;
-        match flag.as_str() {
-            "--seconds" => options.seconds = value.parse().map_err(|_| USAGE)?,
-            "--start" => options.start = value.parse().map_err(|_| USAGE)?,
-            "--only" => options.only = Some(value.clone()),
-            "--binary" => options.binary = Some(PathBuf::from(value)),
-            _ => return Err(USAGE.to_owned()),
-        }
-    }
-    Ok(options)
-}
-
 fn build() -> Result<PathBuf, String> {
     harness::cargo(&["build", "--release", "--locked", "--package", "ottla-sim"])?;
     Ok(harness::target().join("release/ottla-sim"))
@@ -117,7 +94,7 @@ fn build() -> Result<PathBuf, String> {
 
 /// Runs one scenario until its time is up.
 fn campaign(
-    binary: &PathBuf,
+    binary: &Path,
     name: &str,
     arguments: &[&str],
     start: u64,
@@ -127,18 +104,11 @@ fn campaign(
     let mut tally = ScenarioTally::default();
     let mut next = start;
     while began.elapsed() < limit {
-        let (mut child, rows) = spawn(binary, arguments, next)?;
-        let hung = listen(&rows, name, began, limit, &mut next, &mut tally);
-        let _ = child.kill();
-        let _ = child.wait();
-        match hung {
-            None => break,
-            Some(text) => {
-                // Continue after the seed that hung.
-                tally.findings.push((next, text));
-                next += 1;
-            }
-        }
+        let (_process, rows) = spawn(binary, arguments, next)?;
+        let Some(text) = listen(&rows, name, began, limit, &mut next, &mut tally) else { break };
+        // Continue after the seed that hung.
+        tally.findings.push((next, text));
+        next += 1;
     }
     tally.took = began.elapsed();
     if std::io::stderr().is_terminal() {
@@ -148,27 +118,19 @@ fn campaign(
 }
 
 fn spawn(
-    binary: &PathBuf,
+    binary: &Path,
     arguments: &[&str],
     start: u64,
-) -> Result<(Child, Receiver<String>), String> {
-    let mut child = Command::new(binary)
-        .arg("run")
-        .args(arguments)
-        .args(["--each", "--seeds", SEEDS, "--start", &start.to_string()])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(|error| format!("{}: {error}", binary.display()))?;
+) -> Result<(OwnedChild, Receiver<String>), String> {
+    let mut command = Command::new(binary);
+    command.arg("run").args(arguments);
+    command.args(["--each", "--seeds", SEEDS, "--start", &start.to_string()]);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = harness::spawn(&mut command)?;
     let stdout = child.stdout.take().ok_or("no standard output")?;
     let (sender, rows) = channel();
     std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            if sender.send(line).is_err() {
-                return;
-            }
-        }
+        BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     Ok((child, rows))
 }

@@ -26,12 +26,8 @@ impl Source {
 
 /// Files with one of these endings that git tracks, and new ones that it does not ignore.
 pub(crate) fn files(endings: &[&str]) -> Result<Vec<Source>, String> {
-    let listed = Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard"])
-        .current_dir(root())
-        .output()
-        .map_err(|error| format!("git ls-files: {error}"))?;
-    let names = String::from_utf8_lossy(&listed.stdout);
+    let listing = ["ls-files", "--cached", "--others", "--exclude-standard"];
+    let names = harness::output(Command::new("git").args(listing).current_dir(root()))?;
     let mut found = Vec::new();
     for path in names.lines().filter(|name| endings.iter().any(|end| name.ends_with(end))) {
         // Git still lists files that are deleted but not committed.

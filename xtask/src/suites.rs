@@ -6,13 +6,13 @@ mod allow;
 mod script;
 mod verdict;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use allow::AllowedFailure;
 use script::SuiteScript;
 use verdict::SuiteVerdict;
 
-use crate::source;
+use crate::{files, source};
 
 /// Settings of the broker, unless `NAME.settings` overrides them. The suites expect node 0 and four partitions in
 /// topics that are created automatically. The delay lets members that start together join the same generation. `{port}`
@@ -24,57 +24,73 @@ const SETTINGS: [&str; 4] = [
     "advertised.listeners=PLAINTEXT://127.0.0.1:{port}",
 ];
 
-/// The parsed options.
-#[derive(Default)]
-struct SuiteOptions {
+#[derive(clap::Args)]
+pub(crate) struct SuiteOptions {
+    /// By default, every suite that has a script
     names: Vec<String>,
+    /// Run only the tests that this word chooses
+    #[arg(long)]
     only: Option<String>,
+    /// Run only the tests in NAME.short
+    #[arg(long)]
     short: bool,
+    /// Use this running broker
+    #[arg(long, value_name = "HOST:PORT")]
     against: Option<String>,
-    binary: Option<String>,
+    /// The broker; built with --release by default
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// Directory for the source and build of one suite; by default in the user's cache
+    #[arg(long)]
     source: Option<PathBuf>,
-    json: bool,
+    /// Print the result as JSON
+    #[arg(short, value_name = "json")]
+    output: Option<String>,
+}
+
+impl SuiteOptions {
+    fn is_json(&self) -> bool {
+        self.output.as_deref() == Some("json")
+    }
 }
 
 /// Runs the suites one after the other, each with its own broker, and prints the table.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let options = parse(args)?;
-    let mut verdicts = Vec::new();
-    for name in &options.names {
-        verdicts.push(run_suite(name, &options)?);
+pub(crate) fn run(options: &SuiteOptions) -> Result<(), String> {
+    let folder = source::root().join("conformance/suites");
+    let names = crate::choose("suite", &options.names, files::stems(&folder, ".sh")?)?;
+    if options.source.is_some() && names.len() != 1 {
+        return Err("--source is the directory of one suite: name the suite as well".to_string());
     }
-    if options.json {
+    let verdicts = names.iter().map(|name| run_suite(&folder, name, options));
+    let verdicts: Vec<SuiteVerdict> = verdicts.collect::<Result<_, _>>()?;
+    if options.is_json() {
         println!("{}", verdict::json(&verdicts));
     } else {
         println!("{}", verdict::table(&verdicts));
     }
-    let faults: usize = verdicts.iter().map(SuiteVerdict::faults).sum();
-    if faults == 0 {
-        Ok(())
-    } else {
-        Err(format!("suites: {faults} unexpected failures or stale lines"))
+    match verdicts.iter().map(SuiteVerdict::faults).sum() {
+        0usize => Ok(()),
+        faults => Err(format!("suites: {faults} unexpected failures or stale lines")),
     }
 }
 
-fn run_suite(name: &str, options: &SuiteOptions) -> Result<SuiteVerdict, String> {
-    let folder = source::root().join("conformance/suites");
+fn run_suite(folder: &Path, name: &str, options: &SuiteOptions) -> Result<SuiteVerdict, String> {
     let read = |ending: &str| std::fs::read_to_string(folder.join(format!("{name}.{ending}")));
-    let allowed = allow::parse(&read("allow").unwrap_or_default())
+    let mut allowed = allow::parse(&read("allow").unwrap_or_default())
         .map_err(|fault| format!("{name}.allow: {fault}"))?;
     let chosen = match (&options.only, options.short) {
         (Some(word), _) => vec![word.clone()],
         (None, true) => words(&read("short").map_err(|error| format!("{name}.short: {error}"))?),
         (None, false) => Vec::new(),
     };
-    let script = SuiteScript::new(&folder, name, options.source.clone(), options.json);
+    let script = SuiteScript::new(folder, name, options.source.clone(), options.is_json());
     script.prepare()?;
-    // With another broker, only failures that Apache Kafka shares are allowed.
-    let allowed: Vec<AllowedFailure> = match &options.against {
-        Some(_) => allowed.into_iter().filter(AllowedFailure::holds_for_kafka).collect(),
-        None => allowed,
-    };
     let results = match &options.against {
-        Some(address) => script.run(address, &chosen)?,
+        Some(address) => {
+            // With another broker, only failures that Apache Kafka shares are allowed.
+            allowed.retain(AllowedFailure::holds_for_kafka);
+            script.run(address, &chosen)?
+        }
         None => {
             let binary = harness::ottla_binary(options.binary.as_ref())?;
             let own = read("settings").unwrap_or_default();
@@ -95,43 +111,4 @@ fn settings(own: &str) -> Vec<&str> {
 fn words(text: &str) -> Vec<String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_whitespace().next()).map(str::to_string).collect()
-}
-
-fn parse(args: &[String]) -> Result<SuiteOptions, String> {
-    let known = names()?;
-    let mut options = SuiteOptions::default();
-    let mut rest = args.iter();
-    while let Some(word) = rest.next() {
-        let mut value = || rest.next().cloned().ok_or_else(|| format!("{word} needs a value"));
-        match word.as_str() {
-            "--only" => options.only = Some(value()?),
-            "--short" => options.short = true,
-            "--against" => options.against = Some(value()?),
-            "--binary" => options.binary = Some(value()?),
-            "--source" => options.source = Some(PathBuf::from(value()?)),
-            "-o" => options.json = value()? == "json",
-            name if known.iter().any(|suite| suite == name) => options.names.push(word.clone()),
-            name => return Err(format!("unknown suite {name}; there are {}", known.join(", "))),
-        }
-    }
-    if options.names.is_empty() {
-        options.names = known;
-    }
-    if options.source.is_some() && options.names.len() != 1 {
-        return Err("--source is the directory of one suite: name the suite as well".to_string());
-    }
-    Ok(options)
-}
-
-/// Every suite that has a script, sorted by name.
-fn names() -> Result<Vec<String>, String> {
-    let folder = source::root().join("conformance/suites");
-    let entries = std::fs::read_dir(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let mut names = Vec::new();
-    for entry in entries.flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        names.extend(name.strip_suffix(".sh").map(str::to_string));
-    }
-    names.sort();
-    Ok(names)
 }

@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::cluster::topics::{self, RefusalCode, TopicId};
+use crate::cluster::admin::{self, AskedTopic, PlannedTopic, TopicId};
+use crate::cluster::wire::{RequestFailure::Refused, WireResult};
+use crate::random::SeededRandom;
 
 /// Names that are used again and again.
 const NAMES: [&str; 3] = ["churn-a", "churn-b", "churn-c"];
@@ -22,12 +24,30 @@ const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// A topic and its acknowledged records.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct ChurnTopic {
     name: &'static str,
     id: TopicId,
     /// Values of the records, by partition.
     acknowledged: BTreeMap<i32, Vec<String>>,
+}
+
+impl ChurnTopic {
+    /// The beginning of the values of its records.
+    fn prefix(&self) -> String {
+        format!("{}/{:032x}/", self.name, u128::from_be_bytes(self.id))
+    }
+
+    /// Address of a partition's leader, as the broker `asked` knows it.
+    fn leader<'a>(
+        &self,
+        partition: i32,
+        asked: &str,
+        brokers: &'a [String],
+    ) -> WireResult<&'a str> {
+        let id = admin::describe(asked, AskedTopic::Id(self.id))?.leader(partition)?;
+        Ok(brokers.get(usize::from(id) - 1).ok_or("the leader is unknown")?)
+    }
 }
 
 /// The results for all topics.
@@ -38,7 +58,7 @@ pub(crate) struct ChurnOutcome {
     /// Topics whose first attempt to create them was answered with "already exists".
     pub(crate) there_already: u64,
     pub(crate) wrong: Vec<String>,
-    kept: Vec<ChurnTopic>,
+    kept: BTreeMap<&'static str, ChurnTopic>,
     gone: Vec<ChurnTopic>,
 }
 
@@ -52,111 +72,80 @@ impl Churn {
     /// `brokers` are addresses, in the order of the brokers' ids from 1 on.
     pub(crate) fn start(brokers: Vec<String>, seed: u64) -> Churn {
         let is_over = Arc::new(AtomicBool::new(false));
-        let mut work = ChurnWork { brokers, state: seed, is_over: Arc::clone(&is_over) };
-        let thread = std::thread::spawn(move || work.run());
+        let work = ChurnWork { brokers, random: SeededRandom(seed), outcome: Default::default() };
+        let over = Arc::clone(&is_over);
+        let thread = std::thread::spawn(move || work.run(&over));
         Churn { is_over, thread }
     }
 
     /// Stops the thread. All nodes must be running and connected.
     pub(crate) fn stop(self) -> Result<ChurnOutcome, String> {
         self.is_over.store(true, Ordering::Relaxed);
-        self.thread
-            .join()
-            .map_err(|_| "the thread that creates and deletes topics panicked".to_string())
+        let joined = self.thread.join();
+        joined.map_err(|_| "the thread that creates and deletes topics panicked".to_string())
     }
 }
 
 impl ChurnOutcome {
     /// Asks every broker about each kept and each deleted topic.
     pub(crate) fn check(&mut self, brokers: &[String]) {
-        for topic_life in self.kept.clone() {
+        for (name, topic) in &self.kept {
             for address in brokers {
-                let known = until(LIMIT, || topics::describe(address, Ok(&topic_life.id)));
-                if let Err(refusal) = known {
-                    self.wrong.push(format!(
-                        "{} was created, but is unknown to {address}: {refusal:?}",
-                        topic_life.name
-                    ));
+                if let Err(failure) = retry(|| admin::describe(address, AskedTopic::Id(topic.id))) {
+                    let text =
+                        format!("{name} was created, but is unknown to {address}: {failure:?}");
+                    self.wrong.push(text);
                 }
             }
-            if let Err(text) = verify(brokers, &topic_life) {
-                self.wrong.push(text);
-            }
+            self.wrong.extend(verify(brokers, topic).err());
         }
-        for topic_life in &self.gone {
+        for ChurnTopic { name, id, .. } in &self.gone {
             for address in brokers {
-                let gone = until(LIMIT, || match topics::describe(address, Ok(&topic_life.id)) {
-                    Err(Some(topics::UNKNOWN_TOPIC_ID)) => Ok(()),
-                    Err(refusal) => Err(refusal),
-                    Ok(_) => Err(Some(0)),
+                let gone = retry(|| match admin::describe(address, AskedTopic::Id(*id)) {
+                    Err(Refused(admin::UNKNOWN_TOPIC_ID, _)) => Ok(()),
+                    _ => Err(format!("{name} was deleted, but is still known to {address}")),
                 });
-                if gone.is_err() {
-                    self.wrong.push(format!(
-                        "{} was deleted, but is still known to {address}",
-                        topic_life.name
-                    ));
-                }
+                self.wrong.extend(gone.err());
             }
         }
     }
 
     /// Checks that no node has files of a deleted topic, unless a new topic has its name.
     pub(crate) fn check_files(&mut self, data: &[(u16, PathBuf)]) {
-        let is_kept = |name: &str| self.kept.iter().any(|topic_life| topic_life.name == name);
-        for name in NAMES.into_iter().filter(|name| !is_kept(name)) {
-            for (id, folder) in data {
-                for partition in 0..PARTITIONS {
-                    let left = folder.join(format!("{name}-{partition}"));
-                    if left.exists() {
-                        self.wrong
-                            .push(format!("node {id} still has the files of {name}-{partition}"));
-                    }
+        for name in NAMES.into_iter().filter(|name| !self.kept.contains_key(name)) {
+            for partition in (0..PARTITIONS).map(|partition| format!("{name}-{partition}")) {
+                for (id, _) in data.iter().filter(|(_, folder)| folder.join(&partition).exists()) {
+                    self.wrong.push(format!("node {id} still has the files of {partition}"));
                 }
             }
         }
     }
 }
 
-/// Tries until it works or the time is over.
-fn until<T>(
-    limit: Duration,
-    mut attempt: impl FnMut() -> Result<T, RefusalCode>,
-) -> Result<T, RefusalCode> {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Ok(done) => return Ok(done),
-            Err(refusal) if start.elapsed() > limit => return Err(refusal),
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-    }
+fn retry<T, E>(attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    harness::retry(LIMIT, PAUSE, attempt)
 }
 
 /// Reads a topic to its end, and checks that all acknowledged records are there and none of another topic. Retries,
 /// because a new leader may not know at once which records are committed.
-fn verify(brokers: &[String], topic_life: &ChurnTopic) -> Result<(), String> {
-    let own = format!("{}/{}/", topic_life.name, hex(&topic_life.id));
-    for (partition, acknowledged) in &topic_life.acknowledged {
+fn verify(brokers: &[String], topic: &ChurnTopic) -> Result<(), String> {
+    let (name, own) = (topic.name, topic.prefix());
+    for (partition, acknowledged) in &topic.acknowledged {
         let (mut at, mut found) = (0, Vec::new());
-        let read = until(LIMIT, || {
+        let read: WireResult<()> = retry(|| {
             at += 1;
-            let topic = topics::describe(&brokers[at % brokers.len()], Ok(&topic_life.id))?;
-            let leader = topic.leaders.get(*partition as usize).copied().unwrap_or(-1);
-            let address = usize::try_from(leader - 1).ok().and_then(|at| brokers.get(at));
-            found = marks(&topics::fetch(address.ok_or(None)?, &topic_life.id, *partition)?);
+            let leader = topic.leader(*partition, &brokers[at % brokers.len()], brokers)?;
+            found = marks(&admin::fetch(leader, topic.id, *partition)?);
             let is_strange = found.iter().any(|mark| !mark.starts_with(&own));
             let has_all = acknowledged.iter().all(|mark| found.contains(mark));
-            if is_strange || has_all { Ok(()) } else { Err(Some(0)) }
+            if is_strange || has_all { Ok(()) } else { Err("records are missing".into()) }
         });
         if let Some(other) = found.iter().find(|mark| !mark.starts_with(&own)) {
-            return Err(format!(
-                "{} ({own}) has the record {other} of another topic",
-                topic_life.name
-            ));
+            return Err(format!("{name} ({own}) has the record {other} of another topic"));
         }
-        read.map_err(|refusal| {
-            let place = format!("{}-{partition} ({own})", topic_life.name);
-            format!("{place}: acknowledged {acknowledged:?}, found {found:?}, {refusal:?}")
+        read.map_err(|failure| {
+            let place = format!("{name}-{partition} ({own})");
+            format!("{place}: acknowledged {acknowledged:?}, found {found:?}, {failure:?}")
         })?;
     }
     Ok(())
@@ -174,123 +163,94 @@ fn marks(bytes: &[u8]) -> Vec<String> {
     found
 }
 
-fn hex(id: &TopicId) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 struct ChurnWork {
     brokers: Vec<String>,
-    state: u64,
-    is_over: Arc<AtomicBool>,
+    random: SeededRandom,
+    outcome: ChurnOutcome,
 }
 
 impl ChurnWork {
-    fn run(&mut self) -> ChurnOutcome {
-        let mut outcome = ChurnOutcome::default();
-        let mut living: BTreeMap<&'static str, ChurnTopic> = BTreeMap::new();
-        while !self.is_over.load(Ordering::Relaxed) && outcome.wrong.is_empty() {
-            let name = NAMES[self.below(NAMES.len())];
-            if let Err(text) = self.turn(name, &mut living, &mut outcome) {
-                outcome.wrong.push(text);
-            }
+    fn run(mut self, is_over: &AtomicBool) -> ChurnOutcome {
+        while !is_over.load(Ordering::Relaxed) && self.outcome.wrong.is_empty() {
+            let name = *self.random.pick(&NAMES);
+            let turned = self.turn(name);
+            self.outcome.wrong.extend(turned.err());
         }
-        outcome.kept = living.into_values().collect();
-        outcome
+        self.outcome
     }
 
     /// Creates the topic if it does not exist. Otherwise reads it, and then keeps or deletes it.
-    fn turn(
-        &mut self,
-        name: &'static str,
-        living: &mut BTreeMap<&'static str, ChurnTopic>,
-        outcome: &mut ChurnOutcome,
-    ) -> Result<(), String> {
-        let Some(topic_life) = living.remove(name) else {
-            let mut topic_life = self.create(name, outcome)?;
-            outcome.made += 1;
-            self.write(&mut topic_life)?;
-            living.insert(name, topic_life);
+    fn turn(&mut self, name: &'static str) -> Result<(), String> {
+        let Some(topic) = self.outcome.kept.remove(name) else {
+            let mut topic = self.create(name)?;
+            self.outcome.made += 1;
+            self.write(&mut topic)?;
+            self.outcome.kept.insert(name, topic);
             return Ok(());
         };
-        verify(&self.brokers, &topic_life)?;
-        if self.below(3) == 0 {
-            living.insert(name, topic_life);
+        verify(&self.brokers, &topic)?;
+        if self.random.below(3) == 0 {
+            self.outcome.kept.insert(name, topic);
             return Ok(());
         }
-        self.delete(&topic_life)?;
-        outcome.deleted += 1;
-        outcome.gone.push(topic_life);
+        self.delete(&topic)?;
+        self.outcome.deleted += 1;
+        self.outcome.gone.push(topic);
         Ok(())
     }
 
-    fn create(
-        &mut self,
-        name: &'static str,
-        outcome: &mut ChurnOutcome,
-    ) -> Result<ChurnTopic, String> {
+    fn create(&mut self, name: &'static str) -> Result<ChurnTopic, String> {
+        let settings = &[("retention.ms", "-1")];
+        let planned = PlannedTopic { name, partitions: PARTITIONS, replicas: 3, settings };
         let mut attempts = 0;
-        let former: Vec<TopicId> = outcome.gone.iter().map(|topic_life| topic_life.id).collect();
-        let made = until(LIMIT, || {
+        let made = retry(|| {
             attempts += 1;
-            let address = self.any();
-            match topics::create(&address, name, PARTITIONS) {
-                Err(Some(topics::TOPIC_EXISTS)) => {
-                    outcome.there_already += u64::from(attempts == 1);
+            let address = self.random.pick(&self.brokers);
+            match admin::create(address, &planned, admin::LIMIT) {
+                Err(Refused(admin::TOPIC_EXISTS, _)) => {
+                    self.outcome.there_already += u64::from(attempts == 1);
                     // An earlier attempt may have created it, and its response was lost.
-                    let topic = topics::describe(&address, Err(name))?;
-                    if former.contains(&topic.id) { Err(None) } else { Ok(topic.id) }
+                    let id = admin::describe(address, AskedTopic::Name(name))?.id;
+                    let is_former = self.outcome.gone.iter().any(|topic| topic.id == id);
+                    if is_former { Err("a deleted topic has the name".into()) } else { Ok(id) }
                 }
                 other => other,
             }
         });
-        let id = made.map_err(|refusal| format!("{name} cannot be created: {refusal:?}"))?;
+        let id = made.map_err(|failure| format!("{name} cannot be created: {failure:?}"))?;
         Ok(ChurnTopic { name, id, acknowledged: BTreeMap::new() })
     }
 
-    fn write(&mut self, topic_life: &mut ChurnTopic) -> Result<(), String> {
+    fn write(&mut self, topic: &mut ChurnTopic) -> Result<(), String> {
         for number in 0..RECORDS {
             let partition = number as i32 % PARTITIONS;
-            let mark = format!("{}/{}/{number}", topic_life.name, hex(&topic_life.id));
-            let written = until(LIMIT, || {
-                let topic = topics::describe(&self.any(), Ok(&topic_life.id))?;
-                let leader = topic.leaders.get(partition as usize).copied().unwrap_or(-1);
-                let address = usize::try_from(leader - 1).ok().and_then(|at| self.brokers.get(at));
-                let value = format!("<{mark}>");
-                topics::produce(address.ok_or(None)?, &topic_life.id, partition, value.as_bytes())
+            let mark = format!("{}{number}", topic.prefix());
+            let written = retry(|| {
+                let asked = self.random.pick(&self.brokers);
+                let leader = topic.leader(partition, asked, &self.brokers)?;
+                let place = (AskedTopic::Id(topic.id), partition);
+                admin::produce(leader, place, &format!("<{mark}>"), admin::LIMIT)
             });
-            written.map_err(|refusal| format!("{mark} cannot be written: {refusal:?}"))?;
-            topic_life.acknowledged.entry(partition).or_default().push(mark);
+            written.map_err(|failure| format!("{mark} cannot be written: {failure:?}"))?;
+            topic.acknowledged.entry(partition).or_default().push(mark);
         }
         Ok(())
     }
 
-    fn delete(&mut self, topic_life: &ChurnTopic) -> Result<(), String> {
+    fn delete(&mut self, topic: &ChurnTopic) -> Result<(), String> {
         let mut attempts = 0;
-        let deleted = until(LIMIT, || {
+        let deleted = retry(|| {
             attempts += 1;
-            match topics::delete(&self.any(), &topic_life.id) {
+            let address = self.random.pick(&self.brokers);
+            match admin::delete(address, topic.id) {
                 // An earlier attempt deleted it, and its response was lost.
-                Err(Some(topics::UNKNOWN_TOPIC_ID | topics::UNKNOWN_TOPIC)) if attempts > 1 => {
+                Err(Refused(admin::UNKNOWN_TOPIC_ID | admin::UNKNOWN_TOPIC, _)) if attempts > 1 => {
                     Ok(())
                 }
                 other => other,
             }
         });
-        deleted.map_err(|refusal| format!("{} cannot be deleted: {refusal:?}", topic_life.name))
-    }
-
-    fn any(&mut self) -> String {
-        let at = self.below(self.brokers.len());
-        self.brokers[at].clone()
-    }
-
-    /// xorshift. The order of requests to the brokers need not be reproducible.
-    fn below(&mut self, limit: usize) -> usize {
-        self.state = self.state.max(1);
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        (self.state % limit as u64) as usize
+        deleted.map_err(|failure| format!("{} cannot be deleted: {failure:?}", topic.name))
     }
 }
 

@@ -4,16 +4,18 @@
 //! The gap is the time from the kill until the next record is acknowledged.
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
+
+use harness::{poll, retry};
 
 use super::options::{ChaosOptions, Measure};
 use crate::cluster::TestCluster;
-use crate::cluster::admin::{self, ListedPartition};
-use crate::cluster::wire::WireConnection;
-use crate::torture::drivers::{DriverLoad, Drivers};
+use crate::cluster::admin::{self, AskedTopic, ListedPartition, PlannedTopic};
+use crate::cluster::wire::WireResult;
+use crate::torture::drivers::Drivers;
 
 const TOPIC: &str = "probe";
-const LOADED: (&str, u32) = ("load", 6);
+const LOADED: (&str, i32) = ("load", 6);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Limit for one response.
@@ -30,22 +32,17 @@ pub(crate) fn run(
     folder: &Path,
 ) -> Result<(), String> {
     println!("the cluster answers after {} ms", cluster.start()?.as_millis());
-    cluster.create_topic(LOADED.0, LOADED.1 as i32, 3, &[])?;
+    let planned =
+        |(name, partitions)| PlannedTopic { name, partitions, replicas: 3, settings: &[] };
+    cluster.create_topic(planned(LOADED))?;
     let begin = Instant::now();
-    cluster.create_topic(TOPIC, options.partitions, 3, &[])?;
+    cluster.create_topic(planned((TOPIC, options.partitions)))?;
     cluster.await_in_sync(LIMIT)?;
     println!("{} partitions after {} ms", options.partitions, begin.elapsed().as_millis());
-    let load = DriverLoad {
-        clients: options.clients.clone(),
-        seed: options.seed,
-        rate: options.rate,
-        topics: vec![LOADED],
-        bootstrap: cluster.bootstrap(),
-    };
-    let mut drivers = Drivers::start(&load, folder)?;
-    drivers.await_acks(0, LIMIT, || cluster.check())?;
+    let mut drivers = Drivers::start(&options.run, &[LOADED], &cluster.bootstrap(), folder)?;
+    drivers.await_acks(|| cluster.check())?;
     let (mut writes, mut leaders) = (Vec::new(), Vec::new());
-    for number in 1..=options.rounds {
+    for number in 1..=options.run.rounds {
         std::thread::sleep(SETTLED);
         let (write, led) = one_kill(measure, number as i32 % options.partitions, cluster)?;
         println!(
@@ -85,74 +82,44 @@ fn one_kill(
     partition: i32,
     cluster: &mut TestCluster,
 ) -> Result<(Duration, Duration), String> {
-    let states = cluster.partitions(Some(&[TOPIC]))?;
-    let led_by = |id: u16| move |state: &&ListedPartition| state.leader == i32::from(id);
+    let topic = cluster.describe(TOPIC)?;
     let (victim, partition) = match measure {
-        Measure::Leader => {
-            let state = states.iter().find(|state| state.partition == partition);
-            let leader = state.map_or(-1, |state| state.leader);
-            (u16::try_from(leader).map_err(|_| "the partition has no leader")?, partition)
-        }
+        Measure::Leader => (topic.leader(partition)?, partition),
         Measure::Controller => {
-            let victim = cluster.controller()?;
-            let mine = states.iter().find(led_by(victim));
+            let victim = cluster.ask(admin::quorum_leader)?;
+            let mine = topic.partitions.iter().find(|state| state.leader == i32::from(victim));
             (victim, mine.map_or(partition, |state| state.partition))
         }
     };
-    let others: Vec<String> = cluster
-        .nodes
-        .iter()
-        .filter(|node| node.id != victim && node.is_broker)
-        .map(|node| node.address.clone())
-        .collect();
+    let other =
+        cluster.brokers().find(|node| node.id != victim).ok_or("there is only one broker")?;
+    let (other, watched) = (other.address.clone(), other.address.clone());
     let killed = Instant::now();
     cluster.node(victim).kill();
-    let watched = others.clone();
-    let led = std::thread::spawn(move || all_led(&watched, victim, killed));
-    let write = flowing(cluster, &others, partition, killed);
+    let led = std::thread::spawn(move || all_led(&watched, victim).map(|()| killed.elapsed()));
+    let write = retry(LIMIT, PAUSE, || attempt(cluster, &other, partition))
+        .map(|()| killed.elapsed())
+        .map_err(|last| format!("no record is acknowledged {LIMIT:?} after the kill: {last:?}"));
     let led = led.join().map_err(|_| "the thread that watches the leaders panicked".to_string())?;
     cluster.spawn(victim)?;
     Ok((write?, led?))
 }
 
-/// Time until no partition is led by the killed node, as another node reports it.
-fn all_led(others: &[String], dead: u16, killed: Instant) -> Result<Duration, String> {
-    while killed.elapsed() < LIMIT {
-        let found = admin::partitions(&others[0], Some(&[TOPIC]));
-        let led = |state: &ListedPartition| state.leader >= 0 && state.leader != i32::from(dead);
-        if found.is_ok_and(|states| !states.is_empty() && states.iter().all(led)) {
-            return Ok(killed.elapsed());
-        }
-        std::thread::sleep(PAUSE);
-    }
-    Err(format!("not every partition has a leader {LIMIT:?} after the kill"))
+/// Waits until no partition is led by the killed node, as another node reports it.
+fn all_led(other: &str, dead: u16) -> Result<(), String> {
+    let led = |state: &ListedPartition| state.leader >= 0 && state.leader != i32::from(dead);
+    let look = || {
+        let states = admin::describe(other, AskedTopic::Name(TOPIC)).ok()?.partitions;
+        (!states.is_empty() && states.iter().all(led)).then_some(())
+    };
+    let found = poll(LIMIT, PAUSE, look);
+    found.ok_or_else(|| format!("not every partition has a leader {LIMIT:?} after the kill"))
 }
 
-/// Time until a record is acknowledged.
-fn flowing(
-    cluster: &TestCluster,
-    others: &[String],
-    partition: i32,
-    killed: Instant,
-) -> Result<Duration, String> {
-    let mut last = String::new();
-    while killed.elapsed() < LIMIT {
-        match attempt(cluster, others, partition) {
-            Ok(_) => return Ok(killed.elapsed()),
-            Err(error) => last = error,
-        }
-        std::thread::sleep(PAUSE);
-    }
-    Err(format!("no record is acknowledged {LIMIT:?} after the kill: {last}"))
-}
-
-fn attempt(cluster: &TestCluster, others: &[String], partition: i32) -> Result<i64, String> {
-    let states = admin::partitions(&others[0], Some(&[TOPIC]))?;
-    let state = states.iter().find(|state| state.partition == partition);
-    let leader = state.ok_or("the partition does not exist")?.leader;
-    let leader = cluster.nodes.iter().find(|node| i32::from(node.id) == leader);
-    let leader = leader.filter(|node| node.is_running()).ok_or("no leader")?;
-    let mut wire = WireConnection::connect(&leader.address, PATIENCE)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    admin::produce(&mut wire, TOPIC, partition, b"probe", now.as_millis() as i64)
+/// Sends a record to the leader that the other node names.
+fn attempt(cluster: &TestCluster, other: &str, partition: i32) -> WireResult<()> {
+    let topic = AskedTopic::Name(TOPIC);
+    let id = admin::describe(other, topic)?.leader(partition)?;
+    let leader = cluster.brokers().find(|node| node.id == id && node.is_running());
+    admin::produce(&leader.ok_or("no leader")?.address, (topic, partition), "probe", PATIENCE)
 }

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
+
+use crate::random::SeededRandom;
+
 /// The node that is disturbed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ActTarget {
@@ -14,7 +18,7 @@ pub(crate) enum ActTarget {
 }
 
 /// A disturbance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Act {
     /// SIGKILL, then a restart after the pause.
     Kill,
@@ -42,49 +46,18 @@ pub(crate) enum Act {
     Flap,
     /// Reassign a partition to other replicas.
     Move,
-    /// Move the node's replicas of the first topic to its other log directory. Only if requested.
+    /// Move the node's replicas of the first topic to its other log directory. Gives each node two of them.
     Shift,
 }
 
 impl Act {
-    pub(crate) const ALL: [Act; 13] = [
-        Act::Kill,
-        Act::KillTwo,
-        Act::KillAll,
-        Act::Power,
-        Act::PowerAll,
-        Act::Restart,
-        Act::Pause,
-        Act::Unplug,
-        Act::Split,
-        Act::Mute,
-        Act::Ring,
-        Act::Flap,
-        Act::Move,
-    ];
-
-    /// The act of this name.
-    pub(crate) fn named(name: &str) -> Option<Act> {
-        Act::ALL.into_iter().chain([Act::Shift]).find(|act| act.name() == name)
+    /// The acts of a run that does not choose any.
+    pub(crate) fn usual() -> Vec<Act> {
+        Act::value_variants().iter().copied().filter(|act| *act != Act::Shift).collect()
     }
 
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Act::Kill => "kill",
-            Act::KillTwo => "kill-two",
-            Act::KillAll => "kill-all",
-            Act::Power => "power",
-            Act::PowerAll => "power-all",
-            Act::Restart => "restart",
-            Act::Pause => "pause",
-            Act::Unplug => "unplug",
-            Act::Split => "split",
-            Act::Mute => "mute",
-            Act::Ring => "ring",
-            Act::Flap => "flap",
-            Act::Move => "move",
-            Act::Shift => "shift",
-        }
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().expect("no act is hidden").get_name().to_string()
     }
 
     pub(crate) fn is_of_power(self) -> bool {
@@ -107,40 +80,24 @@ pub(crate) struct ChaosRound {
     pub(crate) held: Duration,
 }
 
-/// The rounds of a seed.
-pub(crate) struct ChaosRounds {
-    state: u64,
-    acts: Vec<Act>,
-}
-
-impl ChaosRounds {
+impl ChaosRound {
     /// Chooses among `acts`. If `Kill` is among them, a third of the rounds are kills.
-    pub(crate) fn new(seed: u64, acts: Vec<Act>) -> ChaosRounds {
-        ChaosRounds { state: seed, acts }
-    }
-
-    /// Draws the next round.
-    pub(crate) fn round(&mut self) -> ChaosRound {
-        let alive = 50.0 * 40f64.powf(self.below(1_000) as f64 / 1_000.0);
-        let kills = self.acts.contains(&Act::Kill) && self.below(3) == 0;
-        let act = if kills {
-            Act::Kill
-        } else {
-            let index = self.below(self.acts.len() as u64);
-            self.acts[index as usize]
-        };
-        let target = match self.below(4) {
+    pub(crate) fn draw(random: &mut SeededRandom, acts: &[Act]) -> ChaosRound {
+        let alive = 50.0 * 40f64.powf(random.below(1_000) as f64 / 1_000.0);
+        let kills = acts.contains(&Act::Kill) && random.below(3) == 0;
+        let act = if kills { Act::Kill } else { *random.pick(acts) };
+        let target = match random.below(4) {
             0 => ActTarget::Controller,
-            1 => ActTarget::Node(self.below(100) as u16),
-            _ => ActTarget::Leader(self.below(4) as i32),
+            1 => ActTarget::Node(random.below(100) as u16),
+            _ => ActTarget::Leader(random.below(4) as i32),
         };
         // A third of them end before a failure is detected, and a third last long enough for that.
-        let held = match (act, self.below(3)) {
+        let held = match (act, random.below(3)) {
             (Act::Kill | Act::KillTwo | Act::KillAll | Act::Restart, 0) => 0,
             (Act::Power | Act::PowerAll, 0) => 0,
-            (_, 0) => 50 + self.below(400),
-            (_, 1) => 400 + self.below(2_000),
-            _ => 2_000 + self.below(4_000),
+            (_, 0) => 50 + random.below(400),
+            (_, 1) => 400 + random.below(2_000),
+            _ => 2_000 + random.below(4_000),
         };
         ChaosRound {
             alive: Duration::from_secs_f64(alive / 1_000.0),
@@ -149,31 +106,22 @@ impl ChaosRounds {
             held: Duration::from_millis(held),
         }
     }
-
-    /// SplitMix64.
-    fn below(&mut self, limit: u64) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Act, ChaosRounds};
+    use super::{Act, ChaosRound, SeededRandom};
 
     #[test]
     fn a_seed_is_one_plan_with_every_act_in_it() {
         let rounds = |seed: u64| {
-            let mut plan = ChaosRounds::new(seed, Act::ALL.to_vec());
-            (0..300).map(|_| plan.round()).collect::<Vec<_>>()
+            let mut random = SeededRandom(seed);
+            (0..300).map(|_| ChaosRound::draw(&mut random, &Act::usual())).collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
         let of_seven = rounds(7);
-        for act in Act::ALL {
+        for act in Act::usual() {
             assert!(of_seven.iter().any(|round| round.act == act), "{act:?}");
         }
     }

@@ -2,16 +2,15 @@
 
 use std::path::Path;
 
-use super::PROGRESS_LIMIT;
 use crate::cluster::TestCluster;
 use crate::cluster::node::Software;
-use crate::torture::drivers::Drivers;
+use crate::torture::drivers::{Drivers, PROGRESS_LIMIT};
 use crate::torture::report::TortureReport;
 
 /// Makes every Ottla node run this binary from its next start on.
 pub(super) fn install(cluster: &mut TestCluster, binary: &Path) {
     for node in cluster.nodes.iter_mut().filter(|node| node.is_ottla()) {
-        node.software = Software::Ottla { binary: binary.to_path_buf() };
+        node.seat.software = Software::Ottla { binary: binary.to_path_buf() };
     }
 }
 
@@ -28,8 +27,7 @@ pub(super) fn node_by_node(
         cluster.node(id).stop()?;
         cluster.spawn(id)?;
         cluster.await_brokers(PROGRESS_LIMIT)?;
-        let acks = drivers.counts().acks;
-        drivers.await_acks(acks, PROGRESS_LIMIT, || cluster.check())?;
+        drivers.await_acks(|| cluster.check())?;
         drivers.check()?;
         report.did("upgrade");
         println!("node {id} was upgraded, and writes are acknowledged");

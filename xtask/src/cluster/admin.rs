@@ -1,18 +1,52 @@
-//! Requests about the state of a cluster, sent to one of its nodes.
+//! Requests to one node of a cluster. Most are about one partition, so their responses are read only up to its result.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use super::wire::{ResponseReader, WireConnection, batch, compact_string, string};
+use super::wire::{ResponseReader, WireRequest, WireResult, batch, refusal};
 
 /// Limit for a response.
-const LIMIT: Duration = Duration::from_secs(5);
-const PRODUCE: (i16, i16) = (0, 7);
-const METADATA: (i16, i16) = (3, 8);
-const CREATE_TOPICS: (i16, i16) = (19, 4);
-const ALTER_LOG_DIRS: (i16, i16) = (34, 1);
+pub(crate) const LIMIT: Duration = Duration::from_secs(6);
+/// Timeout in requests that have one.
+const ANSWER_MS: i32 = 5_000;
+const FETCH_BYTES_MAX: i32 = 8 << 20;
+const PRODUCE_BY_NAME: (i16, i16) = (0, 9);
+const PRODUCE_BY_ID: (i16, i16) = (0, 13);
+const FETCH: (i16, i16) = (1, 13);
+const METADATA: (i16, i16) = (3, 12);
+const CREATE_TOPICS: (i16, i16) = (19, 7);
+const DELETE_TOPICS: (i16, i16) = (20, 6);
+const ALTER_LOG_DIRS: (i16, i16) = (34, 2);
 const REASSIGN: (i16, i16) = (45, 0);
 const DESCRIBE_QUORUM: (i16, i16) = (55, 0);
-const TOPIC_EXISTS: i16 = 36;
+
+pub(crate) const UNKNOWN_TOPIC: i16 = 3;
+pub(crate) const TOPIC_EXISTS: i16 = 36;
+pub(crate) const UNKNOWN_TOPIC_ID: i16 = 100;
+
+/// Id that the controller gave to the topic.
+pub(crate) type TopicId = [u8; 16];
+
+/// A topic in a request. With its id, it is never confused with an earlier one of the same name.
+#[derive(Clone, Copy)]
+pub(crate) enum AskedTopic<'a> {
+    Name(&'a str),
+    Id(TopicId),
+}
+
+/// A topic to create.
+pub(crate) struct PlannedTopic<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) partitions: i32,
+    pub(crate) replicas: i16,
+    pub(crate) settings: &'a [(&'a str, &'a str)],
+}
+
+/// One topic as a broker sees it.
+pub(crate) struct ListedTopic {
+    code: i16,
+    pub(crate) id: TopicId,
+    pub(crate) partitions: Vec<ListedPartition>,
+}
 
 /// One partition as a broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,127 +59,104 @@ pub(crate) struct ListedPartition {
     pub(crate) isr: Vec<i32>,
 }
 
-/// The partitions of these topics, or of all topics.
-pub(crate) fn partitions(
-    address: &str,
-    topics: Option<&[&str]>,
-) -> Result<Vec<ListedPartition>, String> {
-    Ok(metadata(&mut WireConnection::connect(address, LIMIT)?, topics)?.1)
-}
-
-/// The brokers that this node knows as alive.
-pub(crate) fn brokers(address: &str) -> Result<Vec<i32>, String> {
-    Ok(metadata(&mut WireConnection::connect(address, LIMIT)?, Some(&[]))?.0)
-}
-
-pub(crate) fn metadata(
-    wire: &mut WireConnection,
-    topics: Option<&[&str]>,
-) -> Result<(Vec<i32>, Vec<ListedPartition>), String> {
-    let mut body = Vec::new();
-    match topics {
-        Some(names) => {
-            body.extend_from_slice(&(names.len() as i32).to_be_bytes());
-            names.iter().for_each(|name| string(&mut body, name));
-        }
-        None => body.extend_from_slice(&(-1i32).to_be_bytes()),
+impl ListedTopic {
+    /// Id of the node that leads a partition.
+    pub(crate) fn leader(&self, partition: i32) -> Result<u16, String> {
+        let state = self.partitions.iter().find(|state| state.partition == partition);
+        let leader = state.and_then(|state| u16::try_from(state.leader).ok());
+        leader.ok_or_else(|| format!("partition {partition} has no leader"))
     }
-    body.extend_from_slice(&[0, 0, 0]);
-    let mut answer = wire.call(METADATA.0, METADATA.1, &body)?;
-    answer.i32()?;
+}
+
+/// The partitions of all topics.
+pub(crate) fn partitions(address: &str) -> WireResult<Vec<ListedPartition>> {
+    Ok(metadata(address, None)?.1.into_iter().flat_map(|topic| topic.partitions).collect())
+}
+
+/// The brokers that this node knows as alive, sorted.
+pub(crate) fn brokers(address: &str) -> WireResult<Vec<i32>> {
+    let mut ids = metadata(address, Some(&[]))?.0;
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+pub(crate) fn describe(address: &str, topic: AskedTopic) -> WireResult<ListedTopic> {
+    let found = metadata(address, Some(&[topic]))?.1.pop().ok_or("the response has no topic")?;
+    refusal(found.code, String::new()).map(|()| found)
+}
+
+fn metadata(
+    address: &str,
+    topics: Option<&[AskedTopic]>,
+) -> WireResult<(Vec<i32>, Vec<ListedTopic>)> {
+    let mut request = WireRequest::new(METADATA);
+    match topics {
+        Some(topics) => request.count(topics.len()),
+        None => request.null(),
+    };
+    for topic in topics.unwrap_or_default() {
+        match topic {
+            AskedTopic::Id(id) => request.raw(id).null().end(),
+            AskedTopic::Name(name) => request.raw(&TopicId::default()).string(name).end(),
+        };
+    }
+    let (creates_topics, lists_operations) = (0, 0);
+    let mut answer = request.i8(creates_topics).i8(lists_operations).send(address, LIMIT)?;
+    let _throttle = answer.i32()?;
     let brokers = answer.each(|broker| {
         let id = broker.i32()?;
         let (_host, _port, _rack) = (broker.string()?, broker.i32()?, broker.string()?);
         Ok(id)
     })?;
     let (_cluster, _controller) = (answer.string()?, answer.i32()?);
-    let topics = answer.each(topic)?;
-    Ok((brokers, topics.into_iter().flatten().collect()))
+    Ok((brokers, answer.each(listed_topic)?))
 }
 
-fn topic(answer: &mut ResponseReader) -> Result<Vec<ListedPartition>, String> {
-    let _error = answer.i16()?;
-    let name = answer.string()?;
-    let _internal = answer.i8()?;
-    let partitions = answer.each(|partition| {
-        let _error = partition.i16()?;
-        let (index, leader) = (partition.i32()?, partition.i32()?);
-        let _epoch = partition.i32()?;
-        let replicas = partition.each(ResponseReader::i32)?;
-        let isr = partition.each(ResponseReader::i32)?;
-        let _offline = partition.each(ResponseReader::i32)?;
-        Ok(ListedPartition { topic: name.clone(), partition: index, leader, replicas, isr })
+fn listed_topic(topic: &mut ResponseReader) -> WireResult<ListedTopic> {
+    let (code, name, id, [_internal]) = (topic.i16()?, topic.string()?, topic.raw()?, topic.raw()?);
+    let partitions = topic.each(|one| {
+        let (_code, partition, leader, _epoch) = (one.i16()?, one.i32()?, one.i32()?, one.i32()?);
+        let (replicas, isr, _offline) = (one.numbers()?, one.numbers()?, one.numbers()?);
+        Ok(ListedPartition { topic: name.clone(), partition, leader, replicas, isr })
     })?;
-    let _operations = answer.i32()?;
-    Ok(partitions)
+    let _operations = topic.i32()?;
+    Ok(ListedTopic { code, id, partitions })
 }
 
-/// Creates a topic. Succeeds if it already exists.
-pub(crate) fn create_topic(
-    address: &str,
-    name: &str,
-    partitions: i32,
-    replicas: i16,
-    settings: &[(&str, &str)],
-) -> Result<(), String> {
-    let mut body = 1i32.to_be_bytes().to_vec();
-    string(&mut body, name);
-    body.extend_from_slice(&partitions.to_be_bytes());
-    body.extend_from_slice(&replicas.to_be_bytes());
-    body.extend_from_slice(&0i32.to_be_bytes());
-    body.extend_from_slice(&(settings.len() as i32).to_be_bytes());
-    for (key, value) in settings {
-        string(&mut body, key);
-        string(&mut body, value);
+/// Creates a topic. The controller gets a second less than `limit` for it.
+pub(crate) fn create(address: &str, topic: &PlannedTopic, limit: Duration) -> WireResult<TopicId> {
+    let (assignments, only_validates) = (0, 0);
+    let mut request = WireRequest::new(CREATE_TOPICS);
+    request.count(1).string(topic.name).i32(topic.partitions).i16(topic.replicas);
+    request.count(assignments).count(topic.settings.len());
+    for (key, value) in topic.settings {
+        request.string(key).string(value).end();
     }
-    body.extend_from_slice(&30_000i32.to_be_bytes());
-    body.push(0);
-    let mut wire = WireConnection::connect(address, Duration::from_secs(35))?;
-    let mut answer = wire.call(CREATE_TOPICS.0, CREATE_TOPICS.1, &body)?;
-    answer.i32()?;
-    let results = answer.each(|one| Ok((one.string()?, one.i16()?, one.string()?)))?;
-    match results.first() {
-        Some((_, 0 | TOPIC_EXISTS, _)) => Ok(()),
-        Some((_, code, text)) => Err(format!("topic {name}: error {code} {text}")),
-        None => Err(format!("topic {name}: no answer")),
-    }
+    request.end().i32(limit.as_millis() as i32 - 1_000).i8(only_validates);
+    let mut answer = request.send(address, limit)?;
+    let (_throttle, _name, id) = (answer.i32()?, answer.first()?.string()?, answer.raw()?);
+    answer.check_code_and_message().map(|()| id)
+}
+
+pub(crate) fn delete(address: &str, id: TopicId) -> WireResult<()> {
+    let mut request = WireRequest::new(DELETE_TOPICS);
+    let mut answer = request.count(1).null().raw(&id).end().i32(ANSWER_MS).send(address, LIMIT)?;
+    let (_throttle, _name, _id) = (answer.i32()?, answer.first()?.string()?, answer.raw::<16>()?);
+    answer.check_code_and_message()
 }
 
 /// Requests a reassignment of a partition. It is complete when the metadata shows the new replicas.
-pub(crate) fn reassign(
-    address: &str,
-    topic: &str,
-    partition: i32,
-    replicas: &[i32],
-) -> Result<(), String> {
-    let mut body = 10_000i32.to_be_bytes().to_vec();
-    body.push(2);
-    compact_string(&mut body, topic);
-    body.push(2);
-    body.extend_from_slice(&partition.to_be_bytes());
-    body.push(replicas.len() as u8 + 1);
-    replicas.iter().for_each(|id| body.extend_from_slice(&id.to_be_bytes()));
-    body.extend_from_slice(&[0, 0, 0]);
-    let mut wire = WireConnection::connect(address, LIMIT)?;
-    let mut answer = wire.call_flexible(REASSIGN.0, REASSIGN.1, &body)?;
-    answer.i32()?;
-    let (error, text) = (answer.i16()?, answer.compact_string()?);
-    if error != 0 {
-        return Err(format!("reassignment: error {error} {text}"));
+pub(crate) fn reassign(address: &str, topic: &str, partition: i32, to: &[i32]) -> WireResult<()> {
+    let mut request = WireRequest::new(REASSIGN);
+    request.i32(10_000).count(1).string(topic).count(1).i32(partition).count(to.len());
+    for replica in to {
+        request.i32(*replica);
     }
-    let codes = answer.each_compact(|topic| {
-        topic.compact_string()?;
-        topic.each_compact(|partition| {
-            let (_index, error) = (partition.i32()?, partition.i16()?);
-            let text = partition.compact_string()?;
-            partition.tags()?;
-            Ok((error, text))
-        })
-    })?;
-    match codes.first().and_then(|topic| topic.first()) {
-        Some((0, _)) => Ok(()),
-        other => Err(format!("reassignment: {other:?}")),
-    }
+    let mut answer = request.end().end().send(address, LIMIT)?;
+    let _throttle = answer.i32()?;
+    answer.check_code_and_message()?;
+    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    answer.check_code_and_message()
 }
 
 /// Asks a node to move its replica of a partition to another log directory. The copy runs in the background.
@@ -153,86 +164,67 @@ pub(crate) fn alter_log_dir(
     address: &str,
     topic: &str,
     partition: i32,
-    path: &str,
-) -> Result<(), String> {
-    let mut body = 1i32.to_be_bytes().to_vec();
-    string(&mut body, path);
-    body.extend_from_slice(&1i32.to_be_bytes());
-    string(&mut body, topic);
-    body.extend_from_slice(&1i32.to_be_bytes());
-    body.extend_from_slice(&partition.to_be_bytes());
-    let mut wire = WireConnection::connect(address, LIMIT)?;
-    let mut answer = wire.call(ALTER_LOG_DIRS.0, ALTER_LOG_DIRS.1, &body)?;
-    answer.i32()?;
-    let codes = answer.each(|topic| {
-        topic.string()?;
-        topic.each(|partition| Ok((partition.i32()?, partition.i16()?)))
-    })?;
-    match codes.first().and_then(|topic| topic.first()) {
-        Some((_, 0)) => Ok(()),
-        other => Err(format!("log directory: {other:?}")),
-    }
+    to: &str,
+) -> WireResult<()> {
+    let mut request = WireRequest::new(ALTER_LOG_DIRS);
+    request.count(1).string(to).count(1).string(topic).count(1).i32(partition).end().end();
+    let mut answer = request.send(address, LIMIT)?;
+    let _throttle = answer.i32()?;
+    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    answer.check_code()
 }
 
-/// The leader of the metadata quorum and its epoch, as one node sees them.
-pub(crate) fn quorum(address: &str) -> Result<(i32, i32), String> {
-    let mut body = vec![2];
-    compact_string(&mut body, "__cluster_metadata");
-    body.push(2);
-    body.extend_from_slice(&0i32.to_be_bytes());
-    body.extend_from_slice(&[0, 0, 0]);
-    let mut wire = WireConnection::connect(address, LIMIT)?;
-    let mut answer = wire.call_flexible(DESCRIBE_QUORUM.0, DESCRIBE_QUORUM.1, &body)?;
-    let error = answer.i16()?;
-    if error != 0 {
-        return Err(format!("DescribeQuorum: error {error}"));
-    }
-    let mut found = answer.each_compact(|topic| {
-        let _name = topic.compact_string()?;
-        let partitions = topic.each_compact(|partition| {
-            let (_index, error) = (partition.i32()?, partition.i16()?);
-            let (leader, epoch, _high_watermark) =
-                (partition.i32()?, partition.i32()?, partition.i64()?);
-            // The rest is not needed, and there is only one partition.
-            Ok((error, leader, epoch))
-        })?;
-        Ok(partitions.first().copied())
-    })?;
-    match found.pop().flatten() {
-        Some((0, leader, epoch)) if leader >= 0 => Ok((leader, epoch)),
-        other => Err(format!("DescribeQuorum: {other:?}")),
-    }
+/// The leader of the metadata quorum, as one node sees it.
+pub(crate) fn quorum_leader(address: &str) -> WireResult<u16> {
+    let mut request = WireRequest::new(DESCRIBE_QUORUM);
+    request.count(1).string("__cluster_metadata").count(1).i32(0).end().end();
+    let mut answer = request.send(address, LIMIT)?;
+    answer.check_code()?;
+    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    answer.check_code()?;
+    Ok(u16::try_from(answer.i32()?).map_err(|_| "the quorum has no leader")?)
 }
 
-/// Sends one record with acks=all, and returns its offset.
+/// Writes one record with acks=all.
 pub(crate) fn produce(
-    wire: &mut WireConnection,
-    topic: &str,
-    partition: i32,
-    value: &[u8],
-    now_ms: i64,
-) -> Result<i64, String> {
-    let records = batch(value, now_ms);
-    let mut body = (-1i16).to_be_bytes().to_vec();
-    body.extend_from_slice(&(-1i16).to_be_bytes());
-    body.extend_from_slice(&5_000i32.to_be_bytes());
-    body.extend_from_slice(&1i32.to_be_bytes());
-    string(&mut body, topic);
-    body.extend_from_slice(&1i32.to_be_bytes());
-    body.extend_from_slice(&partition.to_be_bytes());
-    body.extend_from_slice(&(records.len() as i32).to_be_bytes());
-    body.extend_from_slice(&records);
-    let mut answer = wire.call(PRODUCE.0, PRODUCE.1, &body)?;
-    let found = answer.each(|topic| {
-        topic.string()?;
-        topic.each(|partition| {
-            let (_index, error, offset) = (partition.i32()?, partition.i16()?, partition.i64()?);
-            let (_append_time, _log_start) = (partition.i64()?, partition.i64()?);
-            Ok((error, offset))
-        })
-    })?;
-    match found.first().and_then(|topic| topic.first()) {
-        Some((0, offset)) => Ok(*offset),
-        other => Err(format!("produce: {other:?}")),
+    address: &str,
+    (topic, partition): (AskedTopic, i32),
+    value: &str,
+    limit: Duration,
+) -> WireResult<()> {
+    let records = batch(value.as_bytes(), UNIX_EPOCH.elapsed()?.as_millis() as i64);
+    let mut request = WireRequest::new(match topic {
+        AskedTopic::Name(_) => PRODUCE_BY_NAME,
+        AskedTopic::Id(_) => PRODUCE_BY_ID,
+    });
+    request.null().i16(-1).i32(ANSWER_MS).count(1);
+    match topic {
+        AskedTopic::Name(name) => request.string(name),
+        AskedTopic::Id(id) => request.raw(&id),
+    };
+    request.count(1).i32(partition).count(records.len()).raw(&records).end().end();
+    let mut answer = request.send(address, limit)?;
+    match topic {
+        AskedTopic::Name(_) => drop(answer.first()?.string()?),
+        AskedTopic::Id(_) => drop(answer.first()?.raw::<16>()?),
     }
+    let _partition = answer.first()?.i32()?;
+    answer.check_code()
+}
+
+/// Fetches the batches of a partition from its beginning, as raw bytes.
+pub(crate) fn fetch(address: &str, id: TopicId, partition: i32) -> WireResult<Vec<u8>> {
+    let mut request = WireRequest::new(FETCH);
+    // As a consumer that does not wait, reads uncommitted records, and has no session.
+    request.i32(-1).i32(0).i32(0).i32(FETCH_BYTES_MAX).i8(0).i32(0).i32(-1);
+    request.count(1).raw(&id).count(1).i32(partition);
+    // From offset 0, without epochs and without a log start.
+    request.i32(-1).i64(0).i32(-1).i64(-1).i32(FETCH_BYTES_MAX).end().end();
+    let (forgotten_topics, rack) = (0, "");
+    let mut answer = request.count(forgotten_topics).string(rack).send(address, LIMIT)?;
+    let _throttle = answer.i32()?;
+    answer.check_code()?;
+    let _session = answer.i32()?;
+    let (_id, _partition) = (answer.first()?.raw::<16>()?, answer.first()?.i32()?);
+    answer.check_code().map(|()| answer.rest())
 }

@@ -6,7 +6,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use harness::{error_at, output, retry};
 
 /// Larger than the data of any run. Unwritten space takes no room.
 const SIZE: &str = "8G";
@@ -25,7 +27,7 @@ pub(crate) struct NodeDisk {
 impl NodeDisk {
     /// Creates a disk and mounts it at `mount`. Needs root rights on the machine, not only in a namespace.
     fn make(mount: &Path) -> Result<NodeDisk, String> {
-        std::fs::create_dir_all(mount).map_err(|error| error.to_string())?;
+        std::fs::create_dir_all(mount).map_err(error_at(mount))?;
         let image = mount.with_extension("image");
         let disk = NodeDisk { image, mount: mount.to_path_buf() };
         run(Command::new("truncate").args(["-s", SIZE]).arg(&disk.image))?;
@@ -48,13 +50,8 @@ impl NodeDisk {
     /// Discards unsynced data. No process may use the disk.
     pub(crate) fn lose_power(&self) -> Result<(), String> {
         run(Command::new("python3").args(["-c", SHUTDOWN]).arg(&self.mount))?;
-        let start = Instant::now();
-        while let Err(error) = run(Command::new("umount").arg(&self.mount)) {
-            if start.elapsed() > BUSY_MAX {
-                return Err(error);
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let unmount = || run(Command::new("umount").arg(&self.mount));
+        retry(BUSY_MAX, Duration::from_millis(20), unmount)?;
         self.mount()
     }
 }
@@ -77,10 +74,5 @@ pub(crate) fn make(mounts: &[PathBuf]) -> Vec<NodeDisk> {
 }
 
 fn run(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let output = command.output().map_err(|error| format!("{name}: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    output(command).map(drop)
 }

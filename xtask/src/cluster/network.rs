@@ -1,7 +1,6 @@
 //! The network of a cluster. Either each node has its own network namespace on a bridge, and can be disconnected, or
 //! all nodes are on loopback, and cannot.
 
-use std::net::TcpListener;
 use std::process::Command;
 
 /// Below the ports that the system gives to outgoing connections, so that no client takes the port of a stopped node.
@@ -24,10 +23,7 @@ pub(crate) enum TestNetwork {
 impl TestNetwork {
     /// A network on loopback with free ports.
     pub(crate) fn loopback(nodes: u16) -> Result<TestNetwork, String> {
-        let first = PORTS.start + (std::process::id() % 2_900) as u16;
-        let mut free = (first..PORTS.end)
-            .chain(PORTS.start..first)
-            .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+        let mut free = harness::free_ports(PORTS);
         let pair = |_| Some((free.next()?, free.next()?));
         let ports: Option<Vec<_>> = (0..nodes).map(pair).collect();
         ports.map(TestNetwork::Loopback).ok_or_else(|| format!("no free ports in {PORTS:?}"))
@@ -124,9 +120,8 @@ pub(crate) fn enter(args: &[String]) -> Option<Result<(), String>> {
     let may = |more: &[&str]| {
         let probe = "mkdir -p /run/netns && mount -t tmpfs none /run/netns && ip netns add probe && \
              ip link add hub type bridge && ip link add v type veth peer name e0 netns probe";
-        let probed =
-            Command::new("unshare").args(more).args(flags).args(["sh", "-c", probe]).output();
-        probed.is_ok_and(|output| output.status.success())
+        harness::output(Command::new("unshare").args(more).args(flags).args(["sh", "-c", probe]))
+            .is_ok()
     };
     let more: &[&str] = match (may(&[]), may(&as_user)) {
         (true, _) => &[],
@@ -134,20 +129,11 @@ pub(crate) fn enter(args: &[String]) -> Option<Result<(), String>> {
         (false, false) => return None,
     };
     let program = std::env::current_exe().ok()?;
-    let status = Command::new("unshare")
-        .args(more)
-        .args(flags)
-        .args([
-            "sh",
-            "-c",
-            // Mounts made later are visible to the nodes, but not to the rest of the machine.
-            "mount --make-rshared / && mkdir -p /run/netns && mount -t tmpfs none /run/netns && exec \"$@\"",
-            "sh",
-        ])
-        .arg(program)
-        .args(args)
-        .env(INSIDE, "1")
-        .status();
+    // Mounts made later are visible to the nodes, but not to the rest of the machine.
+    let script = "mount --make-rshared / && mkdir -p /run/netns && mount -t tmpfs none /run/netns && exec \"$@\"";
+    let mut unshare = Command::new("unshare");
+    unshare.args(more).args(flags).args(["sh", "-c", script, "sh"]);
+    let status = unshare.arg(program).args(args).env(INSIDE, "1").status();
     Some(match status {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err("the task failed in its network namespace; its error is above".to_string()),
@@ -156,10 +142,5 @@ pub(crate) fn enter(args: &[String]) -> Option<Result<(), String>> {
 }
 
 fn ip(words: &str) -> Result<(), String> {
-    let output = Command::new("ip").args(words.split(' ')).output();
-    let output = output.map_err(|error| format!("ip: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("ip {words}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    harness::output(Command::new("ip").args(words.split(' '))).map(drop)
 }

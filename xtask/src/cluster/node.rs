@@ -3,9 +3,17 @@
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
-use harness::{NodeProcess, kafka};
+use harness::{NodeProcess, error_at, kafka};
 
 use super::network::TestNetwork;
+
+/// Any sixteen bytes, in base64 as Kafka writes them.
+pub(crate) const CLUSTER_ID: &str = "b3R0bGEtY2hhb3MtMDAwMQ";
+/// Release version for formatting Kafka's data directories.
+const RELEASE: &str = "4.3";
+/// Features that stay off. A controller rejects brokers that lack a finalized feature, as earlier releases of Ottla do.
+/// Kafka's answers in `conformance/differential/recorded/cluster` were recorded with these levels.
+const TURNED_OFF: [&str; 3] = ["share.version=0", "streams.version=0", "transaction.version=0"];
 
 /// Software of a node.
 #[derive(Debug, Clone)]
@@ -14,13 +22,26 @@ pub(crate) enum Software {
     Kafka { libs: PathBuf },
 }
 
-/// A node that can be killed, paused and restarted.
-pub(crate) struct ClusterNode {
-    pub(crate) id: u16,
+/// Software and roles of a node.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeSeat {
     pub(crate) software: Software,
     pub(crate) is_broker: bool,
     pub(crate) is_controller: bool,
     pub(crate) has_two_directories: bool,
+}
+
+impl NodeSeat {
+    /// A node with one log directory.
+    pub(crate) fn new(software: Software, is_broker: bool, is_controller: bool) -> NodeSeat {
+        NodeSeat { software, is_broker, is_controller, has_two_directories: false }
+    }
+}
+
+/// A node that can be killed, paused and restarted.
+pub(crate) struct ClusterNode {
+    pub(crate) id: u16,
+    pub(crate) seat: NodeSeat,
     /// host:port for clients, or the controller listener of a node that is only a controller.
     pub(crate) address: String,
     folder: PathBuf,
@@ -28,28 +49,16 @@ pub(crate) struct ClusterNode {
 }
 
 impl ClusterNode {
-    pub(crate) fn new(
-        id: u16,
-        software: Software,
-        (is_broker, is_controller): (bool, bool),
-        network: &TestNetwork,
-        folder: &Path,
-    ) -> ClusterNode {
-        ClusterNode {
-            id,
-            software,
-            is_broker,
-            is_controller,
-            has_two_directories: false,
-            address: if is_broker { network.address(id) } else { network.controller(id) },
-            folder: folder.join(format!("node-{id}")),
-            process: NodeProcess::new(folder.join(format!("node-{id}/node.log"))),
-        }
+    pub(crate) fn new(id: u16, seat: NodeSeat, network: &TestNetwork, base: &Path) -> ClusterNode {
+        let address = if seat.is_broker { network.address(id) } else { network.controller(id) };
+        let folder = base.join(format!("node-{id}"));
+        let process = NodeProcess::new(folder.join("node.log"));
+        ClusterNode { id, seat, address, folder, process }
     }
 
     /// Log directories.
     pub(crate) fn data(&self) -> Vec<PathBuf> {
-        let names = if self.has_two_directories { &["data", "data-2"][..] } else { &["data"] };
+        let names = if self.seat.has_two_directories { &["data", "data-2"][..] } else { &["data"] };
         names.iter().map(|name| self.disk().join(name)).collect()
     }
 
@@ -63,33 +72,25 @@ impl ClusterNode {
     }
 
     /// Writes the node's settings, and formats the data directory for Kafka.
-    pub(crate) fn prepare(
-        &self,
-        settings: &[(String, String)],
-        cluster_id: &str,
-        release: &str,
-    ) -> Result<(), String> {
-        std::fs::create_dir_all(&self.folder).map_err(|error| error.to_string())?;
-        let text: String = settings.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        std::fs::write(self.properties(), text).map_err(|error| error.to_string())?;
-        match &self.software {
-            Software::Ottla { .. } => Ok(()),
-            Software::Kafka { libs, .. } => {
-                kafka::format(libs, &self.properties(), cluster_id, release)
-            }
-        }
+    pub(crate) fn prepare(&self, properties: &str) -> Result<(), String> {
+        std::fs::create_dir_all(&self.folder).map_err(error_at(&self.folder))?;
+        std::fs::write(self.properties(), properties).map_err(error_at(self.properties()))?;
+        let Software::Kafka { libs } = &self.seat.software else { return Ok(()) };
+        let mut flags = vec!["-t", CLUSTER_ID, "--release-version", RELEASE];
+        flags.extend(TURNED_OFF.iter().flat_map(|feature| ["--feature", feature]));
+        kafka::format(libs, &self.properties(), &flags)
     }
 
     /// Starts the node without waiting for it to serve.
-    pub(crate) fn spawn(&mut self, network: &TestNetwork, cluster_id: &str) -> Result<(), String> {
-        let mut command = match &self.software {
+    pub(crate) fn spawn(&mut self, network: &TestNetwork) -> Result<(), String> {
+        let mut command = match &self.seat.software {
             Software::Ottla { binary } => {
                 let mut command = network.command(self.id, binary);
                 command.args(["server", "--config"]).arg(self.properties());
-                command.env("CLUSTER_ID", cluster_id);
+                command.env("CLUSTER_ID", CLUSTER_ID);
                 command
             }
-            Software::Kafka { libs, .. } => {
+            Software::Kafka { libs } => {
                 let mut command = network.command(self.id, Path::new("java"));
                 command.args(kafka::server(libs, &self.properties()));
                 command
@@ -100,7 +101,7 @@ impl ClusterNode {
     }
 
     pub(crate) fn is_ottla(&self) -> bool {
-        matches!(self.software, Software::Ottla { .. })
+        matches!(self.seat.software, Software::Ottla { .. })
     }
 }
 

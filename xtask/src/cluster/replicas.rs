@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::error_at;
+
 use super::admin::ListedPartition;
+use crate::files;
 
 /// Bytes of a batch up to and including its length field.
 const LOG_OVERHEAD: usize = 12;
@@ -81,14 +84,10 @@ fn one(
 }
 
 fn read(folder: &Path) -> Result<ReplicaBatches, String> {
-    let listed = fs::read_dir(folder).map_err(|error| error.to_string())?;
-    let mut files: Vec<PathBuf> = listed.flatten().map(|entry| entry.path()).collect();
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
-    files.sort();
     let mut batches = ReplicaBatches::new();
-    for path in files {
-        let bytes = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        split(&bytes, &mut batches).map_err(|error| format!("{}: {error}", path.display()))?;
+    for path in files::list(folder, ".log")? {
+        let bytes = fs::read(&path).map_err(error_at(&path))?;
+        split(&bytes, &mut batches).map_err(error_at(&path))?;
     }
     Ok(batches)
 }

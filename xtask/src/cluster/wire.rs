@@ -2,84 +2,106 @@
 //! do not depend on the code under test.
 
 use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Largest response that is accepted.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Size of a batch header.
 const BATCH_HEADER: usize = 61;
+const CLIENT_ID: &[u8] = b"ottla-xtask";
+/// Each request has a connection of its own.
+const CORRELATION_ID: i32 = 1;
 
-/// A connection for one request at a time.
-pub(crate) struct WireConnection {
-    stream: TcpStream,
-    correlation: i32,
+/// Outcome of a request.
+pub(crate) type WireResult<T> = Result<T, RequestFailure>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RequestFailure {
+    /// Kafka's error code, and the message if the response has one.
+    Refused(i16, String),
+    /// No usable response came.
+    Unanswered(String),
 }
 
-impl WireConnection {
-    pub(crate) fn connect(address: &str, limit: Duration) -> Result<WireConnection, String> {
-        let failed = |error: std::io::Error| format!("{address}: {error}");
-        let found = address.to_socket_addrs().map_err(failed)?.next();
-        let found = found.ok_or_else(|| format!("{address}: the host name has no address"))?;
-        let stream = TcpStream::connect_timeout(&found, limit).map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
-        stream.set_read_timeout(Some(limit)).map_err(failed)?;
-        stream.set_write_timeout(Some(limit)).map_err(failed)?;
-        Ok(WireConnection { stream, correlation: 0 })
+impl<E: std::fmt::Display> From<E> for RequestFailure {
+    fn from(cause: E) -> RequestFailure {
+        RequestFailure::Unanswered(cause.to_string())
+    }
+}
+
+/// A request of a flexible version that is written from front to back.
+pub(crate) struct WireRequest(Vec<u8>);
+
+impl WireRequest {
+    pub(crate) fn new((key, version): (i16, i16)) -> WireRequest {
+        let mut request = WireRequest(Vec::new());
+        request.i16(key).i16(version).i32(CORRELATION_ID);
+        request.i16(CLIENT_ID.len() as i16).raw(CLIENT_ID).end();
+        request
     }
 
-    /// Sends a request of a version without tagged fields, and reads the response.
-    pub(crate) fn call(
-        &mut self,
-        api: i16,
-        version: i16,
-        body: &[u8],
-    ) -> Result<ResponseReader, String> {
-        self.exchange(api, version, &[], body)
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+        self.0.extend_from_slice(bytes);
+        self
     }
 
-    /// Sends a request of a flexible version, and reads the response up to its header's tagged fields.
-    pub(crate) fn call_flexible(
-        &mut self,
-        api: i16,
-        version: i16,
-        body: &[u8],
-    ) -> Result<ResponseReader, String> {
-        let mut answer = self.exchange(api, version, &[0], body)?;
-        answer.tags()?;
-        Ok(answer)
+    pub(crate) fn i8(&mut self, number: i8) -> &mut Self {
+        self.raw(&number.to_be_bytes())
     }
 
-    fn exchange(
-        &mut self,
-        api: i16,
-        version: i16,
-        tags: &[u8],
-        body: &[u8],
-    ) -> Result<ResponseReader, String> {
-        self.correlation += 1;
-        let mut frame = vec![0; 4];
-        frame.extend_from_slice(&api.to_be_bytes());
-        frame.extend_from_slice(&version.to_be_bytes());
-        frame.extend_from_slice(&self.correlation.to_be_bytes());
-        string(&mut frame, "ottla-xtask");
-        frame.extend_from_slice(tags);
-        frame.extend_from_slice(body);
-        let length = u32::try_from(frame.len() - 4).map_err(|error| error.to_string())?;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.stream.write_all(&frame).map_err(|error| error.to_string())?;
+    pub(crate) fn i16(&mut self, number: i16) -> &mut Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    pub(crate) fn i32(&mut self, number: i32) -> &mut Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    pub(crate) fn i64(&mut self, number: i64) -> &mut Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    /// Begins an array.
+    pub(crate) fn count(&mut self, count: usize) -> &mut Self {
+        varint(&mut self.0, count as u64 + 1);
+        self
+    }
+
+    pub(crate) fn string(&mut self, text: &str) -> &mut Self {
+        self.count(text.len()).raw(text.as_bytes())
+    }
+
+    /// A null string or array.
+    pub(crate) fn null(&mut self) -> &mut Self {
+        self.i8(0)
+    }
+
+    /// Ends a structure, without tagged fields.
+    pub(crate) fn end(&mut self) -> &mut Self {
+        self.i8(0)
+    }
+
+    /// Ends the request, sends it, and reads the response up to the end of its header.
+    pub(crate) fn send(&mut self, address: &str, limit: Duration) -> WireResult<ResponseReader> {
+        self.end();
+        let connected = TcpStream::connect_timeout(&address.parse::<SocketAddr>()?, limit);
+        let mut stream = connected.map_err(harness::error_at(address))?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(limit))?;
+        stream.set_write_timeout(Some(limit))?;
+        stream.write_all(&[&u32::try_from(self.0.len())?.to_be_bytes(), &self.0[..]].concat())?;
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).map_err(|error| error.to_string())?;
+        stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
-        if !(4..=FRAME_BYTES_MAX).contains(&length) {
-            return Err(format!("a response of {length} bytes"));
+        if length > FRAME_BYTES_MAX {
+            return Err(format!("a response of {length} bytes").into());
         }
-        let mut bytes = vec![0; length];
-        self.stream.read_exact(&mut bytes).map_err(|error| error.to_string())?;
-        let mut answer = ResponseReader { bytes, at: 0 };
+        let mut answer = ResponseReader { bytes: vec![0; length], at: 0 };
+        stream.read_exact(&mut answer.bytes)?;
         match answer.i32()? {
-            id if id == self.correlation => Ok(answer),
-            other => Err(format!("response {other} to request {}", self.correlation)),
+            CORRELATION_ID => answer.tags().map(|()| answer),
+            other => Err(format!("response {other} to request {CORRELATION_ID}").into()),
         }
     }
 }
@@ -91,78 +113,72 @@ pub(crate) struct ResponseReader {
 }
 
 impl ResponseReader {
-    fn take(&mut self, count: usize) -> Result<&[u8], String> {
-        let end = self.at.checked_add(count).filter(|end| *end <= self.bytes.len());
-        let end = end.ok_or_else(|| format!("the response ends at {}", self.bytes.len()))?;
-        let taken = &self.bytes[self.at..end];
-        self.at = end;
+    fn take(&mut self, count: usize) -> WireResult<&[u8]> {
+        let taken = self.bytes[self.at..].get(..count);
+        let taken = taken.ok_or_else(|| format!("the response ends at {}", self.bytes.len()))?;
+        self.at += count;
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], String> {
-        let taken = self.take(N)?;
-        Ok(taken.try_into().expect("take returns `count` bytes"))
+    pub(crate) fn raw<const N: usize>(&mut self) -> WireResult<[u8; N]> {
+        Ok(self.take(N)?.try_into()?)
     }
 
-    pub(crate) fn i8(&mut self) -> Result<i8, String> {
-        Ok(i8::from_be_bytes(self.array()?))
+    pub(crate) fn i16(&mut self) -> WireResult<i16> {
+        self.raw().map(i16::from_be_bytes)
     }
 
-    pub(crate) fn i16(&mut self) -> Result<i16, String> {
-        Ok(i16::from_be_bytes(self.array()?))
+    pub(crate) fn i32(&mut self) -> WireResult<i32> {
+        self.raw().map(i32::from_be_bytes)
     }
 
-    pub(crate) fn i32(&mut self) -> Result<i32, String> {
-        Ok(i32::from_be_bytes(self.array()?))
-    }
-
-    pub(crate) fn i64(&mut self) -> Result<i64, String> {
-        Ok(i64::from_be_bytes(self.array()?))
-    }
-
-    pub(crate) fn varint(&mut self) -> Result<usize, String> {
+    fn varint(&mut self) -> WireResult<usize> {
         let mut value = 0;
         for shift in (0..35).step_by(7) {
-            let [byte] = self.array()?;
+            let [byte] = self.raw()?;
             value |= usize::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
                 return Ok(value);
             }
         }
-        Err("a varint of more than five bytes".to_string())
+        Err("a varint of more than five bytes".into())
     }
 
-    /// A string; empty if it is null.
-    pub(crate) fn string(&mut self) -> Result<String, String> {
-        let length = usize::try_from(self.i16()?).unwrap_or(0);
+    /// Length of an array or a string; 0 if it is null.
+    fn count(&mut self) -> WireResult<usize> {
+        Ok(self.varint()?.saturating_sub(1))
+    }
+
+    pub(crate) fn string(&mut self) -> WireResult<String> {
+        let length = self.count()?;
         Ok(String::from_utf8_lossy(self.take(length)?).into_owned())
     }
 
-    pub(crate) fn compact_string(&mut self) -> Result<String, String> {
-        let length = self.varint()?.saturating_sub(1);
-        Ok(String::from_utf8_lossy(self.take(length)?).into_owned())
+    pub(crate) fn numbers(&mut self) -> WireResult<Vec<i32>> {
+        (0..self.count()?).map(|_| self.i32()).collect()
     }
 
-    /// Reads the elements of an array.
+    /// Reads an array of structures, and skips their tagged fields.
     pub(crate) fn each<T>(
         &mut self,
-        mut one: impl FnMut(&mut ResponseReader) -> Result<T, String>,
-    ) -> Result<Vec<T>, String> {
-        let count = self.i32()?.max(0);
-        (0..count).map(|_| one(self)).collect()
+        one: impl Fn(&mut Self) -> WireResult<T>,
+    ) -> WireResult<Vec<T>> {
+        (0..self.count()?).map(|_| one(self).and_then(|read| self.tags().map(|()| read))).collect()
     }
 
-    pub(crate) fn each_compact<T>(
-        &mut self,
-        mut one: impl FnMut(&mut ResponseReader) -> Result<T, String>,
-    ) -> Result<Vec<T>, String> {
-        let count = self.varint()?.saturating_sub(1);
-        (0..count).map(|_| one(self)).collect()
+    /// Goes to the first element of an array.
+    pub(crate) fn first(&mut self) -> WireResult<&mut Self> {
+        if self.count()? == 0 { Err("the response has no result".into()) } else { Ok(self) }
     }
 
-    /// A topic id.
-    pub(crate) fn id(&mut self) -> Result<[u8; 16], String> {
-        self.array()
+    /// Reads an error code, and fails unless it is 0.
+    pub(crate) fn check_code(&mut self) -> WireResult<()> {
+        refusal(self.i16()?, String::new())
+    }
+
+    /// Reads an error code and its message, and fails unless the code is 0.
+    pub(crate) fn check_code_and_message(&mut self) -> WireResult<()> {
+        refusal(self.i16()?, self.string()?)
     }
 
     /// The unread bytes.
@@ -171,33 +187,25 @@ impl ResponseReader {
     }
 
     /// Skips tagged fields.
-    pub(crate) fn tags(&mut self) -> Result<(), String> {
+    fn tags(&mut self) -> WireResult<()> {
         for _ in 0..self.varint()? {
-            self.varint()?;
-            let length = self.varint()?;
+            let (_tag, length) = (self.varint()?, self.varint()?);
             self.take(length)?;
         }
         Ok(())
     }
 }
 
-/// Appends a string.
-pub(crate) fn string(into: &mut Vec<u8>, text: &str) {
-    into.extend_from_slice(&(text.len() as i16).to_be_bytes());
-    into.extend_from_slice(text.as_bytes());
-}
-
-/// Appends a string of a flexible version. It must be shorter than 127 bytes.
-pub(crate) fn compact_string(into: &mut Vec<u8>, text: &str) {
-    debug_assert!(text.len() < 127, "the length must fit into one byte");
-    into.push(text.len() as u8 + 1);
-    into.extend_from_slice(text.as_bytes());
+/// Fails unless the error code is 0.
+pub(crate) fn refusal(code: i16, message: String) -> WireResult<()> {
+    if code == 0 { Ok(()) } else { Err(RequestFailure::Refused(code, message)) }
 }
 
 /// A batch of one record with this value.
 pub(crate) fn batch(value: &[u8], timestamp_ms: i64) -> Vec<u8> {
     let mut record = vec![0, 0, 0, 1];
-    zigzag(&mut record, value.len() as i64);
+    // Lengths in records are signed: the lowest bit is the sign.
+    varint(&mut record, 2 * value.len() as u64);
     record.extend_from_slice(value);
     record.push(0);
     let mut bytes = vec![0; BATCH_HEADER];
@@ -208,7 +216,7 @@ pub(crate) fn batch(value: &[u8], timestamp_ms: i64) -> Vec<u8> {
     bytes[51..53].copy_from_slice(&(-1i16).to_be_bytes());
     bytes[53..57].copy_from_slice(&(-1i32).to_be_bytes());
     bytes[57..61].copy_from_slice(&1i32.to_be_bytes());
-    zigzag(&mut bytes, record.len() as i64);
+    varint(&mut bytes, 2 * record.len() as u64);
     bytes.extend_from_slice(&record);
     let length = bytes.len() as i32 - 12;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
@@ -217,8 +225,7 @@ pub(crate) fn batch(value: &[u8], timestamp_ms: i64) -> Vec<u8> {
     bytes
 }
 
-fn zigzag(into: &mut Vec<u8>, value: i64) {
-    let mut left = ((value << 1) ^ (value >> 63)) as u64;
+fn varint(into: &mut Vec<u8>, mut left: u64) {
     while left >= 0x80 {
         into.push(left as u8 | 0x80);
         left >>= 7;
@@ -252,9 +259,9 @@ mod tests {
 
     #[test]
     fn a_truncated_response_is_an_error() {
-        let mut answer = ResponseReader { bytes: vec![0, 0, 0, 2, 0, 1], at: 0 };
+        let mut answer = ResponseReader { bytes: vec![3, 0, 1, 0], at: 0 };
         assert!(answer.each(ResponseReader::i16).is_err());
-        let mut answer = ResponseReader { bytes: vec![0, 0, 0, 1, 0, 1], at: 0 };
+        let mut answer = ResponseReader { bytes: vec![2, 0, 1, 0], at: 0 };
         assert_eq!(answer.each(ResponseReader::i16), Ok(vec![1]));
     }
 }

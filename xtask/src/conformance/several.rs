@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{ClientResult, ConformanceOptions, ConformanceTarget};
+use crate::cluster::TestCluster;
 use crate::cluster::network::TestNetwork;
-use crate::cluster::node::Software;
-use crate::cluster::{NodeSeat, TestCluster};
+use crate::cluster::node::{NodeSeat, Software};
+use crate::files;
 
-/// Default time between restarts.
-pub(super) const EVERY: Duration = Duration::from_secs(10);
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// Metadata version that Kafka's tools can read. Its metadata shell rejects levels above its own release, and Maven
 /// Central has no shell of 4.4.
@@ -22,7 +21,7 @@ pub(super) fn run(
 ) -> Result<Vec<ClientResult>, String> {
     let seat = NodeSeat::new(software(options)?, true, true);
     let seats = vec![seat; usize::from(options.nodes)];
-    let folder = std::env::temp_dir().join(format!("ottla-conformance-{}", std::process::id()));
+    let folder = files::scratch("conformance")?;
     let network = TestNetwork::loopback(options.nodes)?;
     let mut more = vec!["auto.create.topics.enable=true".to_string()];
     more.extend(super::SETTINGS.map(str::to_owned));
@@ -45,15 +44,10 @@ pub(super) fn run(
         });
         let rows = clients(&target);
         over.store(true, Ordering::Relaxed);
-        (
-            rows,
-            restarting
-                .join()
-                .unwrap_or_else(|_| Err("the thread that restarts nodes panicked".to_string())),
-        )
+        (rows, restarting.join())
     });
     if options.restarting {
-        println!("restarts: {}", restarts?);
+        println!("restarts: {}", restarts.map_err(|_| "the thread that restarts nodes panicked")??);
     }
     cluster.stop();
     let _ = std::fs::remove_dir_all(&folder);
@@ -73,16 +67,10 @@ fn restart(
     options: &ConformanceOptions,
     over: &AtomicBool,
 ) -> Result<u64, String> {
-    let mut count = 0;
-    let mut id = 1;
-    loop {
-        let due = Instant::now() + options.every;
-        while Instant::now() < due {
-            if over.load(Ordering::Relaxed) {
-                return Ok(count);
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+    let (mut count, mut id) = (0, 1);
+    let is_over = || over.load(Ordering::Relaxed).then_some(());
+    let every = Duration::from_millis(options.every);
+    while harness::poll(every, Duration::from_millis(50), is_over).is_none() {
         let stopped = match options.killing {
             true => {
                 cluster.node(id).kill();
@@ -101,4 +89,5 @@ fn restart(
         );
         id = id % cluster.len() + 1;
     }
+    Ok(count)
 }

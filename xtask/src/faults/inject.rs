@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -113,9 +113,8 @@ pub(super) struct SeenCalls {
 
 /// The watching thread. It ends together with the node.
 pub(super) struct CallWatch {
-    seen: Arc<Mutex<SeenCalls>>,
     is_over: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    thread: JoinHandle<SeenCalls>,
     /// The thread that started the program ends when this is dropped.
     _starter: mpsc::Sender<()>,
 }
@@ -127,16 +126,20 @@ impl CallWatch {
         folder: &Path,
         fault: Option<CallFault>,
     ) -> Result<(Child, CallWatch), String> {
-        let seen = Arc::new(Mutex::new(SeenCalls::default()));
         let is_over = Arc::new(AtomicBool::new(false));
         let (listening, listener) = mpsc::channel::<CallListener>();
-        let watcher =
-            CallWatcher { folder: folder.to_path_buf(), fault, count: 0, seen: Arc::clone(&seen) };
+        let mut watcher = CallWatcher {
+            folder: folder.to_path_buf(),
+            fault,
+            count: 0,
+            seen: SeenCalls::default(),
+        };
         let over = Arc::clone(&is_over);
         let thread = std::thread::spawn(move || {
             if let Ok(listener) = listener.recv() {
                 watcher.run(&Arc::new(listener), &over);
             }
+            watcher.seen
         });
         let mut start = move || {
             listening.send(CallListener::of_this_thread()?).map_err(std::io::Error::other)?;
@@ -152,16 +155,13 @@ impl CallWatch {
         });
         let child = child.recv().map_err(|_| "the thread that starts the node panicked")?;
         let child = child.map_err(|error| format!("cannot watch a program's calls: {error}"))?;
-        Ok((child, CallWatch { seen, is_over, thread: Some(thread), _starter: starter }))
+        Ok((child, CallWatch { is_over, thread, _starter: starter }))
     }
 
     /// Ends the watch after the program has ended, and returns its calls.
-    pub(super) fn end(mut self) -> SeenCalls {
+    pub(super) fn end(self) -> SeenCalls {
         self.is_over.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-        std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+        self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 }
 
@@ -182,11 +182,11 @@ struct CallWatcher {
     fault: Option<CallFault>,
     /// Number of calls so far that match the fault.
     count: usize,
-    seen: Arc<Mutex<SeenCalls>>,
+    seen: SeenCalls,
 }
 
 impl CallWatcher {
-    fn run(mut self, listener: &Arc<CallListener>, is_over: &AtomicBool) {
+    fn run(&mut self, listener: &Arc<CallListener>, is_over: &AtomicBool) {
         while !is_over.load(Ordering::Relaxed) {
             match listener.next() {
                 Ok(Some(waiting)) => match self.record(&waiting) {
@@ -203,17 +203,16 @@ impl CallWatcher {
     fn record(&mut self, waiting: &PausedCall) -> Option<InjectedError> {
         let path = waiting.path.strip_prefix(&self.folder).ok()?;
         let kind = CallKind { call: waiting.name.to_owned(), part: shape(path) };
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let fault = self.fault.as_ref().filter(|fault| fault.kind.has(&kind));
-        if seen.calls.len() < SEEN_MAX {
-            seen.calls.push(kind);
+        if self.seen.calls.len() < SEEN_MAX {
+            self.seen.calls.push(kind);
         }
         let fault = fault?;
         self.count += 1;
         if self.count != fault.at {
             return None;
         }
-        seen.failed = Some(waiting.path.clone());
+        self.seen.failed = Some(waiting.path.clone());
         Some(fault.error.clone())
     }
 }

@@ -1,17 +1,17 @@
 //! Runs a node under the fixed load, with or without a failing call, and then starts it once more without errors to
 //! check that no acknowledged record is missing.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 
-use harness::NodeProcess;
-use ottla_judge::{History, judge};
+use harness::{NodeProcess, OwnedChild, error_at, poll};
+use ottla_judge::judge;
 
 use super::inject::{CallFault, CallWatch, SeenCalls};
 use super::listener::end_with_this_thread;
+use crate::files;
+use crate::torture::report::read_histories;
 
 /// Limit for a start to succeed or fail, also on a busy machine.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -19,13 +19,14 @@ const START_MAX: Duration = Duration::from_secs(60);
 const END_MAX: Duration = Duration::from_secs(10);
 /// Limit for an orderly stop.
 const STOP_MAX: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(5);
 /// Name of the final run without errors.
 const LOOK_BACK: &str = "after";
 /// Most broken promises to report per round.
 const REPORTED_MAX: usize = 4;
 
 /// The run in which the call fails.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum NodeLife {
     /// Starts with an empty directory, and is killed.
     First,
@@ -85,23 +86,20 @@ impl FaultWorld {
         let place = self.folder.join("round");
         let _ = std::fs::remove_dir_all(&place);
         match life {
-            NodeLife::First => {
-                std::fs::create_dir_all(place.join("data")).map_err(|e| e.to_string())?
+            NodeLife::First => drop(files::folder(place.join("data"))?),
+            NodeLife::Second => {
+                let mut copy = Command::new("cp");
+                harness::run(copy.args(["-a", "--reflink=auto"]).arg(self.template()?).arg(&place))?
             }
-            NodeLife::Second => copy(&self.template()?, &place)?,
         }
         let mut broken = Vec::new();
         let mut node = self.start(&place, "failed", Some(fault))?;
         let outcome = self.live(&place, life, &mut node, &mut broken)?;
         node.process.kill();
         let seen = node.watch.take().map(CallWatch::end).unwrap_or_default();
-        if !matches!(outcome, LifeOutcome::Served)
-            && !names(&node.process.log, seen.failed.as_deref())
-        {
-            broken.push(format!(
-                "the log does not name the file whose call failed: {}",
-                first_error(&node.process.log)
-            ));
+        if outcome != LifeOutcome::Served && !names(&node.process.log, seen.failed.as_deref()) {
+            let error = first_error(&node.process.log);
+            broken.push(format!("the log does not name the file whose call failed: {error}"));
         }
         self.look_back(&place, &mut broken)?;
         Ok(FaultRound { outcome, broken, seen })
@@ -110,18 +108,16 @@ impl FaultWorld {
     /// Directory of a node that was killed after its first life, with the history of its clients.
     fn template(&self) -> Result<PathBuf, String> {
         let place = self.folder.join("killed");
-        if place.join("data").try_exists().map_err(|error| error.to_string())? {
+        if place.join("data").exists() {
             return Ok(place);
         }
-        std::fs::create_dir_all(place.join("data")).map_err(|error| error.to_string())?;
+        files::folder(place.join("data"))?;
         let (mut node, mut broken) = (self.start(&place, "first", None)?, Vec::new());
         let outcome = self.live(&place, NodeLife::First, &mut node, &mut broken)?;
         node.process.kill();
         if outcome != LifeOutcome::Served || !broken.is_empty() {
-            return Err(format!(
-                "a life without an injected error fails: {broken:?} {}",
-                first_error(&node.process.log)
-            ));
+            let error = first_error(&node.process.log);
+            return Err(format!("a life without an injected error fails: {broken:?} {error}"));
         }
         Ok(place)
     }
@@ -148,7 +144,7 @@ impl FaultWorld {
             Some(fault) => process.launch_with(command, |command| {
                 let (child, started) = CallWatch::start(command, &data, fault)?;
                 watch = Some(started);
-                Ok(child)
+                Ok(OwnedChild(child))
             })?,
             None => process.launch(command)?,
         }
@@ -164,14 +160,14 @@ impl FaultWorld {
         broken: &mut Vec<String>,
     ) -> Result<LifeOutcome, String> {
         let address = match node.ready() {
-            StartResult::At(address) => address,
-            StartResult::Ended(status) => {
+            Some(Ok(address)) => address,
+            Some(Err(status)) => {
                 if status.success() {
                     broken.push("the node does not start, but exits with 0".to_owned());
                 }
                 return Ok(LifeOutcome::Refused);
             }
-            StartResult::Silent => {
+            None => {
                 broken.push(format!("the start neither succeeds nor fails within {START_MAX:?}"));
                 return Ok(LifeOutcome::Refused);
             }
@@ -183,11 +179,10 @@ impl FaultWorld {
                 break status.success();
             }
             if node.process.ended_within(Duration::ZERO).is_some() {
-                let _ = load.kill();
-                let _ = load.wait();
+                drop(load);
                 break false;
             }
-            std::thread::sleep(Duration::from_millis(5));
+            std::thread::sleep(PAUSE);
         };
         if !served {
             match node.process.ended_within(END_MAX) {
@@ -214,79 +209,50 @@ impl FaultWorld {
         Ok(LifeOutcome::Ended)
     }
 
-    fn client(&self, place: &Path, role: &str, life: &str, address: &str) -> Result<Child, String> {
-        let file = |name: String| File::create(place.join(name)).map_err(|error| error.to_string());
+    fn client(&self, place: &Path, role: &str, life: &str, at: &str) -> Result<OwnedChild, String> {
+        let file = |ending: &str| files::create(place.join(format!("{role}{life}.{ending}")));
         let mut command = Command::new(&self.client);
-        command.env("ROLE", role).env("LIFE", life).env("BOOTSTRAP", address);
-        command.stdin(Stdio::null()).stdout(file(format!("{role}{life}.jsonl"))?);
-        command.stderr(file(format!("{role}{life}.log"))?);
+        command.env("ROLE", role).env("LIFE", life).env("BOOTSTRAP", at);
+        command.stdin(Stdio::null()).stdout(file("jsonl")?).stderr(file("log")?);
         end_with_this_thread(&mut command);
-        command.spawn().map_err(|error| format!("{}: {error}", self.client.display()))
+        harness::spawn(&mut command)
     }
 
     /// Starts the node without errors, reads all records, and compares them with the answers that clients got.
     fn look_back(&self, place: &Path, broken: &mut Vec<String>) -> Result<(), String> {
         let mut node = self.start(place, LOOK_BACK, None)?;
-        let read = match node.ready() {
-            StartResult::At(address) => {
-                let read = self.client(place, "read", "3", &address)?.wait();
-                read.map_err(|error| error.to_string())?.success()
-            }
-            _ => {
-                broken.push(format!("THE NEXT START FAILS: {}", first_error(&node.process.log)));
-                return Ok(());
-            }
+        let Some(Ok(address)) = node.ready() else {
+            broken.push(format!("THE NEXT START FAILS: {}", first_error(&node.process.log)));
+            return Ok(());
         };
+        let read = self.client(place, "read", "3", &address)?.wait();
         node.process.kill();
-        if !read {
+        if !read.map_err(error_at(&self.client))?.success() {
             let words = first_error(&place.join("read3.log"));
             broken.push(format!("records cannot be read after the next start: {words}"));
             return Ok(());
         }
-        let mut history = History::default();
-        for name in ["load1.jsonl", "load2.jsonl", "read3.jsonl"] {
-            let Ok(file) = File::open(place.join(name)) else { continue };
-            for line in BufReader::new(file).lines() {
-                let line = line.map_err(|error| error.to_string())?;
-                // Killing the client may have cut its last line.
-                if line.ends_with('}') {
-                    history.push_line(&line).map_err(|error| format!("{name}: {error}"))?;
-                }
-            }
-        }
-        let verdict = judge(&mut history);
+        // Killing the client may have cut its last line.
+        let verdict = judge(&mut read_histories(place, |line| line.ends_with('}'))?);
         let violations = verdict.violations.iter().take(REPORTED_MAX);
         broken.extend(violations.map(|found| format!("{}: {}", found.promise, found.text)));
         Ok(())
     }
 }
 
-/// Result of a start.
-enum StartResult {
-    At(String),
-    Ended(ExitStatus),
-    Silent,
-}
-
 impl FaultedNode {
-    fn ready(&mut self) -> StartResult {
-        let start = Instant::now();
-        while start.elapsed() < START_MAX {
+    /// Waits for the node's address, or for its exit status. `None` if neither comes in time.
+    fn ready(&mut self) -> Option<Result<String, ExitStatus>> {
+        poll(START_MAX, PAUSE, || {
             let ended = self.process.ended_within(Duration::ZERO);
             let text = std::fs::read_to_string(&self.process.log).unwrap_or_default();
             let banner = text.split_once(" is ready in ").map(|(_, banner)| banner);
             let line = banner.and_then(|b| b.lines().find(|line| line.contains("  PLAINTEXT")));
             // The banner's next line is there, so this one is complete.
-            if let Some(line) = line.filter(|_| text.contains("\n  cluster")) {
-                let address = line.split_whitespace().last().unwrap_or_default();
-                return StartResult::At(address.to_owned());
-            }
-            if let Some(status) = ended {
-                return StartResult::Ended(status);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        StartResult::Silent
+            let line = line.filter(|_| text.contains("\n  cluster"));
+            let address = line.and_then(|line| line.split_whitespace().last());
+            address.map(|address| Ok(address.to_owned())).or(ended.map(Err))
+        })
     }
 }
 
@@ -308,13 +274,4 @@ fn first_error(log: &Path) -> String {
     let line = text.lines().filter(|line| *line != "ottla: cannot start").find(is_error);
     let line = line.or_else(|| text.lines().last()).unwrap_or("the log is empty").trim();
     line.chars().take(LETTERS).collect()
-}
-
-fn copy(from: &Path, to: &Path) -> Result<(), String> {
-    let status = Command::new("cp").args(["-a", "--reflink=auto"]).arg(from).arg(to).status();
-    match status {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("cp: {status}")),
-        Err(error) => Err(format!("cp: {error}")),
-    }
 }

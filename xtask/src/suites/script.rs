@@ -45,12 +45,10 @@ impl SuiteScript {
     /// Fetches and builds the suite, unless that is done.
     pub(super) fn prepare(&self) -> Result<(), String> {
         let start = Instant::now();
-        std::fs::create_dir_all(&self.source).map_err(|error| error.to_string())?;
-        let output = self.command("prepare").output().map_err(|error| error.to_string())?;
-        if !output.status.success() {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            return Err(format!("{} prepare: {}", self.path.display(), last_lines(&errors)));
-        }
+        std::fs::create_dir_all(&self.source).map_err(harness::error_at(&self.source))?;
+        harness::output(&mut self.command("prepare")).map_err(|errors| {
+            format!("{} prepare: {}", self.path.display(), harness::last_lines(&errors, 5))
+        })?;
         self.progress(&format!("# ready after {} s", start.elapsed().as_secs()));
         Ok(())
     }
@@ -61,28 +59,19 @@ impl SuiteScript {
         address: &str,
         chosen: &[String],
     ) -> Result<Vec<(String, TestOutcome)>, String> {
-        let mut child = self
-            .command("run")
-            .arg(address)
-            .args(chosen)
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| format!("{}: {error}", self.path.display()))?;
+        let mut child =
+            harness::spawn(self.command("run").arg(address).args(chosen).stdout(Stdio::piped()))?;
+        let stdout = child.stdout.take().ok_or("the script has no output")?;
         let mut results = Vec::new();
         let start = Instant::now();
-        if let Some(stdout) = child.stdout.take() {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                self.progress(&format!("[{:>4} s] {line}", start.elapsed().as_secs()));
-                results.extend(parse(&line));
-            }
+        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+            self.progress(&format!("[{:>4} s] {line}", start.elapsed().as_secs()));
+            results.extend(parse(&line));
         }
         let status = child.wait().map_err(|error| error.to_string())?;
         if results.is_empty() || !status.success() {
-            return Err(format!(
-                "{} run: {status}, {} tests ran",
-                self.path.display(),
-                results.len()
-            ));
+            let (script, count) = (self.path.display(), results.len());
+            return Err(format!("{script} run: {status}, {count} tests ran"));
         }
         Ok(results)
     }
@@ -116,11 +105,6 @@ fn parse(line: &str) -> Option<(String, TestOutcome)> {
     let (name, reason) = rest.split_once(": ").unwrap_or((rest, ""));
     let outcome = if failed { TestOutcome::Failed } else { TestOutcome::Skipped };
     Some((name.trim().to_string(), outcome(reason.to_string())))
-}
-
-fn last_lines(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(5)..].join("\n")
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::random::SeededRandom;
+
 /// One round: the broker runs, is killed, and is started again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TortureRound {
@@ -15,23 +17,15 @@ pub(crate) struct TortureRound {
     pub(crate) once_more: Option<Duration>,
 }
 
-/// The rounds of a seed.
-pub(crate) struct TortureRounds {
-    state: u64,
-}
-
-impl TortureRounds {
-    pub(crate) fn new(seed: u64) -> TortureRounds {
-        TortureRounds { state: seed }
-    }
-
-    /// Draws the next round.
-    pub(crate) fn round(&mut self) -> TortureRound {
+impl TortureRound {
+    pub(crate) fn draw(random: &mut SeededRandom) -> TortureRound {
         // From 50 ms to 3 s, evenly distributed on a logarithmic scale.
-        let alive = 50.0 * 60f64.powf(self.below(1_000) as f64 / 1_000.0);
-        let pause = if self.below(4) == 0 { self.below(400) } else { self.below(20) };
-        let during_start = (self.below(4) == 0).then(|| Duration::from_micros(self.below(60_000)));
-        let once_more = (self.below(6) == 0).then(|| Duration::from_millis(20 + self.below(300)));
+        let alive = 50.0 * 60f64.powf(random.below(1_000) as f64 / 1_000.0);
+        let pause = if random.below(4) == 0 { random.below(400) } else { random.below(20) };
+        let during_start =
+            (random.below(4) == 0).then(|| Duration::from_micros(random.below(60_000)));
+        let once_more =
+            (random.below(6) == 0).then(|| Duration::from_millis(20 + random.below(300)));
         TortureRound {
             alive: Duration::from_secs_f64(alive / 1_000.0),
             pause: Duration::from_millis(pause),
@@ -39,28 +33,19 @@ impl TortureRounds {
             once_more,
         }
     }
-
-    /// SplitMix64.
-    fn below(&mut self, limit: u64) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::TortureRounds;
+    use super::{SeededRandom, TortureRound};
 
     #[test]
     fn a_seed_is_one_plan_with_all_kinds_of_rounds() {
         let rounds = |seed: u64| {
-            let mut plan = TortureRounds::new(seed);
-            (0..500).map(|_| plan.round()).collect::<Vec<_>>()
+            let mut random = SeededRandom(seed);
+            (0..500).map(|_| TortureRound::draw(&mut random)).collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));

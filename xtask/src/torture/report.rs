@@ -1,29 +1,34 @@
 //! The results of a run: one line per round, then a table or JSON.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
+use harness::error_at;
 use ottla_judge::{History, What, judge};
 use serde_json::json;
 
 use super::drivers::EventCounts;
+use crate::files;
 
 /// Most violations to print per promise.
 const VIOLATIONS_MAX: usize = 20;
 
 /// Results of a run.
+#[derive(Default)]
 pub(crate) struct TortureReport {
     seed: u64,
     rounds: u64,
     /// How often the brokers were disturbed, by kind.
-    pub(crate) disturbed: BTreeMap<&'static str, u64>,
+    disturbed: BTreeMap<String, u64>,
     /// Further figures, with their names.
-    pub(crate) figures: Vec<(&'static str, String)>,
+    figures: Vec<(&'static str, String)>,
     starts: Vec<Duration>,
     before: EventCounts,
-    wrong: Vec<String>,
+    /// Errors that are not in any history.
+    pub(crate) wrong: Vec<String>,
     /// Broken promises, each with its first violations.
     broken: Vec<(String, Vec<String>)>,
     violations: usize,
@@ -40,26 +45,7 @@ pub(crate) struct TortureReport {
 
 impl TortureReport {
     pub(crate) fn new(seed: u64) -> TortureReport {
-        TortureReport {
-            seed,
-            rounds: 0,
-            disturbed: BTreeMap::new(),
-            figures: Vec::new(),
-            starts: Vec::new(),
-            before: EventCounts::default(),
-            wrong: Vec::new(),
-            broken: Vec::new(),
-            violations: 0,
-            events: 0,
-            sent: 0,
-            acknowledged: 0,
-            failed: 0,
-            read: 0,
-            read_back: 0,
-            commits: 0,
-            committed: 0,
-            took: Duration::ZERO,
-        }
+        TortureReport { seed, ..TortureReport::default() }
     }
 
     /// Counts a start that took this long.
@@ -67,14 +53,13 @@ impl TortureReport {
         self.starts.push(after);
     }
 
-    /// Adds an error that is not in any history.
-    pub(crate) fn wrong(&mut self, text: String) {
-        self.wrong.push(text);
+    pub(crate) fn figure(&mut self, name: &'static str, figure: impl ToString) {
+        self.figures.push((name, figure.to_string()));
     }
 
     /// Counts a disturbance.
-    pub(crate) fn did(&mut self, what: &'static str) {
-        *self.disturbed.entry(what).or_default() += 1;
+    pub(crate) fn did(&mut self, what: &str) {
+        *self.disturbed.entry(what.to_string()).or_default() += 1;
     }
 
     /// Prints the round's line.
@@ -91,20 +76,9 @@ impl TortureReport {
 
     /// Reads the histories and runs the judge.
     pub(crate) fn judge(&mut self, folder: &Path, took: Duration) -> Result<(), String> {
+        println!("judging");
         self.took = took;
-        let mut history = History::default();
-        let listed = std::fs::read_dir(folder).map_err(|error| error.to_string())?;
-        for path in listed.flatten().map(|entry| entry.path()) {
-            if path.extension().is_none_or(|extension| extension != "jsonl") {
-                continue;
-            }
-            let file = std::fs::File::open(&path).map_err(|error| error.to_string())?;
-            for (number, line) in BufReader::new(file).lines().enumerate() {
-                let line = line.map_err(|error| error.to_string())?;
-                let at = || format!("{}:{}", path.display(), number + 1);
-                history.push_line(&line).map_err(|error| format!("{}: {error}", at()))?;
-            }
-        }
+        let mut history = read_histories(folder, |_| true)?;
         self.events = history.len();
         self.sent = history.count(|what| matches!(what, What::Send { .. }));
         self.acknowledged = history.count(|what| matches!(what, What::Ack { .. }));
@@ -182,4 +156,20 @@ impl TortureReport {
             texts.iter().for_each(|text| println!("    {text}"));
         }
     }
+}
+
+/// Reads the chosen lines of all histories in a folder.
+pub(crate) fn read_histories(folder: &Path, chosen: fn(&str) -> bool) -> Result<History, String> {
+    let mut history = History::default();
+    for path in files::list(folder, ".jsonl")? {
+        let file = File::open(&path).map_err(error_at(&path))?;
+        for (line, number) in BufReader::new(file).lines().zip(1..) {
+            let line = line.map_err(error_at(&path))?;
+            if chosen(&line) {
+                let pushed = history.push_line(&line);
+                pushed.map_err(|error| format!("{}:{number}: {error}", path.display()))?;
+            }
+        }
+    }
+    Ok(history)
 }
