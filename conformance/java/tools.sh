@@ -1,21 +1,7 @@
 #!/usr/bin/env bash
 # Runs Apache Kafka's own command line tools against the broker at $BOOTSTRAP. Prints one `ok` or `not ok` line per
 # check. $KAFKA_LIBS has Kafka's jars. If $DATA_DIR is set, dump-log also checks the files of a topic.
-set -u
-b=${BOOTSTRAP:-127.0.0.1:9092}
-n=$$-$(date +%s)
-failures=0
-conf=$(mktemp --suffix .properties)
-trap 'rm -f "$conf"' EXIT
-printf 'rootLogger.level=error\nappender.c.type=Console\nappender.c.name=c\nappender.c.target=SYSTEM_ERR\nappender.c.layout.type=PatternLayout\nappender.c.layout.pattern=%%p %%m%%n\nrootLogger.appenderRef.c.ref=c\n' >"$conf"
-run() { timeout 60 java -Xmx256m -XX:TieredStopAtLevel=1 -Dlog4j2.configurationFile="$conf" -cp "$KAFKA_LIBS/*" "$@"; }
-t=org.apache.kafka.tools
-check() { # name, pattern that the output must match, command...
-  local name=$1 pattern=$2; shift 2
-  local out
-  if out=$("$@" 2>&1) && grep -qE "$pattern" <<<"$out"; then echo "ok $name"; else
-    failures=$((failures + 1)); echo "not ok $name: $(grep -v '^$' <<<"$out" | tail -n 1 | cut -c 1-200)"; fi
-}
+source "$(dirname "$0")/checks.sh"
 produce() { seq 1 500 | run $t.ConsoleProducer --bootstrap-server "$b" --topic "$1" && echo produced; }
 check "topics --create" "Created topic tools-$n" run $t.TopicCommand --bootstrap-server "$b" --create --topic "tools-$n" --partitions 2 --config segment.bytes=1048576
 check "topics --describe" "PartitionCount: 2.*segment.bytes=1048576" run $t.TopicCommand --bootstrap-server "$b" --describe --topic "tools-$n"
@@ -33,7 +19,6 @@ check "configs --describe" "retention.ms=999999" run kafka.admin.ConfigCommand -
 check "configs --describe of all broker keys" "log.segment.bytes=" run kafka.admin.ConfigCommand --bootstrap-server "$b" --describe --all --entity-type brokers --entity-name "${NODE_ID:-1}"
 echo "{\"partitions\":[{\"topic\":\"tools-$n\",\"partition\":0,\"offset\":-1}],\"version\":1}" >"$conf.json"
 check "delete-records" "low_watermark" run $t.DeleteRecordsCommand --bootstrap-server "$b" --offset-json-file "$conf.json"
-rm -f "$conf.json"
 check "log-dirs" "tools-$n" run $t.LogDirsCommand --bootstrap-server "$b" --describe --topic-list "tools-$n"
 check "broker-api-versions" "Produce\(0\): " run $t.BrokerApiVersionsCommand --bootstrap-server "$b"
 check "topics --create for the perf test" "Created topic" run $t.TopicCommand --bootstrap-server "$b" --create --topic "tools-perf-$n" --config segment.bytes=1048576
