@@ -120,7 +120,7 @@ impl BrokerConfig {
         }
         let all = || std::iter::once(&self.data_dir).chain(&self.more_data_dirs);
         let mut seen = std::collections::BTreeSet::new();
-        if let Some(twice) = all().find(|dir| !seen.insert(*dir)) {
+        if let Some(twice) = all().find(|dir| !seen.insert(Vec::from_iter(super::parts(dir)))) {
             let message = format!("{twice} is listed twice; each data directory must be different");
             self.reject("log.dirs", message, errors);
         }

@@ -124,6 +124,7 @@ fn invalid_settings_prevent_a_start() {
         ),
         ("authorizer.class.name=com.example.Ldap", "StandardAuthorizer"),
         ("log.dirs=/a,/b,/a", "/a is listed twice"),
+        ("log.dirs=a,./a/", "./a/ is listed twice"),
         ("node.id=1\nbroker.id=2", "must be the same as node.id"),
         ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "must not be above"),
         ("broker.session.timeout.ms=5", "must not be above broker.session.timeout.ms"),
