@@ -37,7 +37,7 @@ impl Incompatibility {
     }
 
     /// Only the new schema can change, so the way out depends on its role.
-    pub(crate) fn explained(&self, reader_is_new: bool) -> String {
+    pub fn explained(&self, reader_is_new: bool) -> String {
         let place = if self.field.is_empty() { "the top level" } else { &self.field };
         let way_out =
             if reader_is_new { self.rule.for_new_reader } else { self.rule.for_new_writer };

@@ -13,6 +13,8 @@ mod cluster;
 mod configs;
 mod cordon;
 mod groups;
+#[doc(hidden)]
+pub mod health;
 mod lag;
 mod producers;
 mod quotas;

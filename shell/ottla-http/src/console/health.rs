@@ -1,5 +1,6 @@
 //! The health of the cluster in one sentence, from this node's metadata and the last pulse. It asks nobody.
 
+use ottla_client::admin::health;
 use ottla_config::{Layers, resolve};
 use ottla_console::pages::overview::HealthVerdict;
 use ottla_console::shown::counted;
@@ -7,9 +8,6 @@ use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 
 use crate::pulse::ClusterPulse;
 
-/// A disk is nearly full if less than a tenth of it and less than 10 GiB are free, as for `ottla cluster health`.
-const FREE_PARTS: i64 = 10;
-const FREE_BYTES_MIN: i64 = 10 << 30;
 const FINDINGS_MAX: usize = 8;
 
 pub(super) fn verdict(
@@ -25,16 +23,17 @@ pub(super) fn verdict(
                 offline += 1;
             } else if is_under_replicated(partition) {
                 let least = *least.get_or_insert_with(|| min_in_sync(image, layers, topic));
-                refusing += usize::from(partition.isr.len() < least.min(partition.replicas.len()));
+                let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
+                refusing += usize::from(health::refuses_acks_all(in_sync, replicas, least));
                 lacking += 1;
             }
         }
     }
     let dirs = || pulse.nodes.values().flat_map(|node| &node.dirs);
     let failed = dirs().filter(|dir| dir.error_code != 0 || dir.usable_bytes == 0).count();
-    let low = dirs().filter(|dir| {
-        (1..FREE_BYTES_MIN.min(dir.total_bytes / FREE_PARTS)).contains(&dir.usable_bytes)
-    });
+    let known = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
+    let low = dirs()
+        .filter(|dir| health::is_nearly_full(known(dir.usable_bytes), known(dir.total_bytes)));
     let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
     let silent = image
         .live_brokers()
@@ -69,12 +68,9 @@ pub(super) fn verdict(
     HealthVerdict { level, sentence, further: problems.map(|(_, text)| text).collect() }
 }
 
-/// The new replicas of a reassignment do not count (KIP-352).
 pub(super) fn is_under_replicated(partition: &PartitionRegistration) -> bool {
-    partition
-        .replicas
-        .iter()
-        .any(|id| !partition.isr.contains(id) && !partition.adding_replicas.contains(id))
+    let is_in_sync = |id: &i32| partition.isr.contains(id);
+    health::is_under_replicated(&partition.replicas, &partition.adding_replicas, is_in_sync)
 }
 
 /// The value of a topic's setting on this node.

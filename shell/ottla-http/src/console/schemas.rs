@@ -147,17 +147,13 @@ async fn one(call: Arc<HttpCall>) -> HttpResult<SchemaPage> {
 }
 
 fn compare(registry: &Registry, old: &SubjectVersion, new: &SubjectVersion) -> VersionComparison {
-    let reasons = |level: CompatibilityLevel| -> Result<Vec<String>, RegistryError> {
-        let found = level.check(&*registry.parsed(new)?, &[(old.version, &*registry.parsed(old)?)]);
-        // The page names reader and writer itself.
-        Ok(found
-            .iter()
-            .map(|text| text.split_once("(writer): ").map_or(&**text, |(_, rest)| rest).to_owned())
-            .collect())
+    let reasons = |reader_is_new: bool| -> Result<Vec<String>, RegistryError> {
+        let (new, old) = (registry.parsed(new)?, registry.parsed(old)?);
+        let found = if reader_is_new { new.cannot_read(&old) } else { old.cannot_read(&new) };
+        Ok(found.iter().map(|one| one.explained(reader_is_new)).collect())
     };
-    let levels = [CompatibilityLevel::Backward, CompatibilityLevel::Forward];
     let [backward, forward] =
-        levels.map(|level| reasons(level).unwrap_or_else(|error| vec![error.message]));
+        [true, false].map(|is_new| reasons(is_new).unwrap_or_else(|error| vec![error.message]));
     let changes = lines::changes(&text_of(registry, old), &text_of(registry, new));
     VersionComparison { with: old.version, backward, forward, changes }
 }

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use super::ask::NodeContact;
 use super::questions::LogDirStatus;
 use super::view::{BrokerStatus, ClusterStatus, NodeStatus};
+use crate::admin::health;
 
 /// A voter with more unread metadata records than this would delay the next election.
 const METADATA_LAG_MAX: i64 = 1_000;
 /// A live voter fetches twice a second. One that is gone falls behind by only two records a second.
 const METADATA_AGE_MAX_MS: i64 = 5_000;
-/// A disk is nearly full if less than a tenth of it and less than 10 GiB are free.
-const FREE_PARTS: u64 = 10;
-const FREE_BYTES_MIN: u64 = 10 << 30;
 
 /// One kind of problem, and the nodes, partitions or directories that have it.
 #[derive(Debug, PartialEq, Eq)]
@@ -110,8 +108,7 @@ fn rejects_records(dir: &LogDirStatus) -> bool {
 }
 
 fn is_nearly_full(dir: &LogDirStatus) -> bool {
-    let is_low = |(free, total)| free < FREE_BYTES_MIN && free < total / FREE_PARTS;
-    !dir.is_offline && !rejects_records(dir) && dir.space.is_some_and(is_low)
+    !dir.is_offline && dir.space.is_some_and(|(free, total)| health::is_nearly_full(free, total))
 }
 
 /// "2:/data (3% free)"

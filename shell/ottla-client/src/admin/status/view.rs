@@ -8,6 +8,7 @@ use ottla_protocol::findings::NodeFinding;
 
 use super::ask::{ClusterAnswers, NodeAnswers, NodeContact};
 use super::questions::LogDirStatus;
+use crate::admin::health;
 use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use crate::cluster::Partition;
 use crate::topic_partition::TopicPartition;
@@ -219,16 +220,14 @@ impl PartitionStates {
             self.leader_away.push(name());
         }
         let in_sync = |id: &i32| partition.isr.contains(id) && !away.contains(id);
-        // A replica that is still being copied was never in sync, so it does not count as missing.
-        let is_being_added = |id: &i32| moving.is_some_and(|moving| moving.adding.contains(id));
-        let mut own = partition.replicas.iter().filter(|id| !is_being_added(id));
-        if !own.all(in_sync) {
+        let adding = moving.map_or(&[][..], |moving| &moving.adding);
+        if health::is_under_replicated(&partition.replicas, adding, in_sync) {
             self.under_replicated.push(name());
         }
-        // A partition never waits for more replicas than it has.
-        let wanted = min_insync.min(partition.replicas.len());
         let in_sync = partition.replicas.iter().filter(|id| in_sync(id)).count();
-        if in_sync < wanted && !away.contains(&partition.leader) {
+        if health::refuses_acks_all(in_sync, partition.replicas.len(), min_insync)
+            && !away.contains(&partition.leader)
+        {
             self.below_min_insync.push(name());
         }
         if partition.replicas.first() != Some(&partition.leader) {

@@ -1,0 +1,24 @@
+//! The rules by which the commands and the console judge partitions and disks.
+
+/// A disk is nearly full if less than a tenth of it and less than 10 GiB are free.
+const FREE_PARTS: u64 = 10;
+const FREE_BYTES_MIN: u64 = 10 << 30;
+
+/// The new replicas of a reassignment were never in sync, so they do not count as missing (KIP-352).
+pub fn is_under_replicated(
+    replicas: &[i32],
+    adding: &[i32],
+    is_in_sync: impl Fn(&i32) -> bool,
+) -> bool {
+    replicas.iter().any(|id| !is_in_sync(id) && !adding.contains(id))
+}
+
+/// A partition never waits for more replicas than it has.
+pub fn refuses_acks_all(in_sync: usize, replicas: usize, min_insync: usize) -> bool {
+    in_sync < min_insync.min(replicas)
+}
+
+/// False without any free space: a broker reports that for a directory that rejects records.
+pub fn is_nearly_full(free_bytes: u64, total_bytes: u64) -> bool {
+    (1..FREE_BYTES_MIN.min(total_bytes / FREE_PARTS)).contains(&free_bytes)
+}
