@@ -1,18 +1,17 @@
 // Starts nodes on this machine, for the tests, the screenshots and the benchmark.
-import { execFile, spawn } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import kafkajs from 'kafkajs'
-import { freePort } from '../../examples/frame/cluster.js'
+import { OTTLA, freePort, neutralVariables, startNode, writeProperties } from '../../examples/frame/cluster.js'
 
-export const OTTLA = process.env.OTTLA ?? 'ottla'
+export { OTTLA }
 export const PASSWORD = 'secret'
 export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 90_000)
-/** A node would read these variables as its own settings. */
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA)/.test(name)))
+const env = neutralVariables()
 const LOGIN = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="${PASSWORD}"`
 
 /** Waits until `check` gives something true. */
@@ -44,15 +43,12 @@ export class Cluster {
   }
 
   write(name, settings) {
-    const file = join(this.dir, `${name}.properties`)
-    const lines = Object.entries(settings).map(([key, value]) => `${key}=${value}\n`)
-    writeFileSync(file, lines.join(''), { mode: 0o600 })
-    return file
+    return writeProperties(join(this.dir, name), settings)
   }
 
   async startNode(node, settings) {
     const [protocol, count] = [this.isSecure ? 'SASL_PLAINTEXT' : 'PLAINTEXT', this.nodes.length]
-    const file = this.write(`node-${node.id}`, {
+    const config = {
       'node.id': node.id,
       'process.roles': 'broker,controller',
       'log.dirs': join(this.dir, `data-${node.id}`),
@@ -79,15 +75,10 @@ export class Cluster {
         'super.users': 'User:admin',
       }),
       ...settings,
-    })
-    node.log = join(this.dir, `node-${node.id}.log`)
-    const output = openSync(node.log, 'a')
-    const args = ['server', '--config', file, `--with-parent=${process.pid}`]
-    node.process = this.own(spawn(OTTLA, args, { env, stdio: ['ignore', output, output] }))
-    await until(`node ${node.id} is ready`, async () => {
-      if (node.process.exitCode !== null) throw new Error(`a node has ended:\n${readFileSync(node.log, 'utf8')}`)
-      return (await fetch(`http://127.0.0.1:${node.http}/readyz`).catch(() => undefined))?.ok
-    })
+    }
+    const name = join(this.dir, `node-${node.id}`)
+    node.log = `${name}.log`
+    node.process = this.own(await startNode(name, config, node.http))
   }
 
   own(child) {

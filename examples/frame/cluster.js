@@ -54,15 +54,7 @@ export async function startCluster(dir, count, security, withUplink) {
       'transaction.state.log.min.isr': count < 3 ? 1 : 2,
       ...(security && secured(security)),
     }
-    const file = join(dir, `node-${id}.properties`)
-    writeFileSync(
-      file,
-      Object.entries(config)
-        .map(([key, value]) => `${key}=${value}\n`)
-        .join(''),
-      { mode: 0o600 },
-    )
-    return startNode(file, join(dir, `node-${id}.log`), health)
+    return startNode(join(dir, `node-${id}`), config, health)
   })
   return {
     nodes: await Promise.all(nodes),
@@ -95,15 +87,29 @@ function secured({ tlsDir, username, password }) {
   }
 }
 
-/** @param {string} config @param {string} logFile @param {number} healthPort */
-async function startNode(config, logFile, healthPort) {
+/** Writes `name.properties`, and returns its path. @param {string} name @param {object} settings */
+export function writeProperties(name, settings) {
+  const lines = Object.entries(settings).map(([key, value]) => `${key}=${value}\n`)
+  writeFileSync(`${name}.properties`, lines.join(''), { mode: 0o600 })
+  return `${name}.properties`
+}
+
+/** The variables of this process, without those that a node would read as its own settings. */
+export function neutralVariables() {
+  const isSetting = /^(KAFKA_|OTTLA|SCHEMA_REGISTRY_)/
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isSetting.test(name)))
+}
+
+/**
+ * Starts a node that logs to `name.log`, and waits until it is ready.
+ * @param {string} name @param {object} settings @param {number} healthPort
+ */
+export async function startNode(name, settings, healthPort) {
+  const [config, logFile] = [writeProperties(name, settings), `${name}.log`]
   const output = openSync(logFile, 'a')
-  // A node reads KAFKA_… as its own settings. Its own process group keeps Ctrl-C from it until the services have stopped.
-  const env = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !/^(KAFKA_|OTTLA|SCHEMA_REGISTRY_)/.test(name)),
-  )
+  // Its own process group keeps Ctrl-C from the node until the services have stopped.
   const node = spawn(OTTLA, ['server', '--config', config, `--with-parent=${process.pid}`], {
-    env,
+    env: neutralVariables(),
     stdio: ['ignore', output, output],
     detached: true,
   })
