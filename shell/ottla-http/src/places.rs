@@ -1,4 +1,4 @@
-//! Limits the connections. One that has not been admitted to a route for data is a stranger. Strangers share a table
+//! Limits the connections. One that has not been admitted to a route for data is pending. These share a table
 //! in which a new one displaces the oldest, so that a health check always gets through: otherwise silent clients could
 //! have the node restarted. Every other connection holds a place of its own among the node's open files.
 
@@ -14,18 +14,18 @@ use crate::lone::LoneRegistry;
 use crate::memory::HeldMemory;
 use crate::started::StartedNode;
 
-/// Strangers that need no place. More than the scrapes that can wait.
+/// Pending connections that need no place. More than the scrapes that can wait.
 const SPARE: usize = 24;
-/// Most further strangers. They get half of the places and an eighth of the memory at most.
-const STRANGERS_MAX: usize = 2048;
+/// Most further pending connections. They get half of the places and an eighth of the memory at most.
+const PENDING_MAX: usize = 2048;
 /// Memory of a connection's buffers, with TLS.
 const CONNECTION_BYTES: usize = 24 << 10;
 
 #[derive(Default)]
-pub(crate) struct Strangers(Mutex<StrangerTable>);
+pub(crate) struct PendingConnections(Mutex<PendingOrder>);
 
 #[derive(Default)]
-struct StrangerTable {
+struct PendingOrder {
     /// By whether they get a page, and then by their arrival: the first is displaced.
     order: BTreeMap<(bool, u64), Arc<Notify>>,
     places: Vec<LentPlace>,
@@ -34,20 +34,20 @@ struct StrangerTable {
 
 /// The place of one connection.
 pub(crate) struct ConnectionPlace {
-    strangers: Arc<Strangers>,
+    pending: Arc<PendingConnections>,
     arrival: u64,
     displaced: Arc<Notify>,
     own: Mutex<Option<(Option<LentPlace>, HeldMemory)>>,
 }
 
-impl Strangers {
+impl PendingConnections {
     /// `node` is `None` while it starts.
     pub(crate) fn enter(self: &Arc<Self>, node: Option<&StartedNode>) -> ConnectionPlace {
         let mut table = self.0.lock();
         if table.order.len() >= SPARE + table.places.len() {
             let most = |node: &StartedNode| {
                 let for_memory = node.memory.limit_bytes / 8 / CONNECTION_BYTES;
-                STRANGERS_MAX.min(node.gateway.places_max() / 2).min(for_memory)
+                PENDING_MAX.min(node.gateway.places_max() / 2).min(for_memory)
             };
             let place = node.filter(|node| table.places.len() < most(node));
             match place.and_then(|node| node.gateway.lend_place()) {
@@ -58,7 +58,7 @@ impl Strangers {
         let (arrival, displaced) = (table.arrivals, Arc::new(Notify::new()));
         table.arrivals += 1;
         table.order.insert((false, arrival), Arc::clone(&displaced));
-        ConnectionPlace { strangers: Arc::clone(self), arrival, displaced, own: Mutex::default() }
+        ConnectionPlace { pending: Arc::clone(self), arrival, displaced, own: Mutex::default() }
     }
 }
 
@@ -68,9 +68,9 @@ impl ConnectionPlace {
         self.displaced.notified().await;
     }
 
-    /// A stranger that gets a page is displaced last.
+    /// A pending connection that gets a page is displaced last.
     pub(crate) fn set_gets_page(&self, gets_page: bool) {
-        let mut table = self.strangers.0.lock();
+        let mut table = self.pending.0.lock();
         if let Some(entry) = table.order.remove(&(!gets_page, self.arrival)) {
             table.order.insert((gets_page, self.arrival), entry);
         }
@@ -88,7 +88,7 @@ impl ConnectionPlace {
         Ok(())
     }
 
-    /// The same in a lone registry, whose open files are all for HTTP. Without memory it stays a stranger.
+    /// The same in a lone registry, whose open files are all for HTTP. Without memory it stays pending.
     pub(crate) fn settle_alone(&self, lone: &LoneRegistry) {
         if let Ok(memory) = lone.memory.hold(CONNECTION_BYTES) {
             *self.own.lock() = Some((None, memory));
@@ -97,7 +97,7 @@ impl ConnectionPlace {
     }
 
     fn leave(&self) {
-        let mut table = self.strangers.0.lock();
+        let mut table = self.pending.0.lock();
         table.order.remove(&(false, self.arrival));
         table.order.remove(&(true, self.arrival));
         let needed = table.order.len().saturating_sub(SPARE);

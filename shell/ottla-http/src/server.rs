@@ -17,7 +17,7 @@ use crate::admission::AdmissionRules;
 use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
 use crate::lone::LoneRegistry;
-use crate::places::Strangers;
+use crate::places::PendingConnections;
 use crate::scrapes::MirrorPage;
 use crate::sites::SiteRules;
 use crate::table::RouteTable;
@@ -100,7 +100,7 @@ impl HttpServer {
         let console_url = listeners.first().filter(|_| table.has_console && config.is_broker());
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
         let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules });
-        let strangers = Arc::new(Strangers::default());
+        let pending = Arc::new(PendingConnections::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
         for (one, (address, listener)) in listeners {
@@ -108,7 +108,7 @@ impl HttpServer {
             tracing::info!("metrics and health checks are at {scheme}://{address}");
             let keys = keys.clone().filter(|_| one.has_tls);
             let accepting =
-                accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&strangers));
+                accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&pending));
             tasks.push(env.spawn_lasting("http", accepting));
         }
         if config.has_authorizer() && !config.ottla.http_metrics_login {
@@ -200,13 +200,13 @@ async fn accept(
     dispatcher: Arc<HttpDispatcher>,
     (bound, listener): HttpSocket,
     keys: Option<Arc<HttpsKeys>>,
-    strangers: Arc<Strangers>,
+    pending: Arc<PendingConnections>,
 ) {
     let (env, is_private) = (&dispatcher.env, bound.ip().to_canonical().is_loopback());
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                let place = strangers.enter(dispatcher.table.started.get().map(|node| &**node));
+                let place = pending.enter(dispatcher.table.started.get().map(|node| &**node));
                 dispatcher.table.lone.iter().for_each(|lone| place.settle_alone(lone));
                 let tls = keys.as_deref().map(HttpsKeys::get);
                 let accepted = AcceptedPeer { stream, address, is_private, tls, place };

@@ -34,11 +34,11 @@ use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWait, PhaseWatch, lasting_wait, reached};
 use crate::security::sasl::SaslSession;
 
+mod before_login;
 mod limited;
 mod login;
 mod metered;
 mod share;
-mod stranger;
 mod waiting;
 
 use limited::ConnectionQuotas;

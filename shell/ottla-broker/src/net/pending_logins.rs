@@ -1,8 +1,8 @@
 //! The connections that have not finished their TLS handshake or their login. Their number and their time are limited,
-//! so that strangers take neither the memory nor the connections of users.
+//! so that they take neither the memory nor the connections of users.
 //!
 //! A full table closes the oldest connection of the address that has the most. Rejecting the newest instead would let
-//! a stranger lock everybody out by sitting still.
+//! anyone lock everybody out by sitting still.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 
 /// Time from the connect to the end of the login.
 const STAY_MAX: Duration = Duration::from_secs(30);
-/// Memory that one stranger can occupy: a message of the handshake or of the login, and the session.
+/// Memory that one pending connection can occupy: a message of the handshake or of the login, and the session.
 const SLOT_BYTES: usize = 96 << 10;
-/// Memory of a stranger who sends a large token.
+/// Memory of a pending connection that sends a large token.
 const LARGE_SLOT_BYTES: usize = SLOT_BYTES + TOKEN_BYTES_MAX;
 /// Even one client logs in on several connections at once.
 const SLOTS_MIN: usize = 8;
@@ -41,7 +41,7 @@ struct PendingTable {
     arrivals: u64,
 }
 
-/// The reason why a stranger has to go.
+/// The reason why a pending connection has to go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotLoss {
     TooSlow,
