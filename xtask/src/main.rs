@@ -42,8 +42,6 @@ enum RepositoryTask {
     Oracle(oracle::OracleOptions),
     /// Check that programs written for the releases still compile
     Compatible(PassedOn),
-    /// Build the binary of a release, and print its path
-    Released(PassedOn),
     /// Run fmt, clippy, deny, tidy and the tests; changes no file
     Verify {
         /// Leave out the tests
@@ -93,7 +91,6 @@ fn main() -> ExitCode {
         RepositoryTask::Codegen { check } => codegen::run(check),
         RepositoryTask::Oracle(options) => oracle::run(&options),
         RepositoryTask::Compatible(passed) => compatible::run(&passed.args),
-        RepositoryTask::Released(passed) => released::run(&passed.args),
         RepositoryTask::Verify { quick } => verify::verify(quick),
         RepositoryTask::Fix => verify::fix(),
         RepositoryTask::Conformance(options) => conformance::run(options),

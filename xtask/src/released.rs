@@ -7,13 +7,6 @@ use harness::target;
 
 use crate::source;
 
-/// `cargo xtask released`: builds a release ahead of the tasks that need it.
-pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let [release] = args else { return Err("usage: cargo xtask released COMMIT".to_string()) };
-    println!("{}", binary(release)?.display());
-    Ok(())
-}
-
 /// The binary at this path, or that of a commit, which is built once and kept beside the other builds.
 pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     let path = Path::new(release);

@@ -326,8 +326,9 @@ fn table(shown: Vec<Shown>) -> BTreeMap<u8, i64> {
 
 #[test]
 fn rebuilt_equals_live() {
-    let seeds = std::env::var("OTTLA_REBUILT_SEEDS").ok().and_then(|text| text.parse().ok());
-    for seed in 0..seeds.unwrap_or(100) {
+    let number = |name, usual| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
+    let first: u64 = number("OTTLA_FIRST_SEED", 0);
+    for seed in first..first + number("OTTLA_REBUILT_SEEDS", 100) {
         let mut random = Random::new(seed);
         let config = if random.chance(40) { compacted() } else { plain() };
         let flush = if random.chance(25) { FlushMode::None } else { FlushMode::Wal };

@@ -10,8 +10,9 @@ use crate::site::{Site, all_topics, catch_up, mirror, record, run, until};
 
 #[test]
 fn each_committed_record_arrives_once_whatever_fails() {
-    let seeds = std::env::var("OTTLA_MIRROR_SEEDS").map_or(2, |text| text.parse().unwrap());
-    for seed in 0..seeds {
+    let number = |name, usual| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
+    let first: u64 = number("OTTLA_FIRST_SEED", 0);
+    for seed in first..first + number("OTTLA_MIRROR_SEEDS", 2) {
         run(seed, 3, async |sim, source, target| {
             if seed % 2 == 1 {
                 target.use_older_transactions().await;
