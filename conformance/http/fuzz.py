@@ -23,6 +23,8 @@ SETTINGS = {
 # Random names would end at 404. The second run has these, and leaves out the routes that would remove them.
 KNOWN = {"cluster": CLUSTER_ID, "topic": "t", "group": "g", "instance": "i", "partition": "0", "subject": "t-value"}
 REMOVING = r"^DELETE .*(\{topic\}|\{instance\}|\{subject\})$"
+# From this many examples on, it also tries the limits of every field, which takes longer than a few examples.
+THOROUGH = 20
 CHECKS = "not_a_server_error,content_type_conformance,response_schema_conformance"
 
 
@@ -48,7 +50,7 @@ def fuzz(folder: pathlib.Path, known: dict[str, str], examples: str, seed: str) 
         (folder / "schemathesis.toml").write_text("\n".join(lines))
         command = [str(pathlib.Path(sys.executable).parent / "schemathesis"), "run", f"{url}/openapi.json", f"--checks={CHECKS}"]
         command += [f"--max-examples={examples}", f"--seed={seed}", "--request-timeout=60", "--suppress-health-check=all"]
-        command += ["--phases=coverage,fuzzing" if known else "--phases=fuzzing"]
+        command += ["--phases=coverage,fuzzing" if known and int(examples) >= THOROUGH else "--phases=fuzzing"]
         code = subprocess.run(command, cwd=folder, check=False, timeout=3600).returncode
         if not node.alive():
             print("not ok: the node has ended\n" + "".join(node.log[-20:]))

@@ -43,11 +43,7 @@ enum RepositoryTask {
     /// Check that programs written for the releases still compile
     Compatible(PassedOn),
     /// Run fmt, clippy, deny, tidy and the tests; changes no file
-    Verify {
-        /// Leave out the tests
-        #[arg(long)]
-        quick: bool,
-    },
+    Verify(verify::VerifyOptions),
     /// Format, apply clippy's suggestions, regenerate code
     Fix,
     /// Run real clients against the real binary, or another broker
@@ -91,7 +87,7 @@ fn main() -> ExitCode {
         RepositoryTask::Codegen { check } => codegen::run(check),
         RepositoryTask::Oracle(options) => oracle::run(&options),
         RepositoryTask::Compatible(passed) => compatible::run(&passed.args),
-        RepositoryTask::Verify { quick } => verify::verify(quick),
+        RepositoryTask::Verify(options) => verify::verify(options),
         RepositoryTask::Fix => verify::fix(),
         RepositoryTask::Conformance(options) => conformance::run(options),
         RepositoryTask::Bench(passed) => bench::run(&passed.args),

@@ -5,12 +5,24 @@ use std::time::Instant;
 
 use crate::{codegen, source, tidy};
 
-/// Runs fmt, clippy, deny, tidy and, unless `quick`, the tests.
-pub(crate) fn verify(quick: bool) -> Result<(), String> {
+#[derive(clap::Args)]
+pub(crate) struct VerifyOptions {
+    /// Leave out the tests
+    #[arg(long)]
+    quick: bool,
+    /// Leave out clippy, as CI does when it lints while it builds the tests
+    #[arg(long)]
+    no_clippy: bool,
+}
+
+/// Runs fmt, clippy, deny, tidy and the tests.
+pub(crate) fn verify(VerifyOptions { quick, no_clippy }: VerifyOptions) -> Result<(), String> {
     cargo(&["fmt", "--all", "--check"])?;
     tidy::run()?;
     check_unplanted()?;
-    cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])?;
+    if !no_clippy {
+        cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])?;
+    }
     if Command::new("cargo").args(["deny", "--version"]).output().is_ok_and(|o| o.status.success())
     {
         cargo(&["deny", "check", "bans", "licenses", "sources"])?;

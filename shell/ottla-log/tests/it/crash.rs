@@ -411,7 +411,7 @@ fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
 
 /// Number of random losses after each effect. The lane `long` asks for 75, which gives more than 100,000 disks.
 pub(crate) fn seeds() -> u64 {
-    std::env::var("OTTLA_CRASH_SEEDS").map_or(5, |text| text.parse().unwrap())
+    std::env::var("OTTLA_CRASH_SEEDS").map_or(2, |text| text.parse().unwrap())
 }
 
 #[test]

@@ -125,7 +125,11 @@ fn a_power_cut_while_cleaning_loses_nothing() {
     for (seed, way) in [(21, IN_LOG), (22, IN_SEGMENTS)] {
         let script = script(seed, FlushMode::Wal, way);
         sweep(&script, |_| LossPlan::lose_all(), 1);
-        cut_everywhere(&script, |seed| LossPlan::seeded(seed).in_flight(), super::seeds() / 5);
+        cut_everywhere(
+            &script,
+            |seed| LossPlan::seeded(seed).in_flight(),
+            super::seeds().div_ceil(5),
+        );
     }
 }
 
