@@ -24,6 +24,7 @@ use crate::record::MetadataRecord;
 mod account;
 mod acls;
 mod quotas;
+mod after_crash;
 mod alter_partition;
 mod assign_dirs;
 mod assignment;

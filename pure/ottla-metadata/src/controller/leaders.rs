@@ -6,7 +6,7 @@ use ottla_config::{Scope, resolve};
 use ottla_protocol::Uuid;
 
 use super::ControllerSoftState;
-use super::reported_logs::{ReplicaReport, ReportedLogs};
+use super::reported_logs::{CrashWait, ReplicaReport, ReportedLogs};
 use crate::image::{MetadataImage, PartitionId, PartitionRegistration, TopicImage, directory};
 
 /// Settings and features that affect the partitions of a topic.
@@ -137,6 +137,10 @@ impl<'a> Leaders<'a> {
     ) -> ReplicaReport {
         let of = |broker| self.logs.of(broker, id, partition.leader_epoch);
         self.image.brokers.get(replica).map_or(ReplicaReport::Unavailable, of)
+    }
+
+    pub(super) fn crash_wait(&self, id: i32) -> CrashWait {
+        self.logs.crash_wait(id)
     }
 
     /// Directory of a new replica. A broker with several directories reports it later.

@@ -7,6 +7,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
 
+use super::after_crash;
 use super::leaders::{Leaders, TopicRules};
 use super::most_data::{self, Among, Winner};
 use super::reassignment;
@@ -228,7 +229,10 @@ impl<'a> PartitionChange<'a> {
         if let Some(only) = leaders.replaced_directory(self.partition, elected.leader) {
             self.directories.insert(elected.leader, only);
         }
-        if self.eligible.contains(&elected.leader) {
+        let is_outside = elected.leader != NO_LEADER
+            && !elected.is_unclean
+            && !self.isr.contains(&elected.leader);
+        if is_outside || self.eligible.contains(&elected.leader) {
             self.isr = vec![elected.leader];
             self.eligible.retain(|id| *id != elected.leader);
         }
@@ -255,7 +259,21 @@ impl<'a> PartitionChange<'a> {
         let candidates = first.into_iter().chain([self.partition.leader]);
         let mut candidates = candidates.chain(self.replicas.iter().copied());
         if let Some(leader) = candidates.find(|id| is_valid(*id)) {
-            return Elected::clean(leader);
+            // A broker that restarts leaves the ISR of a partition that keeps its leader, and catches up before it is back.
+            if self.partition.has_leader() && !self.isr.is_empty() {
+                return Elected::clean(leader);
+            }
+            let is_complete = |id: i32| self.isr.contains(&id) || self.eligible.contains(&id);
+            return match after_crash::find(
+                leaders,
+                (self.id, self.partition),
+                &self.replicas,
+                leader,
+                is_complete,
+            ) {
+                Winner::Replica(leader) => Elected::clean(leader),
+                Winner::Awaited | Winner::Nobody => Elected::clean(NO_LEADER),
+            };
         }
         let among = match self.election {
             ElectionKind::Unclean => Among::Available,

@@ -59,10 +59,16 @@ pub(super) fn register(
     // As in Kafka, the broker's epoch is the offset of its registration.
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
+    let has_crashed = request.unknown_tagged_fields.contains(&crashed_field());
     records.push(record(image, request, same, broker_epoch).into());
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);
+        // The only broker has nobody to wait for.
+        if has_crashed && image.brokers.iter().any(|other| other.id != id) {
+            let waits_until_ms = now_ms.saturating_add(soft.session_timeout_ms());
+            soft.logs.note_crash(id, waits_until_ms);
+        }
     }
     // Leaves space for unfencing.
     let raised = later_logs::raise_epochs(image, id, &logs, &mut records, RECORDS_MAX - 1);

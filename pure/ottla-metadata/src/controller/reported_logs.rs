@@ -26,6 +26,14 @@ pub(super) enum ReplicaReport {
     Never,
 }
 
+/// Whether a broker has returned from a crash, and elections still wait for the other replicas because of that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CrashWait {
+    NoCrash,
+    Running,
+    Over,
+}
+
 /// One process of a broker.
 #[derive(Debug, Clone)]
 struct Reporter {
@@ -38,6 +46,9 @@ struct Reporter {
     is_stuck: bool,
     /// The directories that have failed while it runs, by its last heartbeat.
     failed_dirs: Vec<Uuid>,
+    has_crashed: bool,
+    /// The end of the wait for other replicas.
+    waits_until_ms: Option<i64>,
 }
 
 impl ReportedLogs {
@@ -51,8 +62,39 @@ impl ReportedLogs {
             advanced_ms: now_ms,
             is_stuck: false,
             failed_dirs: Vec::new(),
+            has_crashed: false,
+            waits_until_ms: None,
         };
         self.by_broker.insert(id, reporter);
+    }
+
+    /// Notes that a broker has just returned from a crash.
+    pub(super) fn note_crash(&mut self, id: i32, waits_until_ms: i64) {
+        if let Some(reporter) = self.by_broker.get_mut(&id) {
+            (reporter.has_crashed, reporter.waits_until_ms) = (true, Some(waits_until_ms));
+        }
+    }
+
+    pub(super) fn crash_wait(&self, id: i32) -> CrashWait {
+        match self.by_broker.get(&id).filter(|reporter| reporter.has_crashed) {
+            None => CrashWait::NoCrash,
+            Some(Reporter { waits_until_ms: Some(_), .. }) => CrashWait::Running,
+            Some(_) => CrashWait::Over,
+        }
+    }
+
+    /// The end of the next wait.
+    pub(super) fn deadline_ms(&self) -> Option<i64> {
+        self.by_broker.values().filter_map(|reporter| reporter.waits_until_ms).min()
+    }
+
+    /// Ends the waits that are over. Returns whether there were any.
+    pub(super) fn end_waits(&mut self, now_ms: i64) -> bool {
+        let ended = self
+            .by_broker
+            .values_mut()
+            .filter_map(|one| one.waits_until_ms.take_if(|until_ms| *until_ms <= now_ms));
+        ended.count() > 0
     }
 
     pub(super) fn forget(&mut self, id: i32) {

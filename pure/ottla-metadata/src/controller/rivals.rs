@@ -99,7 +99,7 @@ impl LatestLog {
     }
 
     /// Two logs with a record of the same epoch at the same offset are equal up to there.
-    fn contains(&self, other: LogExtent) -> bool {
+    pub(super) fn contains(&self, other: LogExtent) -> bool {
         let end = match other.last_epoch == self.log.last_epoch {
             true => Some(self.log.log_end),
             false => self.history.end_of(other.last_epoch),

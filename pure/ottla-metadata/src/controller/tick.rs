@@ -55,6 +55,7 @@ pub(super) fn deadline_ms(image: &MetadataImage, soft: &ControllerSoftState) -> 
     let due = |since: i64, interval: Option<i64>| interval.map(|i| since.saturating_add(i));
     let deadlines = [
         soft.sessions.deadline_ms(&image.brokers, soft.session_timeout_ms()),
+        soft.logs.deadline_ms(),
         due(clocks.preferred_ms, intervals.preferred_ms),
         due(clocks.unclean_ms, intervals.unclean_ms),
         due(clocks.written_ms, intervals.idle_ms),
@@ -68,6 +69,7 @@ pub(super) fn tick(
     now_ms: i64,
 ) -> ControllerDecision {
     let mut records = Vec::new();
+    soft.unfinished.leaderless |= soft.logs.end_waits(now_ms);
     let steps = [
         fence_expired,
         remove_inactive,
