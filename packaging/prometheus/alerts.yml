@@ -66,6 +66,27 @@ groups:
         annotations:
           summary: "A data directory of {{ $labels.instance }} has failed. Repair the disk and restart the node."
 
+      - alert: OttlaRecordsUnreadable
+        expr: ottla_log_damaged_ranges > 0 or ottla_log_losses > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has damaged or missing records that no replica supplies. Run ottla cluster health."
+
+      - alert: OttlaDiskDamagesRecords
+        expr: increase(ottla_log_repairs_total[1h]) > 0
+        for: 0m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has repaired damaged records in {{ $labels.dir }}. Nothing is lost. Check the disk."
+
+      - alert: OttlaScrubOverdue
+        expr: ottla_log_scrub_age_seconds > 21 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "No scrub of {{ $labels.dir }} on {{ $labels.instance }} has ended in 21 days. See ottla.scrub.interval.ms and the node's log."
+
       - alert: OttlaDiskRejectsRecords
         expr: ottla_disk_rejects_records == 1
         for: 1m

@@ -156,6 +156,7 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         tasks.drivers.extend(cleaner::start(&node.handles()));
+        tasks.drivers.extend(crate::drivers::repair::start(&node.handles(), &node.metadata));
         // The metadata may name other stores than the settings of the start.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));

@@ -16,6 +16,7 @@ mod groups;
 #[doc(hidden)]
 pub mod health;
 mod lag;
+mod losses;
 mod producers;
 mod quotas;
 mod records;
@@ -38,6 +39,7 @@ pub use cluster::{BrokerListing, ClusterDescription, Quorum, QuorumReplica};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use lag::PartitionLag;
+pub use losses::{AcceptedLoss, LossOutcome};
 pub use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 pub use ottla_sasl::delegation::TokenHmac;
 pub use producers::{ActiveProducer, HangingTransaction};
@@ -48,7 +50,7 @@ pub use round::FailedBrokers;
 pub use share_groups::{ShareGroupDescription, ShareGroupMemberDescription, ShareGroupOffset};
 pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
-    PartitionStates,
+    PartitionStates, ScrubStatus,
 };
 pub use streams::{StreamsGroupDescription, StreamsGroupMember, StreamsTasks, SubtopologyTopics};
 pub use survey::{GroupOverview, GroupSurvey};

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 pub(crate) use folder::{
     AsideWriter, TAIL, copy_file, doomed_path, finish, forget_note, has_records, keep_damaged,
-    list, log_files, read_note, segments, shelve, unique_path,
+    last_batch, list, log_files, read_note, segments, shelve, unique_path,
 };
 pub(crate) use note::{AsideNote, KeptSegment, NOTE};
 
@@ -166,6 +166,11 @@ impl Shelf {
         let logs = self.logs.lock();
         let mut own = logs.iter().filter(|one| one.log.reason != AsideReason::Unexplained);
         own.find(|one| one.needed_lsn <= stable_lsn).map(|one| one.log.clone())
+    }
+
+    /// Whether a start can do without this folder.
+    pub(crate) fn may_remove(&self, path: &Path, stable_lsn: u64) -> bool {
+        self.logs.lock().iter().any(|one| one.log.path == path && one.needed_lsn <= stable_lsn)
     }
 
     /// The folder of each log in turn.

@@ -17,6 +17,8 @@ use crate::fault::OpenError;
 use crate::index::AbortedTransaction;
 use crate::options::TopicIdPartition;
 use crate::producers::Producers;
+use crate::twin;
+use crate::wal::EpochFile;
 
 pub(crate) use decode::decode_name;
 pub(crate) use encode::{Builder, encode_name};
@@ -29,7 +31,7 @@ const VERSION: u16 = 2;
 const VERSION_WITH_CLEANER: u16 = 2;
 const HEADER_BYTES: usize = 80;
 /// Largest checkpoint that is read.
-const BYTES_MAX: u64 = 4 << 30;
+pub(crate) const BYTES_MAX: u64 = 4 << 30;
 
 /// Content of the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -187,9 +189,32 @@ impl Checkpoint {
         decode::checkpoint(bytes)
     }
 
-    /// Reads the directory's checkpoint. `None` if it has none.
+    /// Makes the directory's checkpoint and its copy equal. The directory is not open.
+    pub(crate) fn mend<D: Disk>(disk: &D, folder: &Path) -> Result<(), DiskError> {
+        let path = folder.join(FILE_NAME);
+        if disk.try_exists(&path).map_err(DiskError::at("look at", &path))?
+            || has_session(disk, folder)?
+        {
+            twin::mend(disk, &path, BYTES_MAX, |bytes| Checkpoint::decode(bytes).is_ok())?;
+        }
+        Ok(())
+    }
+
+    /// Whether the directory has a checkpoint, whole or not.
+    pub(crate) fn exists<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+        let (path, has) = (folder.join(FILE_NAME), |path: &Path| {
+            disk.try_exists(path).map_err(DiskError::at("look at", path))
+        });
+        Ok(has(&path)? || has_session(disk, folder)? && has(&twin::copy_of(&path))?)
+    }
+
+    /// Reads the directory's checkpoint, or else its copy. `None` if it has none.
     pub(crate) fn read<D: Disk>(disk: &D, folder: &Path) -> Result<Option<Checkpoint>, OpenError> {
-        Checkpoint::read_file(disk, folder.join(FILE_NAME))
+        twin::read(
+            &folder.join(FILE_NAME),
+            || has_session(disk, folder),
+            |path| Checkpoint::read_file(disk, path),
+        )
     }
 
     /// Like [`Checkpoint::read`], for a file of any name.
@@ -205,6 +230,11 @@ impl Checkpoint {
             CheckpointError::Corrupt(what) => OpenError::Corrupt { path, what },
         })
     }
+}
+
+/// An export, and the operator who gives a directory to Kafka, remove the write-ahead log. A copy that they leave is void.
+fn has_session<D: Disk>(disk: &D, folder: &Path) -> Result<bool, DiskError> {
+    EpochFile::exists(disk, folder)
 }
 
 #[cfg(test)]

@@ -6,11 +6,10 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_env::{Disk, Env, File, OpenOptions, contained};
+use ottla_env::{Env, contained};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, decompress,
@@ -23,10 +22,10 @@ use crate::cleaner::{
 use crate::error::{Corruption, DiskError};
 use crate::index::{AbortedTransaction, FileView};
 use crate::open_file::OpenOf;
-use crate::partition::{PartitionLog, Replacement, ReplacementStage, RoundStart};
+use crate::partition::{PartitionLog, Replacement, RoundStart};
 use crate::producers::end_marker;
-use crate::segment::names::SegmentFileKind;
-use crate::segment::{BatchWalk, Segment};
+use crate::segment::BatchWalk;
+use crate::segment_writer::SegmentWriter;
 
 /// Bytes that a step reads at least, unless the round ends before.
 const STEP_BYTES: u64 = 1 << 20;
@@ -115,7 +114,7 @@ pub struct Cleaning<E: Env> {
     /// The base offsets of all segments of the round, rising.
     bases: Vec<i64>,
     reader: Option<SegmentReader<E>>,
-    writer: Option<SegmentWriter<E>>,
+    writer: Option<GroupWriter<E>>,
     totals: CleaningTotals,
 }
 
@@ -129,17 +128,10 @@ struct SegmentReader<E: Env> {
 }
 
 /// The segment that replaces a group.
-struct SegmentWriter<E: Env> {
-    old: Vec<SegmentRecord>,
+struct GroupWriter<E: Env> {
+    segment: SegmentWriter<E>,
     /// Segments of the group that are still to be read.
     unread: VecDeque<SegmentRecord>,
-    file: <E::Disk as Disk>::File,
-    record: SegmentRecord,
-    segment: Segment,
-    aborted: Vec<AbortedTransaction>,
-    /// Batches that are not written yet.
-    pending: Vec<u8>,
-    written: u64,
     /// Size of the old batches that are still to be read.
     unread_bytes: u64,
 }
@@ -219,7 +211,7 @@ impl<E: Env> Cleaning<E> {
         let Some(_open) = log.keep_open() else { return Err(CleaningError::Outdated) };
         let done = self.step_open();
         if let (Err(_), Some(writer)) = (&done, &self.writer) {
-            log.remove_unfinished(writer.record.base_offset);
+            log.remove_unfinished(writer.segment.base_offset());
         }
         // A change to the log may have cut or removed the files.
         done.map_err(
@@ -260,7 +252,7 @@ impl<E: Env> Cleaning<E> {
     fn bytes_ahead(&self) -> u64 {
         let size = |group: &[SegmentRecord]| group.iter().map(|one| one.size).sum();
         match (&self.writer, self.groups.front()) {
-            (Some(writer), _) => writer.unread_bytes + writer.pending.len() as u64,
+            (Some(writer), _) => writer.unread_bytes + writer.segment.pending_bytes(),
             (None, Some(next)) => size(next),
             // The log is not divided into groups yet. A full map can only make the first one smaller.
             (None, None) => {
@@ -333,8 +325,13 @@ impl<E: Env> Cleaning<E> {
         let cleaned = contained(clean).unwrap_or_else(|panicked| Err(panicked.to_string()));
         let (cleaned, indexed) = cleaned.map_err(|what| self.damaged(&what))?;
         let writer = self.writer.as_mut().expect("the group has begun");
-        writer.aborted.extend(indexed);
+        writer.segment.aborted.extend(indexed);
         writer.unread_bytes = writer.unread_bytes.saturating_sub(batch.len() as u64);
+        if cleaned != CleanedBatch::Unchanged
+            && header.delete_horizon_ms().is_some_and(|ms| ms <= self.rules.now_ms)
+        {
+            self.log.note_purged(header.next_offset());
+        }
         let kept = match cleaned {
             CleanedBatch::Unchanged => Some(batch.clone()),
             CleanedBatch::Rewritten(rewritten) => Some(rewritten),
@@ -343,12 +340,8 @@ impl<E: Env> Cleaning<E> {
         let read = batch.len() as u64;
         self.totals.read_bytes += read;
         let Some(kept) = kept else { return Ok(Some(read)) };
-        writer.push(&kept, &self.config);
+        writer.segment.push(&kept)?;
         self.totals.kept_bytes += kept.len() as u64;
-        if writer.pending.len() as u64 >= STEP_BYTES {
-            let path = self.log.cleaned_path(writer.record.base_offset, SegmentFileKind::Log);
-            writer.write_pending(&path)?;
-        }
         Ok(Some(read + kept.len() as u64))
     }
 
@@ -370,77 +363,28 @@ impl<E: Env> Cleaning<E> {
             self.groups_end = end;
         }
         let Some(old) = self.groups.pop_front() else { return Ok(false) };
-        let (first, last) = (old[0], old[old.len() - 1]);
-        let path = self.log.cleaned_path(first.base_offset, SegmentFileKind::Log);
-        let options = OpenOptions { truncate: true, ..OpenOptions::read_write_create() };
-        let file = self.log.env().disk().open(&path, &options);
-        let file = file.map_err(DiskError::at("create", &path))?;
-        let empty = SegmentRecord::empty(first.base_offset, first.created_ms);
         self.rules.last_batches = self.log.last_batches();
-        self.writer = Some(SegmentWriter {
+        self.writer = Some(GroupWriter {
             unread_bytes: old.iter().map(|one| one.size).sum(),
             unread: old.iter().copied().collect(),
-            old,
-            file,
-            record: SegmentRecord { modified_ms: last.modified_ms, is_swap: true, ..empty },
-            segment: Segment::new(first.base_offset, first.created_ms, 0),
-            aborted: Vec::new(),
-            pending: Vec::new(),
-            written: 0,
+            segment: SegmentWriter::create(&self.log, old, Arc::clone(&self.config))?,
         });
         Ok(true)
     }
 
     /// Completes the files of a group and hands them to the log. Returns the number of bytes written.
     fn end_group(&mut self) -> Result<u64, CleaningError> {
-        let mut writer = self.writer.take().expect("the group has begun");
-        let base_offset = writer.record.base_offset;
-        let written = self.write_files(&mut writer);
+        let mut segment = self.writer.take().expect("the group has begun").segment;
+        let (base_offset, written) = (segment.base_offset(), segment.complete());
         let end = self.groups.front().map_or(self.groups_end, |next| next[0].base_offset);
-        let is_taken = written.as_ref().is_ok_and(|_| {
-            let replacement = Replacement {
-                old: std::mem::take(&mut writer.old),
-                new: writer.record,
-                end,
-                aborted: std::mem::take(&mut writer.aborted),
-                cleaned_end: self.groups.is_empty().then_some(self.rules.mapped_end),
-                stage: ReplacementStage::Written,
-            };
-            self.log.take_cleaned(self.number, replacement)
-        });
+        let cleaned_end = self.groups.is_empty().then_some(self.rules.mapped_end);
+        let replacement = Replacement { cleaned_end, ..segment.into_replacement(end) };
+        let is_taken = written.is_ok() && self.log.take_cleaned(self.number, replacement);
         if !is_taken {
             self.log.remove_unfinished(base_offset);
         }
         let bytes = written?;
         if is_taken { Ok(bytes) } else { Err(CleaningError::Outdated) }
-    }
-
-    fn write_files(&self, writer: &mut SegmentWriter<E>) -> Result<u64, DiskError> {
-        let base_offset = writer.record.base_offset;
-        let path = |kind| self.log.cleaned_path(base_offset, kind);
-        writer.write_pending(&path(SegmentFileKind::Log))?;
-        let (_, mut indexes) = writer.segment.clone().seal(writer.record.modified_ms);
-        let mut aborted = crate::index::TxnIndex::new();
-        writer.aborted.iter().for_each(|one| aborted.append(*one));
-        indexes.txn = aborted.encode();
-        // An old index must be replaced, even if the new one is empty.
-        let has_txn_index = !indexes.txn.is_empty() || self.log.has_txn_index(base_offset)?;
-        let mut bytes = 0;
-        let files = [
-            (SegmentFileKind::Index, &indexes.offset, true),
-            (SegmentFileKind::TimeIndex, &indexes.time, true),
-            (SegmentFileKind::TxnIndex, &indexes.txn, has_txn_index),
-        ];
-        for (kind, content, _) in files.into_iter().filter(|(.., is_needed)| *is_needed) {
-            let path = path(kind);
-            let options = OpenOptions { truncate: true, ..OpenOptions::read_write_create() };
-            let file = self.log.env().disk().open(&path, &options);
-            let file = file.map_err(DiskError::at("create", &path))?;
-            file.write_all_at(content, 0).map_err(DiskError::at("write", &path))?;
-            file.sync_data().map_err(DiskError::at(SYNC_NEW, &path))?;
-            bytes += content.len() as u64;
-        }
-        Ok(bytes)
     }
 
     /// The next batch of the segment that is being read, or of the one that `next` returns.
@@ -481,31 +425,5 @@ impl<E: Env> Cleaning<E> {
     fn damaged(&self, what: &dyn std::fmt::Display) -> CleaningError {
         let base_offset = self.reader.as_ref().map_or(-1, |reader| reader.record.base_offset);
         CleaningError::Damaged(format!("segment {base_offset:020}.log is damaged: {what}"))
-    }
-}
-
-/// [`DiskError::doing`] of a sync of new files. Unlike other failed syncs, this one loses nothing.
-const SYNC_NEW: &str = "complete";
-
-impl<E: Env> SegmentWriter<E> {
-    fn push(&mut self, batch: &[u8], config: &crate::config::LogConfig) {
-        let header = BatchHeader::parse(batch).expect("the cleaner keeps whole batches");
-        self.segment.append(&header, config);
-        self.record.note(header.last_offset(), header.max_timestamp, batch.len());
-        self.pending.extend_from_slice(batch);
-    }
-
-    /// Syncs each piece. One sync of a whole segment would occupy the disk, and appends would wait for it. An early
-    /// writeback is not enough, because it only fills the disk's own cache.
-    fn write_pending(&mut self, path: &Path) -> Result<(), DiskError> {
-        self.file
-            .write_all_at(&self.pending, self.written)
-            .map_err(DiskError::at("write", path))?;
-        if !planted(Plant::CleanedNotSynced) {
-            self.file.sync_data().map_err(DiskError::at(SYNC_NEW, path))?;
-        }
-        self.written += self.pending.len() as u64;
-        self.pending.clear();
-        Ok(())
     }
 }

@@ -31,6 +31,7 @@ use crate::wal::{Wal, WalSession};
 
 mod identity;
 mod removing;
+mod repairing;
 
 pub(crate) use identity::check_owner;
 use identity::identify;
@@ -102,6 +103,7 @@ impl<E: Env> DataDir<E> {
         let options = options.on_disk_of(total);
         let identity = identify(&env, &options)?;
         let directory_id = identity.directory_id.unwrap_or(Uuid::ZERO);
+        repairing::mend_own_files(env.disk(), &root);
         let survey = survey_as_own(env.disk(), &options, directory_id)?;
         let (case, groups, end_lsn, lost_groups) = match plan(&survey) {
             RecoveryPlan::Go { case, groups, end_lsn, lost_groups } => {
@@ -135,6 +137,9 @@ impl<E: Env> DataDir<E> {
         let next_number = survey.checkpoint.as_ref().map_or(1, |c| c.header.next_number);
         let wal = Arc::new(Wal::new(env.clone(), &options, session, begin.start_lsn));
         let volume = Arc::new(Volume::new(env, options, directory_id, wal));
+        if let Err(error) = volume.damage.load(volume.env.disk(), &root) {
+            tracing::warn!(%error, "the scrubber begins anew, and finds the marked records again");
+        }
         let registry = Arc::new(LogRegistry::new(next_number));
         let covered = survey.checkpoint.as_ref().map_or(0, |found| found.header.wal_start_lsn);
         let (files, found) = (&survey.files, &survey.groups);

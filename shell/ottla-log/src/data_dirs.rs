@@ -24,7 +24,6 @@ mod aside;
 mod by_hand;
 mod hand_back;
 mod last_run;
-mod note;
 mod remember;
 mod roll_call;
 mod roster;

@@ -43,6 +43,11 @@ impl DiskError {
         }
     }
 
+    /// Whether the disk or the file system has lost these bytes.
+    pub(crate) fn is_bad_sector(&self) -> bool {
+        matches!(self.source.raw_os_error(), Some(EIO | EBADMSG | EUCLEAN))
+    }
+
     /// Whether the process or the machine has no free file descriptor.
     pub(crate) fn wants_descriptors(&self) -> bool {
         matches!(self.source.raw_os_error(), Some(EMFILE | ENFILE))
@@ -64,6 +69,10 @@ pub(crate) fn if_there(done: io::Result<()>) -> io::Result<()> {
 
 /// [`DiskError::doing`] of a sync.
 pub(crate) const SYNC: &str = "sync";
+const EIO: i32 = 5;
+/// Linux's file systems report a wrong checksum of their own with these.
+const EBADMSG: i32 = 74;
+const EUCLEAN: i32 = 117;
 /// The machine has no free file descriptor.
 const ENFILE: i32 = 23;
 /// The process has no free file descriptor.

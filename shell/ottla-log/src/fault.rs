@@ -112,6 +112,47 @@ impl fmt::Display for ReadError {
 
 impl std::error::Error for ReadError {}
 
+/// Why a step of a repair or of the scrubber has failed. No record is worse off for it.
+#[derive(Debug)]
+pub enum RepairError {
+    /// The log has changed or is about to. Begin again soon.
+    Outdated,
+    /// The other replica has these records in other batches, so its segments must replace the own ones.
+    Differs,
+    /// The other replica cannot help, for this reason.
+    Unfit(&'static str),
+    /// The segment has more damage than the operator has accepted.
+    Unaccepted,
+    /// The disk has no room for a segment of this size.
+    NoRoom(u64),
+    Disk(DiskError),
+}
+
+impl fmt::Display for RepairError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RepairError::Outdated => f.write_str("the log has changed meanwhile"),
+            RepairError::Differs => f.write_str("it has these records in other batches"),
+            RepairError::Unfit(why) => f.write_str(why),
+            RepairError::Unaccepted => {
+                f.write_str("the segment has further damage, which is not accepted")
+            }
+            RepairError::NoRoom(bytes) => {
+                write!(f, "the disk has no room for a new segment of {bytes} bytes")
+            }
+            RepairError::Disk(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for RepairError {}
+
+impl From<DiskError> for RepairError {
+    fn from(error: DiskError) -> RepairError {
+        RepairError::Disk(error)
+    }
+}
+
 /// Why a partition could not be created, changed or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogError {
@@ -273,4 +314,4 @@ impl From<DiskError> for OpenError {
 
 /// Advice for a node whose metadata is damaged. An empty directory is no cure, because the partitions would go with it.
 pub const METADATA_CURE: &str = "Keep the data directory. If other controllers have the metadata, run `ottla storage accept \
-    --metadata`; otherwise see \"Damaged metadata\" in the guide to recovery";
+    --metadata`; otherwise see \"A node that refuses to start\" in the guide to recovery";

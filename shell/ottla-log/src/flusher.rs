@@ -583,5 +583,5 @@ pub(crate) fn write_checkpoint<E: Env>(volume: &Volume<E>, bytes: &[u8]) -> Resu
         let written = file.and_then(|file| file.write_all_at(bytes, 0));
         return written.map_err(DiskError::at("replace", &path));
     }
-    volume.env.disk().replace_file(&path, bytes).map_err(DiskError::at("replace", &path))
+    crate::twin::replace(volume.env.disk(), &path, bytes)
 }

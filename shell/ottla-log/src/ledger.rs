@@ -40,13 +40,15 @@ pub enum RemovalReason {
     AsideExpired,
     /// The disk is short of space, and the log was set aside.
     AsideForSpace,
-    /// `ottla storage aside drop`.
+    /// The log was set aside, and the partition's leader has shown that it has its records.
+    AsideRedundant,
+    /// `ottla storage aside drop`, or the operator has accepted the loss of damaged records.
     Operator,
 }
 
 impl RemovalReason {
     /// All reasons, in the order of their declaration.
-    pub const ALL: [RemovalReason; 16] = [
+    pub const ALL: [RemovalReason; 17] = [
         Self::TopicDeleted,
         Self::ReplicaRemoved,
         Self::RetentionTime,
@@ -62,6 +64,7 @@ impl RemovalReason {
         Self::Empty,
         Self::AsideExpired,
         Self::AsideForSpace,
+        Self::AsideRedundant,
         Self::Operator,
     ];
 
@@ -83,6 +86,7 @@ impl RemovalReason {
             Self::Empty => "empty",
             Self::AsideExpired => "aside_expired",
             Self::AsideForSpace => "aside_for_space",
+            Self::AsideRedundant => "aside_redundant",
             Self::Operator => "operator",
         }
     }

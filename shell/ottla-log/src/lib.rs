@@ -16,6 +16,9 @@ pub mod kafka_dir;
 
 pub mod options;
 pub mod fault;
+mod note;
+mod twin;
+mod damage;
 mod ledger;
 mod owner;
 mod aside;
@@ -24,6 +27,7 @@ mod arrivals;
 mod trouble;
 pub mod headway;
 mod open_file;
+mod salvage;
 mod handles;
 mod freeing;
 mod pacer;
@@ -33,10 +37,13 @@ mod checkpoint;
 mod cleaner;
 mod space;
 mod tail;
+pub mod verify;
 mod volume;
 pub mod partition;
 mod removal;
+mod segment_writer;
 mod cleaning;
+mod rewrite;
 mod registry;
 mod names;
 mod review;
@@ -52,9 +59,10 @@ pub mod fuzzing;
 pub use aside::{AsideLog, AsideReason};
 pub use cleaning::{Cleaning, CleaningError, CleaningLimits, CleaningStep, CleaningTotals};
 pub use config::LogConfig;
+pub use damage::{Damage, RepairCounts, ScrubPlace};
 pub use data_dir::{DataDir, RecoveryReport};
 pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
-pub use fault::{AppendError, Failed, LogError, OpenError, ReadError};
+pub use fault::{AppendError, Failed, LogError, OpenError, ReadError, RepairError};
 pub use headway::Headway;
 pub use ledger::RemovalReason;
 pub use loss::{LogGap, Loss, LossStage};
@@ -66,6 +74,7 @@ pub use options::{
 pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
-    PartitionLog, ProgressListener, ReadOutcome, ReadView, Sendable,
+    PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch, SegmentScrub, Sendable,
 };
+pub use rewrite::SegmentRewrite;
 pub use validate::BatchOrigin;

@@ -37,8 +37,6 @@ pub enum LossStage {
     Accepted,
     /// The replica was cut back to the gap, and fetches from its leader.
     Fetching,
-    /// A file vanished while the node ran. Reads fail until the next start makes a gap of it.
-    Vanished,
     /// This log has the records, and other replicas may lack them. It sets them aside before it removes them.
     Unshared,
 }
@@ -73,10 +71,7 @@ impl Loss {
 
     /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
     pub(crate) fn keep_from(&mut self, start: i64) -> bool {
-        // The first offset of a vanished segment names its file.
-        if self.stage != LossStage::Vanished {
-            self.offsets.start = self.offsets.start.max(start);
-        }
+        self.offsets.start = self.offsets.start.max(start);
         start < self.offsets.end
     }
 }
@@ -93,10 +88,9 @@ impl fmt::Display for Loss {
             ),
         }?;
         f.write_str(match self.stage {
-            LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla storage accept`",
+            LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla cluster accept-loss`",
             LossStage::Accepted => "their loss is accepted",
             LossStage::Fetching => "the replica is fetching them anew",
-            LossStage::Vanished => "put the files back, or restart the node to serve the other records",
             LossStage::Unshared => "other replicas may lack them: make this one the leader, restart the others, and run `ottla storage accept`",
         })
     }
@@ -184,12 +178,11 @@ fn write_with_named<D: Disk>(
     named: &[Loss],
 ) -> Result<(), DiskError> {
     let (path, mut text) = (root.join(FILE_NAME), String::new());
-    let own = losses.iter().filter_map(|loss| match loss.stage {
-        LossStage::Fetching => Some((loss, "fetching")),
-        LossStage::Accepted => Some((loss, "accepted")),
-        LossStage::Unshared => Some((loss, "unshared")),
-        LossStage::Gap | LossStage::Served => Some((loss, "gap")),
-        LossStage::Vanished => None,
+    let own = losses.iter().map(|loss| match loss.stage {
+        LossStage::Fetching => (loss, "fetching"),
+        LossStage::Accepted => (loss, "accepted"),
+        LossStage::Unshared => (loss, "unshared"),
+        LossStage::Gap | LossStage::Served => (loss, "gap"),
     });
     for (Loss { id, offsets, .. }, stage) in own.chain(named.iter().map(|gap| (gap, NAMED))) {
         // Writing to a string cannot fail.
@@ -248,6 +241,13 @@ impl Losses {
             self.add(loss);
         }
         self.inner.lock().due_lsn = None;
+    }
+
+    /// Makes the flusher write the file again, if there is one. It has no second copy but this memory.
+    pub(crate) fn touch(&self) {
+        if self.is_used.load(Ordering::Acquire) {
+            self.inner.lock().changed(0);
+        }
     }
 
     /// Whether a log has any loss.

@@ -27,6 +27,12 @@ pub(crate) struct FolderOwner {
     pub(crate) log: Option<LogIdentity>,
 }
 
+/// Whether further reads fail too, on a disk that still opens the file. One bad sector must not stop a node's start.
+fn is_only_bad_file<D: Disk>(disk: &D, path: &Path) -> bool {
+    let opened = disk.open(path, &ottla_env::OpenOptions::read_only());
+    opened.is_ok_and(|file| (0..3).all(|_| ottla_env::File::read_at(&file, &mut [0], 0).is_err()))
+}
+
 impl FolderOwner {
     pub(crate) fn of(topic_id: Uuid, directory: Uuid, number: u64) -> FolderOwner {
         FolderOwner { topic_id, log: Some(LogIdentity { directory, number }) }
@@ -36,8 +42,10 @@ impl FolderOwner {
     pub(crate) fn read<D: Disk>(disk: &D, folder: &Path) -> Result<Option<FolderOwner>, DiskError> {
         let path = folder.join(PARTITION_METADATA);
         let bytes =
-            disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path))?;
-        let bytes = bytes.unwrap_or_default();
+            match disk.read_file_if_any(&path, BYTES_MAX).map_err(DiskError::at("read", &path)) {
+                Err(error) if error.is_bad_sector() && is_only_bad_file(disk, &path) => Vec::new(),
+                read => read?.unwrap_or_default(),
+            };
         let text = String::from_utf8_lossy(&bytes);
         let line = text.split_once(KEY).map(|(_, line)| line);
         let log = line.and_then(|line| LogIdentity::parse(line.split_once(' ')?.0));

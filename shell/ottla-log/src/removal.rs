@@ -86,16 +86,24 @@ pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     if !is_expired && !needs_space {
         return;
     }
-    let doomed = match doom(env, &log) {
+    remove_aside(
+        volume,
+        &log,
+        if is_expired { RemovalReason::AsideExpired } else { RemovalReason::AsideForSpace },
+    );
+}
+
+/// Removes a set-aside log. If that fails, it stays on the shelf.
+pub(crate) fn remove_aside<E: Env>(volume: &Arc<Volume<E>>, log: &AsideLog, why: RemovalReason) {
+    let doomed = match doom(&volume.env, log) {
         Ok(doomed) => doomed,
         Err(error) => {
-            tracing::debug!(path = %log.path.display(), %error, "cannot remove a set-aside log; the flusher retries it");
+            tracing::debug!(path = %log.path.display(), %error, "cannot remove a set-aside log; the node retries it");
             return;
         }
     };
-    shelf.forget(&log.path);
-    let why = if is_expired { RemovalReason::AsideExpired } else { RemovalReason::AsideForSpace };
-    volume.ledger.note(&log.path.display(), log.offsets, why, now_ms);
+    volume.shelf.forget(&log.path);
+    volume.ledger.note(&log.path.display(), log.offsets.clone(), why, volume.env.wall_ms());
     remove_later(volume, doomed.into_iter().collect());
 }
 

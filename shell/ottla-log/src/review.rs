@@ -8,20 +8,9 @@ use crate::volume::Volume;
 
 /// Ends the losses whose records are back, and writes the file of losses.
 pub(crate) fn review_losses<E: Env>(volume: &Volume<E>, registry: &LogRegistry<E>) {
-    let disk = volume.env.disk();
-    for loss in volume
-        .losses
-        .matching(|loss| matches!(loss.stage, LossStage::Fetching | LossStage::Vanished))
-    {
+    for loss in volume.losses.matching(|loss| loss.stage == LossStage::Fetching) {
         let Some(log) = registry.by_id(loss.id.topic_id, loss.id.partition) else { continue };
-        let is_back = match loss.stage {
-            LossStage::Fetching => log.offsets().durable_end >= loss.offsets.end,
-            LossStage::Vanished => {
-                disk.try_exists(&log.log_path(loss.offsets.start)).unwrap_or(false)
-            }
-            LossStage::Gap | LossStage::Served | LossStage::Accepted | LossStage::Unshared => false,
-        };
-        if is_back {
+        if log.offsets().durable_end >= loss.offsets.end {
             volume.losses.update(&loss.id, 0, |other| *other != loss);
             let (from, to) = (loss.offsets.start, loss.offsets.end);
             tracing::info!(partition = %loss.id, from, to, "the missing records are back");

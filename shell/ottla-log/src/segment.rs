@@ -13,10 +13,12 @@ use crate::error::Corruption;
 use crate::index::{OffsetIndex, ReadAt, TimeIndex, TxnIndex};
 
 pub mod names;
+mod check;
 mod read;
 mod recover;
 mod walk;
 
+pub(crate) use check::{CheckedWalk, DamagedPart, SegmentPart, contradicted_epoch};
 pub use read::{
     BatchRun, BatchRunLimits, TimestampOffset, find_batch, find_timestamp, read_batches,
 };
@@ -194,6 +196,17 @@ impl Segment {
         if since_entry > u64::from(config.index_interval_bytes) {
             self.offset_index.append(batch.last_offset, position);
             self.time_index.append(self.max_timestamp, self.offset_of_max_timestamp);
+        }
+    }
+
+    /// Adds the next part of a walk. The batches behind damage keep their positions.
+    pub(crate) fn pass(&mut self, part: &SegmentPart, config: &LogConfig) {
+        match part {
+            SegmentPart::Whole(header, _)
+            | SegmentPart::Damaged(DamagedPart { mended: Some((header, _)), .. }) => {
+                self.append(header, config);
+            }
+            SegmentPart::Damaged(part) => self.size = part.bytes.end,
         }
     }
 

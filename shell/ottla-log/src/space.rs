@@ -129,7 +129,8 @@ pub(crate) fn clear_for_start<D: Disk>(
     }
     // Errors are ignored: the files only take space.
     let wal = root.join("wal");
-    for path in [wal.join(RESERVE), wal.join(SPARE), root.join(format!("{FILE_NAME}.tmp"))] {
+    let unfinished = ["tmp", "copy.tmp"].map(|ending| root.join(format!("{FILE_NAME}.{ending}")));
+    for path in [wal.join(RESERVE), wal.join(SPARE)].into_iter().chain(unfinished) {
         let _gone = disk.remove_file(&path);
     }
     for (at, file) in files.iter().enumerate() {

@@ -11,6 +11,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::aside::Shelf;
+use crate::damage::DamageMarks;
 use crate::error::{DiskError, SYNC};
 use crate::fault::LogError;
 use crate::freeing::Freeing;
@@ -77,6 +78,7 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) ledger: Ledger,
     pub(crate) shelf: Shelf,
     pub(crate) losses: Losses,
+    pub(crate) damage: DamageMarks,
     /// Numbers of the logs that this start has made from unknown folders.
     pub(crate) taken_in: Mutex<Vec<u64>>,
     /// The gaps that the logs had before this start.
@@ -122,6 +124,7 @@ impl<E: Env> Volume<E> {
             ledger: Ledger::default(),
             shelf: Shelf::default(),
             losses: Losses::default(),
+            damage: DamageMarks::default(),
             taken_in: Mutex::default(),
             earlier_gaps: Mutex::default(),
             earlier_unshared: Mutex::default(),

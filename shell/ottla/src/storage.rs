@@ -34,7 +34,7 @@ enum StorageCommand {
     Format(format::FormatFlags),
     /// Show the directories of a node, and its ids.
     Info(StorageSources),
-    /// Compare the directories of a stopped node with their checkpoints. Changes nothing; exits with 1 if something is missing.
+    /// Compare the directories of a stopped node with their checkpoints, and read every checksum. Changes nothing; exits with 1 if something is missing or damaged.
     Check(StorageSources),
     /// Accept the loss of the records that a stopped node lacks: it neither reports nor fetches them.
     Accept {

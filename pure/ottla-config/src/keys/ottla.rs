@@ -53,6 +53,9 @@ keys! {
         /// How long a log that is set aside is kept. With -1, it has no time limit. In both cases the oldest ones are
         /// removed when the disk is short of space.
         aside_retention_ms: i64 = "604800000", at_least(-1), "ottla.aside.retention.ms", ReadOnly, Medium;
+        /// Time in which the node reads all of its segments and its own files once, to find damage that no reader meets. -1
+        /// turns this off.
+        scrub_interval_ms: i64 = "604800000", at_least(-1), "ottla.scrub.interval.ms", ReadOnly, Medium;
         /// Memory for requests, write buffers and caches together. -1 uses a quarter of the memory of the machine or
         /// container, but at most 1 GiB.
         memory_budget: i64 = "-1", at_least(-1), "ottla.memory.budget", ReadOnly, High;

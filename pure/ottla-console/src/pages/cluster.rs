@@ -59,6 +59,10 @@ pub struct DiskLine {
     pub is_offline: bool,
     pub free: ShownBytes,
     pub total: ShownBytes,
+    /// Ranges of offsets that are damaged, and those that the node has repaired since its start.
+    pub damaged: u64,
+    pub repairs: u64,
+    pub scrub_age_ms: ShownSpan,
 }
 
 #[derive(Serialize)]

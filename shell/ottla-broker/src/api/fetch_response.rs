@@ -48,6 +48,8 @@ pub(crate) struct FetchedPartition<F> {
     pub(crate) current_leader: Option<CurrentLeader>,
     /// The gaps of the log, for a follower.
     pub(crate) gaps: Vec<LogGap>,
+    /// For a follower of a compacted log: the offset from which no tombstone has been dropped.
+    pub(crate) purged_end: Option<i64>,
     /// The replica from which the consumer shall read (KIP-392), or -1 for this one.
     pub(crate) preferred_replica: i32,
     /// Producer id and first offset of each aborted transaction in the records. `None` for `read_uncommitted`
@@ -99,6 +101,7 @@ impl<F: File> FetchedPartition<F> {
             diverging: None,
             current_leader: None,
             gaps: Vec::new(),
+            purged_end: None,
             preferred_replica: THIS_REPLICA,
             aborted: None,
             records: FetchedBytes::Memory(Chunks::new()),
@@ -203,7 +206,12 @@ impl<F: File> FetchResponseWriter<F> {
         }
         if flexible {
             let (diverging, leader) = (fetched.diverging, fetched.current_leader);
-            let tags = [diverging.is_some(), leader.is_some(), !fetched.gaps.is_empty()];
+            let tags = [
+                diverging.is_some(),
+                leader.is_some(),
+                !fetched.gaps.is_empty(),
+                fetched.purged_end.is_some(),
+            ];
             e.put_unsigned_varint(tags.into_iter().map(u32::from).sum());
             if let Some(diverging) = diverging {
                 let mut tag = e.begin_tag();
@@ -221,6 +229,9 @@ impl<F: File> FetchResponseWriter<F> {
             }
             if !fetched.gaps.is_empty() {
                 gap_field::write(e, &fetched.gaps);
+            }
+            if let Some(offset) = fetched.purged_end {
+                gap_field::write_purged_end(e, offset);
             }
         }
         Ok(())

@@ -1,10 +1,11 @@
 //! The problems of this node that no request of Kafka shows, for `ottla cluster health`.
 
+use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
 
 use crate::drivers::coordinators::Coordinators;
-use crate::log::{AsideReason, Loss};
+use crate::log::{AsideLog, AsideReason, DataDir, Loss};
 use crate::node::Node;
 
 /// Limit for the findings of one kind in an answer.
@@ -30,7 +31,11 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         format!("{} (offsets {} to {})", loss.id, loss.offsets.start, loss.offsets.end - 1)
     };
     add(
-        "replicas lack records whose files are gone: see `ottla storage check`",
+        "replicas have damaged records that no other replica has supplied yet: start the others, or run `ottla cluster accept-loss`",
+        &mut node.data_dirs.damage().iter().map(ToString::to_string),
+    );
+    add(
+        "replicas lack records whose files are gone: put them back, or run `ottla cluster accept-loss`",
         &mut node.data_dirs.losses().into_iter().map(place),
     );
     add(
@@ -44,12 +49,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
             .into_iter()
             .flatten(),
     );
-    // Such a folder was no log of this node, or has been a stray of Kafka's all along.
-    let aside = node.data_dirs.aside().into_iter();
-    let aside = aside.filter(|log| log.reason != AsideReason::Unexplained);
+    let (leftovers, sole_copies) = aside_logs(node);
+    add("logs are set aside: see `ottla storage aside list`", &mut sole_copies.into_iter());
     add(
-        "logs are set aside: see `ottla storage aside list`",
-        &mut aside.map(|log| format!("{}-{} ({})", log.topic, log.partition, log.reason.name())),
+        &format!(
+            "{NOTE_PREFIX}copies of damaged files are set aside: see `ottla storage aside list`"
+        ),
+        &mut leftovers.into_iter(),
     );
     add(
         "dynamic settings are invalid and have no effect: correct them with kafka-configs",
@@ -60,4 +66,26 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         &mut node.queues.letter_faults().into_iter(),
     );
     findings
+}
+
+/// The set-aside copies of files whose loss the operator has accepted, and the logs that may be the only copy of their records.
+fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>) {
+    let accepted: Vec<Loss> = node.data_dirs.iter().flat_map(DataDir::accepted_losses).collect();
+    let is_accepted = |log: &AsideLog| {
+        accepted.iter().any(|Loss { id, offsets, .. }| {
+            let is_at_loss =
+                offsets.contains(&log.offsets.start) || offsets.contains(&(log.offsets.end - 1));
+            (id.topic_id, id.partition) == (log.topic_id, log.partition) && is_at_loss
+        })
+    };
+    // Such a folder was no log of this node, or has been a stray of Kafka's all along.
+    let aside =
+        node.data_dirs.aside().into_iter().filter(|log| log.reason != AsideReason::Unexplained);
+    let (leftovers, others): (Vec<_>, Vec<_>) = aside.partition(is_accepted);
+    let names = |logs: Vec<AsideLog>| {
+        logs.iter()
+            .map(|log| format!("{}-{} ({})", log.topic, log.partition, log.reason.name()))
+            .collect()
+    };
+    (names(leftovers), names(others))
 }

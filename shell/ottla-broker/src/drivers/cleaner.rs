@@ -2,7 +2,7 @@
 //! at the same time.
 //!
 //! The work runs on the pool for blocking calls in small steps. It gives way to appends, and
-//! `log.cleaner.io.max.bytes.per.second` limits it. A damaged log is left alone until the next start.
+//! `log.cleaner.io.max.bytes.per.second` limits it. A damaged log waits for its repair.
 
 mod queue;
 
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use crate::drivers::NodeHandles;
 use crate::drivers::disk::milliseconds;
+use crate::drivers::repair::scrub_log;
 use crate::log::{Cleaning, CleaningError, CleaningLimits, CleaningNeed, PartitionLog, WorkPiece};
 use queue::{CleaningQueue, LogKey};
 
@@ -151,6 +152,14 @@ impl<E: Env> Cleaner<E> {
                 look_again(self.backoff());
             }
             Err(error) => {
+                // A repair may be done before the scrub of the other segments is.
+                let before = log.repairs_in_directory();
+                if scrub_log(&self.handles.env, log).await.is_err()
+                    || log.is_damaged()
+                    || log.repairs_in_directory() > before
+                {
+                    return look_again(self.backoff());
+                }
                 tracing::error!(
                     partition = %log.id(), %error,
                     "cannot compact a log: it grows until the cause is removed and the node is restarted"

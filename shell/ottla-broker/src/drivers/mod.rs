@@ -37,13 +37,15 @@ pub(crate) mod directories;
 
 pub(crate) mod disk;
 
+pub(crate) mod peers;
+
+pub(crate) mod repair;
+
 pub(crate) mod cleaner;
 
 pub(crate) mod lifecycle;
 
 pub(crate) mod producer_ids;
-
-pub(crate) mod peers;
 
 mod producer;
 

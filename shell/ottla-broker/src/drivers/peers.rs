@@ -1,4 +1,4 @@
-//! Connections to other brokers, for requests of this node's coordinators and its audit log.
+//! Connections to other brokers, for requests of this node's coordinators, its audit log and its repairs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ pub(crate) struct BrokerConnections<E: Env> {
     config: ConfigCell,
     metadata: Arc<MetadataDriver<E>>,
     lanes: i64,
+    topics_by_id: bool,
     /// By address and lane. There are no more addresses than present and former ones of brokers.
     connections: Mutex<ByLane<E>>,
 }
@@ -44,7 +45,30 @@ impl<E: Env> BrokerConnections<E> {
         metadata: Arc<MetadataDriver<E>>,
         lanes: i64,
     ) -> Arc<Self> {
-        Arc::new(Self { env, config, metadata, lanes, connections: Mutex::default() })
+        Arc::new(Self {
+            env,
+            config,
+            metadata,
+            lanes,
+            topics_by_id: false,
+            connections: Mutex::default(),
+        })
+    }
+
+    /// With one connection to each broker, whose requests name topics by id.
+    pub(crate) fn by_topic_id(
+        env: E,
+        config: ConfigCell,
+        metadata: Arc<MetadataDriver<E>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env,
+            config,
+            metadata,
+            lanes: 1,
+            topics_by_id: true,
+            connections: Mutex::default(),
+        })
     }
 
     /// Returns a connection to a live broker. Requests with the same `lane` share it. `None` if the broker cannot be
@@ -59,6 +83,7 @@ impl<E: Env> BrokerConnections<E> {
         let options = ClientOptions {
             connect_timeout: ASK_MAX,
             request_timeout: ASK_MAX,
+            topics_by_id: self.topics_by_id,
             ..ClientOptions::new(&address)
         };
         let opened = self.config.keyring().connect(&self.env, PeerRole::Broker, &address, &options);

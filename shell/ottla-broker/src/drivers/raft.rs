@@ -116,6 +116,8 @@ pub(crate) struct RaftDriver<E: Env> {
     resignation_known: Notify,
     /// For warnings that a follower causes with each fetch.
     read_warning: WarningPause,
+    /// `None` until a snapshot is fetched.
+    is_history_unbroken: parking_lot::Mutex<Option<bool>>,
     /// For tasks that send requests to peers.
     this: Weak<Self>,
 }

@@ -84,9 +84,20 @@ impl<E: Env> ReplicaDriver<E> {
     }
 
     /// Notes a snapshot, also before the first image, and sets aside the logs that it lacks. It hides the records that
-    /// have removed them, and it may come from a backup. Call this before [`ReplicaDriver::apply`].
-    pub(crate) async fn doubt_snapshot(&self, image: &Arc<MetadataImage>) -> Result<(), LogError> {
+    /// have removed them, and it may come from a backup, unless it `continues_own` metadata. Call this before
+    /// [`ReplicaDriver::apply`].
+    pub(crate) async fn doubt_snapshot(
+        &self,
+        image: &Arc<MetadataImage>,
+        continues_own: bool,
+    ) -> Result<(), LogError> {
+        // Otherwise a disk may be from another time than the metadata.
+        let knew_all_logs =
+            self.has_roles.load(Ordering::SeqCst) || self.data_dirs.intact_run().is_some();
         for log in self.data_dirs.partitions() {
+            if continues_own && knew_all_logs && image.topics.by_id(log.id().topic_id).is_none() {
+                self.proofs.lock().note_deleted(log.id().topic_id);
+            }
             self.proofs.lock().note_snapshot(
                 image,
                 (log.id().topic_id, log.id().partition),

@@ -295,6 +295,16 @@ catalogue! {
         ASIDE_BYTES: Gauge[dir] = "ottla_log_aside_bytes";
         /// Ranges of offsets whose files are missing.
         LOSSES: Gauge[dir] = "ottla_log_losses";
+        /// Ranges of offsets that are marked as damaged, and not repaired yet.
+        DAMAGED: Gauge[dir] = "ottla_log_damaged_ranges";
+        /// Ranges of damaged offsets that are whole again.
+        REPAIRS: Counter[dir] = "ottla_log_repairs_total";
+        /// Bytes that repairs have fetched from other replicas.
+        REPAIR_BYTES: Counter[dir] = "ottla_log_repair_bytes_total";
+        /// Bytes of segments that the scrubber has read.
+        SCRUBBED_BYTES: Counter[dir] = "ottla_log_scrubbed_bytes_total";
+        /// Time since the scrubber has finished a round. Before the first, since the node has first looked at the directory.
+        SCRUB_AGE: Gauge[dir] = "ottla_log_scrub_age_seconds";
         /// Size of the data directory's file system.
         DISK_SIZE: Gauge[dir] = "ottla_disk_size_bytes";
         /// Free space of the data directory's file system.

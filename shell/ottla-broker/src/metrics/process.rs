@@ -1,7 +1,10 @@
 //! Metrics of the process, its memory and its disks.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use ottla_env::Env;
 use ottla_env::ProcessUsage;
+use ottla_log::{DataDir, RepairCounts};
 
 use super::Monitor;
 use super::catalogue as m;
@@ -125,6 +128,7 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     page.family(m::LOSSES, |page| {
         dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.losses().len()));
     });
+    write_repairs(&dirs, node.env.wall_ms(), page);
     page.family(m::DISK_REFUSES, |page| {
         dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.takes_no_records()));
     });
@@ -135,5 +139,32 @@ fn write_disks<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     });
     page.family(m::DISK_FREE, |page| {
         spaces.iter().for_each(|(path, (free, _))| page.row(&[path], free))
+    });
+}
+
+type CounterOf = fn(&RepairCounts) -> &AtomicU64;
+
+fn write_repairs<E: Env>(dirs: &[(String, &DataDir<E>)], now_ms: i64, page: &mut MetricsPage<'_>) {
+    page.family(m::DAMAGED, |page| {
+        dirs.iter().for_each(|(path, dir)| page.row(&[path], dir.damage().len()));
+    });
+    let counters: [(_, CounterOf); 3] = [
+        (m::REPAIRS, |counts| &counts.repairs),
+        (m::REPAIR_BYTES, |counts| &counts.fetched_bytes),
+        (m::SCRUBBED_BYTES, |counts| &counts.scrubbed_bytes),
+    ];
+    for (metric, counter) in counters {
+        page.family(metric, |page| {
+            for (path, dir) in dirs {
+                page.row(&[path], counter(dir.repair_counts()).load(Ordering::Relaxed));
+            }
+        });
+    }
+    page.family(m::SCRUB_AGE, |page| {
+        for (path, dir) in dirs {
+            let place = dir.scrub_place();
+            let since_ms = place.finished_ms.or(place.began_ms).unwrap_or(now_ms);
+            page.row(&[path], now_ms.saturating_sub(since_ms).max(0) / 1000);
+        }
     });
 }

@@ -24,6 +24,8 @@ pub(crate) enum PartitionFetchResponse {
         records: Bytes,
         high_watermark: i64,
         log_start: i64,
+        /// The leader has every tombstone and marker from this offset on.
+        purged_end: Option<i64>,
     },
     /// The logs diverge. Has the leader's newest epoch that is not above the follower's last one, and the end of that
     /// epoch.
@@ -113,17 +115,19 @@ impl<E: Env> HostedPartition<E> {
         };
         follower.handle(now_ms, &bounds, FollowerEvent::Answered { point, answer }, &mut actions);
         let mut taken = AppliedFetch::default();
+        let frees_space =
+            actions.iter().any(|action| matches!(action, FollowerAction::RaiseLogStart(_)));
         for action in actions {
-            if let Err(error) = self.carry_out_follower(action, found, follower, &mut taken) {
-                *follower = before;
-                if !matches!(error, AppendError::Busy) {
-                    follower.handle(
-                        now_ms,
-                        &self.bounds(),
-                        FollowerEvent::Unreachable,
-                        &mut Vec::new(),
-                    );
-                }
+            let Err(error) = self.carry_out_follower(action, found, follower, &mut taken) else {
+                continue;
+            };
+            *follower = before.clone();
+            if matches!(error, AppendError::Busy) {
+                return Err(error);
+            }
+            follower.handle(now_ms, &self.bounds(), FollowerEvent::Unreachable, &mut Vec::new());
+            // A full disk takes no records until the leader's deletion has made room.
+            if !(frees_space && error.kafka_code() == ErrorCode::KafkaStorageError) {
                 return Err(error);
             }
         }
@@ -274,12 +278,13 @@ impl<E: Env> HostedPartition<E> {
             {
                 LeaderResponse::Overlapping { log_start: *log_start }
             }
-            PartitionFetchResponse::Records { records, high_watermark, log_start }
-                if self.is_outdated(records, *high_watermark, own) =>
+            PartitionFetchResponse::Records { records, high_watermark, log_start, purged_end }
+                if self.is_outdated(records, *high_watermark, own)
+                    && purged_end.is_none_or(|end| end > own.log_end) =>
             {
                 LeaderResponse::Outdated { log_start: *log_start }
             }
-            PartitionFetchResponse::Records { records, high_watermark, log_start } => {
+            PartitionFetchResponse::Records { records, high_watermark, log_start, .. } => {
                 LeaderResponse::Records {
                     high_watermark: *high_watermark,
                     log_start: *log_start,

@@ -13,6 +13,8 @@ use crate::log::LogGap;
 
 /// Far above Kafka's own tags, which count from 0. Another layout needs another tag.
 const TAG: u32 = 20_310;
+/// The offset from which a compacted log has dropped no tombstone and no marker.
+const PURGED_END_TAG: u32 = 20_311;
 const GAP_BYTES: usize = 17;
 
 /// Writes the field.
@@ -38,6 +40,17 @@ pub(crate) fn read(fields: &[RawTaggedField]) -> Vec<LogGap> {
     gaps.retain(|gap| 0 <= gap.offsets.start && !gap.offsets.is_empty());
     gaps.sort_by_key(|gap| gap.offsets.start);
     gaps
+}
+
+pub(crate) fn write_purged_end(encoder: &mut Encoder, offset: i64) {
+    let mut field = encoder.begin_tag();
+    field.put_i64(offset);
+    encoder.end_tag(PURGED_END_TAG, field);
+}
+
+/// `None` from a leader that does not tell.
+pub(crate) fn read_purged_end(fields: &[RawTaggedField]) -> Option<i64> {
+    (&fields.iter().find(|field| field.tag == PURGED_END_TAG)?.data[..]).try_get_i64().ok()
 }
 
 /// The field for the request of a follower with gaps.

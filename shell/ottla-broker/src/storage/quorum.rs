@@ -20,7 +20,7 @@ pub fn give_up_metadata<E: Env>(env: &E, config: &BrokerConfig) -> Result<AsideL
     if !config.has_peers() || config.lists_only_itself() || config.founds_quorum() {
         return Err("this node may be the only voter, and the command cannot be undone. If another controller has the \
                     metadata, name it in controller.quorum.voters, or first in controller.quorum.bootstrap.servers. \
-                    Otherwise see \"Damaged metadata\" in the guide to recovery"
+                    Otherwise see \"A node that refuses to start\" in the guide to recovery"
             .to_owned());
     }
     give_up(env, config).map_err(|error| error.to_string())

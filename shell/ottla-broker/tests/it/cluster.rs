@@ -21,6 +21,8 @@ use crate::world::{Client, Node};
 
 mod addresses;
 
+mod damage;
+
 mod deposed;
 
 mod failover;

@@ -77,11 +77,11 @@ fn an_empty_log_gets_no_epoch_from_an_old_snapshot() {
     });
 }
 
-/// Goal: the log of a topic that was deleted while its broker was away goes only by the committed record. If a snapshot
-/// hides that, the log is set aside and reported.
+/// Goal: the log of a topic that was deleted while its broker was away goes by the committed record, or by a snapshot
+/// that provably continues the broker's own metadata.
 #[test]
-fn a_log_without_a_topic_needs_a_record_to_go() {
-    for (snapshots, expected) in [(0, &[][..]), (3, &["t-0 (not_in_metadata)"])] {
+fn the_log_of_a_deleted_topic_goes_also_after_snapshots() {
+    for snapshots in [0, 3] {
         let sim = Sim::new(3);
         sim.block_on(async {
             let mut site = Site::start(&sim, 2, &[SNAPSHOTS]).await;
@@ -95,7 +95,7 @@ fn a_log_without_a_topic_needs_a_record_to_go() {
             site.produce("new").await;
             assert_eq!(site.values().await, ["new"]);
             sim.sleep(Duration::from_secs(1)).await;
-            assert_eq!(site.findings(2).await, expected);
+            assert_eq!(site.findings(2).await, [""; 0]);
         });
     }
 }

@@ -531,6 +531,11 @@ fn a_new_group_does_not_begin_at_a_high_watermark_that_lags() {
 
         let leader = cluster.start_one(1).await;
         cluster.until_live(&leader, &[1, 2]).await;
+        // The controller first waits for the other replica.
+        let mut asker = leader.connect().await;
+        while metadata(&mut asker, &["jobs"]).await.topics[0].partitions[0].leader_id != 2 {
+            leader.env.sleep(Duration::from_millis(50)).await;
+        }
         let mut early = QueueWorker::new(&leader, "early").await;
         let posted = early.post(&[]).await;
         let refusal = early.answer(posted).await;

@@ -106,8 +106,13 @@ async fn unreadable(place: Place<SimEnv>) {
         (Call::Open, "quorum-state", alone),
     ];
     for (call, part, settings) in cases {
-        place.env.disk().plan(DiskFault::new(Errno::InputOutput).on(&[call]).at(part));
+        // Some of these files have a copy.
+        place
+            .env
+            .disk()
+            .plan(DiskFault::new(Errno::InputOutput).on(&[call]).at(part).times(u64::MAX));
         let refused = place.try_start(settings).await.err();
+        place.env.disk().clear_faults();
         let refused =
             refused.unwrap_or_else(|| panic!("{call:?} of {part}: the node starts")).to_string();
         assert!(

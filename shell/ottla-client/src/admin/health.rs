@@ -4,6 +4,9 @@
 const FREE_PARTS: u64 = 10;
 const FREE_BYTES_MIN: u64 = 10 << 30;
 
+/// A node's finding that begins with this text is a note: it needs no action, and the cluster is healthy with it.
+pub const NOTE_PREFIX: &str = "note: ";
+
 /// The new replicas of a reassignment were never in sync, so they do not count as missing (KIP-352).
 pub fn is_under_replicated(
     replicas: &[i32],

@@ -7,12 +7,14 @@ use crate::error::Result;
 
 mod questions;
 mod ask;
+mod scrub;
 mod view;
 mod problems;
 
 pub use ask::NodeContact;
 pub use problems::ClusterProblem;
 pub use questions::LogDirStatus;
+pub use scrub::ScrubStatus;
 pub use view::{BrokerStatus, ClusterStatus, NodeStatus, PartitionStates};
 
 impl<E: Env> Admin<E> {

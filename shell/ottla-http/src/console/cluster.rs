@@ -141,6 +141,9 @@ fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
             is_offline: dir.is_offline,
             free: dir.space.map(|(free, _)| free).into(),
             total: dir.space.map(|(_, total)| total).into(),
+            damaged: dir.scrub.map_or(0, |scrub| scrub.damaged),
+            repairs: dir.scrub.map_or(0, |scrub| scrub.repairs),
+            scrub_age_ms: dir.scrub.and_then(|scrub| scrub.age_ms).into(),
         }));
     }
     disks

@@ -55,6 +55,7 @@ pub(super) fn verdict(
     let findings = pulse.nodes.iter().flat_map(|(id, node)| {
         node.findings
             .iter()
+            .filter(|one| !one.problem.starts_with(health::NOTE_PREFIX))
             .map(move |one| ("warn", format!("Node {id}: {} ({}).", one.problem, one.place)))
     });
     let mut problems = problems.chain(findings.take(FINDINGS_MAX));

@@ -9,9 +9,11 @@ use ottla_protocol::records::BatchHeader;
 
 use super::{AsideLog, AsideNote, AsideReason, NOTE};
 use crate::error::{DiskError, SYNC, if_there};
+use crate::index::FileView;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::owner::FolderOwner;
 use crate::segment::names::{self, FileStage, SegmentFileKind, name};
+use crate::segment::{CheckedWalk, SegmentPart};
 
 /// Holds the records that were only in memory, until [`finish`] makes it the last segment.
 pub(crate) const TAIL: &str = "ottla.tail";
@@ -264,4 +266,40 @@ pub(crate) fn keep_damaged<D: Disk>(disk: &D, log: &Path, folder: &Path) -> Resu
         true => copy_file(disk, log, &copy),
         false => disk.replace_file(&copy, &[]).map(|()| 0).map_err(DiskError::at("write", &copy)),
     }
+}
+
+/// The header of the whole batch with the highest offset in a set-aside log. Copies of damaged segments count too. Batches that
+/// only fill a gap do not, because no other replica has them.
+pub(crate) fn last_batch<D: Disk>(
+    disk: &D,
+    log: &AsideLog,
+) -> Result<Option<BatchHeader>, DiskError> {
+    let last_in = |path: &Path, size: u64| {
+        let walked = disk.open(path, &OpenOptions::read_only()).and_then(|file| {
+            let source = FileView { file: &file, size: size.min(file.len()?) };
+            let (mut walk, mut last) = (CheckedWalk::new(0, 0..i64::MAX, Vec::new()), None);
+            while let Some(part) = walk.next_part(&source)? {
+                if let SegmentPart::Whole(header, batch) = part
+                    && !crate::partition::stands_in(
+                        &header,
+                        crate::producers::end_marker(&header, &batch).ok().flatten(),
+                    )
+                {
+                    last = Some(header);
+                }
+            }
+            Ok(last)
+        });
+        walked.map_err(DiskError::at("read", path))
+    };
+    let (mut whole, mut last) = (segments(disk, &log.path)?, None);
+    while let (None, Some((path, size))) = (last, whole.pop()) {
+        last = last_in(&path, size)?;
+    }
+    let entries = disk.read_dir(&log.path).map_err(DiskError::at("list", &log.path))?;
+    for entry in entries.iter().filter(|entry| entry.name.ends_with(DAMAGED)) {
+        let other = last_in(&log.path.join(&entry.name), u64::MAX)?;
+        last = last.into_iter().chain(other).max_by_key(|header| header.base_offset);
+    }
+    Ok(last)
 }

@@ -48,6 +48,11 @@ impl<E: Env> DataDirs<E> {
         self.iter().flat_map(DataDir::losses).collect()
     }
 
+    /// The records that are marked as damaged. Reads no file.
+    pub fn damage(&self) -> Vec<crate::damage::Damage> {
+        self.iter().flat_map(DataDir::damage).collect()
+    }
+
     /// The records that other replicas may lack. Reads no file.
     pub fn unshared(&self) -> Vec<Loss> {
         self.iter().flat_map(DataDir::unshared).collect()

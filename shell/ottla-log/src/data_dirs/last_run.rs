@@ -6,12 +6,12 @@ use std::path::Path;
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
-use super::note::NoteFile;
 use crate::checkpoint::Checkpoint;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::kafka_dir::META_PROPERTIES;
 use crate::loss::{RUN_FILE, confess};
+use crate::note::NoteFile;
 
 /// The progress of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,7 +104,7 @@ pub(crate) fn refuse_lost_session<D: Disk>(disk: &D, root: &Path) -> Result<(), 
         disk.try_exists(&root.join(name)).map_err(DiskError::at("look at", &root.join(name)))
     };
     // An export removes `wal` first.
-    if has("wal/epoch")?
+    if crate::wal::EpochFile::exists(disk, root)?
         || has(crate::handover::UNDER_WAY)?
         || LastRun::read(disk, root)?.is_none_or(|run| run.stage == RunStage::Stopped)
         || !Checkpoint::read(disk, root)?.is_some_and(|found| found.header.clean)

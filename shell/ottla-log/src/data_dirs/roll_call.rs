@@ -62,7 +62,8 @@ impl FoundDir {
             disk.try_exists(&path).map_err(DiskError::at("look at", &path))
         };
         let identity = read_identity(disk, path)?;
-        let (has_checkpoint, has_quorum_state) = (has(checkpoint::FILE_NAME)?, has(QUORUM_STATE)?);
+        let (has_checkpoint, has_quorum_state) =
+            (checkpoint::Checkpoint::exists(disk, path)?, has(QUORUM_STATE)?);
         Ok(FoundDir {
             path: path.to_path_buf(),
             has_kafka_run: handover::has_kafka_run(disk, path)?,

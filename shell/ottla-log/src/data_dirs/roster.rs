@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
 
-use super::note::NoteFile;
 use crate::error::DiskError;
 use crate::kafka_dir::ROSTER;
+use crate::note::NoteFile;
 
 /// The directories with which a node last started.
 #[derive(Debug, Clone, PartialEq, Eq)]

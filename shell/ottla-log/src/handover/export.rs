@@ -85,6 +85,7 @@ fn directory<D: Disk>(disk: &D, path: &Path) -> Result<usize, OpenError> {
             }
         }
         root.sync()?;
+        root.remove(&format!("{FILE_NAME}.copy"))?;
         root.rename(FILE_NAME, EXPORTED)?;
     }
     root.sync()?;

@@ -56,6 +56,14 @@ pub(crate) struct RoundStart {
     pub(crate) config: Arc<LogConfig>,
 }
 
+/// A round that replaces damaged segments.
+pub(crate) struct RewriteStart {
+    pub(crate) number: u64,
+    /// At least one segment, each with the offset after it.
+    pub(crate) segments: Vec<(SegmentRecord, i64)>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
+}
+
 impl<E: Env> PartitionLog<E> {
     /// The work that the log needs from the cleaner at time `now_ms`.
     pub fn cleaning_need(&self, now_ms: i64) -> CleaningNeed {
@@ -78,10 +86,7 @@ impl<E: Env> PartitionLog<E> {
         if !is_cleanable(&state) || state.cleaning.is_running {
             return None;
         }
-        let done = self.volume.checkpoints.done.load(Ordering::Acquire);
-        let cleaning = &state.cleaning;
-        let is_free = cleaning.replacements.is_empty() && cleaning.dropped.is_empty();
-        if !is_free || cleaning.free_after > done || state.file_work.may_have_strays {
+        if !self.is_free_for_round(&state) {
             self.request_checkpoint(&mut state);
             return None;
         }
@@ -104,16 +109,77 @@ impl<E: Env> PartitionLog<E> {
         })
     }
 
-    /// Ends the active segment if the cleaner must not wait for it any longer. Part of a flush, after its writes.
+    /// Begins a round that replaces the segment with `offset`, or all sealed ones. `None` until the next checkpoint has sealed that
+    /// segment and finished earlier rounds.
+    pub(crate) fn begin_rewrite_round(
+        &self,
+        offset: i64,
+        is_for_all: bool,
+    ) -> Option<RewriteStart> {
+        let mut state = self.state.lock();
+        let (list, log_start) = (&state.segments.list, state.offsets.log_start);
+        let sealed =
+            list.iter().zip(list.iter().skip(1)).map(|(one, next)| (*one, next.base_offset));
+        let is_wanted = |(one, end): &(SegmentRecord, i64)| {
+            *end > log_start && (is_for_all || (one.base_offset..*end).contains(&offset))
+        };
+        let segments: Vec<_> = sealed.filter(is_wanted).collect();
+        if state.deleted || state.cleaning.is_running {
+            return None;
+        }
+        if !self.is_free_for_round(&state) || segments.last().is_none_or(|(_, end)| *end <= offset)
+        {
+            self.request_checkpoint(&mut state);
+            return None;
+        }
+        state.cleaning.round += 1;
+        state.cleaning.is_running = true;
+        Some(RewriteStart {
+            number: state.cleaning.round,
+            segments,
+            aborted: state.derived.aborted.entries().to_vec(),
+        })
+    }
+
+    fn is_free_for_round(&self, state: &LogState) -> bool {
+        let (cleaning, done) =
+            (&state.cleaning, self.volume.checkpoints.done.load(Ordering::Acquire));
+        let is_free = cleaning.replacements.is_empty() && cleaning.dropped.is_empty();
+        is_free && cleaning.free_after <= done && !state.file_work.may_have_strays
+    }
+
+    /// Takes all segments of a rewrite, so that one checkpoint lists them. Returns false if its round is over.
+    pub(crate) fn take_rewritten(
+        &self,
+        number: u64,
+        segments: &mut Vec<Replacement>,
+        is_compacted: bool,
+    ) -> bool {
+        let mut state = self.state.lock();
+        if state.deleted || state.cleaning.round != number {
+            return false;
+        }
+        if let Some(last) = segments.last_mut().filter(|_| is_compacted) {
+            // The other replica may have kept more, so the cleaner must see all keys again. 0 would mean never cleaned.
+            last.cleaned_end = Some(state.offsets.log_start.max(1));
+            state.role.purged_end = state.role.purged_end.max(last.end);
+        }
+        // A copy for a move has batches of the old segments.
+        state.cleaning.restarts += 1;
+        state.cleaning.headway.excuse();
+        state.cleaning.replacements.append(segments);
+        self.request_checkpoint(&mut state);
+        true
+    }
+
+    /// Ends the active segment if it is damaged, or the cleaner must not wait for it any longer. Part of a flush, after its writes.
     pub(super) fn roll_for_cleaner(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
         let state = self.state.lock();
-        if !is_cleanable(&state) {
+        let is_due = is_cleanable(&state) && is_roll_due(&state, self.volume.env.wall_ms());
+        if !is_due && (state.deleted || !self.is_last_damaged(&state)) {
             return Ok(());
         }
         let (base_offset, now_ms) = (state.offsets.flushed_end, self.volume.env.wall_ms());
-        if !is_roll_due(&state, now_ms) {
-            return Ok(());
-        }
         drop(state);
         self.roll(base_offset, now_ms, written)?;
         // No write may follow that would make the file. Its name keeps the log end for a start without a checkpoint.
@@ -277,7 +343,10 @@ impl<E: Env> PartitionLog<E> {
             (count.begun.load(Ordering::Acquire), count.done.load(Ordering::Acquire));
         if state.use_replacements(begun, done) {
             let offsets = state.offsets.log_start..state.cleaning.cleaned_end;
-            self.note_removed(offsets, crate::ledger::RemovalReason::Compacted);
+            // A repair replaces segments of other logs too.
+            if state.config.cleanup_policy.compact || !offsets.is_empty() {
+                self.note_removed(offsets, crate::ledger::RemovalReason::Compacted);
+            }
             self.note_changed(state);
         }
         let Some(cleaning) = state.cleaning.existing() else { return };

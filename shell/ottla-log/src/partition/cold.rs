@@ -18,8 +18,8 @@ use crate::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
 use crate::options::{ReadOptions, Slices};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::segment::{
-    BatchRun, BatchRunLimits, BatchWalk, HeaderWalk, IndexFiles, Segment, find_batch, read_batches,
-    recover,
+    BatchRun, BatchRunLimits, BatchWalk, HeaderWalk, IndexFiles, Segment, contradicted_epoch,
+    find_batch, read_batches,
 };
 
 /// A read that must wait for the disk.
@@ -43,7 +43,7 @@ pub(super) struct SegmentView {
     /// The offset after its last record.
     pub(super) end: i64,
     /// See `SegmentList::rewrites`.
-    rewrites: u64,
+    pub(super) rewrites: u64,
 }
 
 impl<E: Env> ColdRead<E> {
@@ -83,7 +83,13 @@ impl<E: Env> ColdRead<E> {
                     None => continue,
                 },
             };
-            let read = self.partition.read_segment(&view, from..upper.min(view.end), limits);
+            let offsets = from..upper.min(view.end);
+            let read = self.partition.read_segment(&view, offsets.clone(), limits).or_else(|_| {
+                Ok(self
+                    .partition
+                    .read_around_damage(&view, offsets, limits)?
+                    .map(ColdRecords::Memory))
+            });
             if self.partition.is_rewritten(&view) {
                 continue;
             }
@@ -102,7 +108,6 @@ impl<E: Env> ColdRead<E> {
                 Err(error) => {
                     // If the segment was removed meanwhile, `view` returns the error that says so.
                     self.partition.view(from)?;
-                    self.partition.note_vanished(from);
                     self.partition.note_failed_read(from, &error);
                     return Err(error);
                 }
@@ -163,48 +168,43 @@ impl<E: Env> PartitionLog<E> {
         handles.existing(&self.folder().join(name(base_offset, kind)))
     }
 
+    /// The usual read. It fails at any doubt, and [`PartitionLog::read_around_damage`] then finds the cause.
     fn read_segment(
         &self,
         view: &SegmentView,
         offsets: Range<i64>,
         limits: BatchRunLimits,
-    ) -> Result<Option<ColdRecords<E>>, ReadError> {
-        let (path, from) = (self.log_path(view.record.base_offset), offsets.start);
-        let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| failed(&error))?;
+    ) -> io::Result<Option<ColdRecords<E>>> {
+        let (file, from) = (
+            self.open_file(view, SegmentFileKind::Log).map_err(|error| error.source)?,
+            offsets.start,
+        );
         let source = FileView { file: &**file, size: view.record.size };
-        let mut entry = self.index_entry(view, from, &source)?;
-        let indexed = entry.position as usize;
-        let read = |start: u64| {
-            let len = (indexed - start as usize).saturating_add(limits.max_bytes);
-            look_ahead(&file, start, len, view.record.size);
-            read_batches(&source, start, offsets.clone(), limits)
-        };
-        let mut run = read(u64::from(entry.position));
-        if run.is_err() && entry.position > 0 {
-            // The index may be damaged, so read the segment from its beginning.
-            entry = OffsetEntry { offset: view.record.base_offset, position: 0 };
-            run = read(0);
-        }
+        let entry = self.index_entry(view, from).map_err(io::Error::other)?;
+        let start = u64::from(entry.position);
+        look_ahead(&file, start, limits.max_bytes, view.record.size);
+        let run = read_batches(&source, start, offsets, limits)?;
         // Truncation and compaction leave gaps between offsets, but a damaged header looks the same.
         let gap_end = match &run {
-            Ok(None) => {
-                // Either no batch follows, or the next one is not below `upper`.
-                let next = find_batch(&source, u64::from(entry.position), from);
-                Some(next.ok().flatten().map_or(view.record.size, |(position, _)| position))
-            }
-            Ok(Some(run)) => run.has_gap.then_some(run.range.end),
-            Err(_) => None,
+            // Either no batch follows, or the next one is not below `upper`.
+            None => Some(
+                find_batch(&source, start, from)?
+                    .map_or(view.record.size, |(position, _)| position),
+            ),
+            // No neighbour vouches for the offset of a single batch that begins before the wanted one.
+            Some(run) => (run.has_gap
+                || run.edges.last().is_some_and(|last| last.base_offset < from))
+            .then_some(run.range.end),
         };
-        if let Some(end) = gap_end
-            && verify_near(&file, view, entry, end).is_err()
-        {
-            let whole = OffsetEntry { offset: view.record.base_offset, position: 0 };
-            verify_near(&file, view, whole, view.record.size)
-                .map_err(|error| self.damaged(Some(view), &path, &error))?;
-            // Only the index is damaged, so it may have led to a later batch.
-            run = read(0);
+        if let Some(end) = gap_end {
+            verify_near(&file, view, entry, end)?;
         }
-        let run = run.map_err(|error| self.damaged(Some(view), &path, &error))?;
+        let has_other_epoch = |header| {
+            contradicted_epoch(self.state.lock().derived.epochs.entries(), header).is_some()
+        };
+        if run.iter().flat_map(|run| &run.edges).any(has_other_epoch) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
         Ok(run.map(|BatchRun { bytes, range, next_offset, .. }| {
             file.mark_checked(range.clone());
             if !range.is_empty() {
@@ -227,27 +227,15 @@ impl<E: Env> PartitionLog<E> {
         }))
     }
 
-    /// The position in a segment at which to start a search for `offset`.
-    pub(super) fn start_position<F: ottla_env::File>(
-        &self,
-        view: &SegmentView,
-        offset: i64,
-        source: &FileView<'_, F>,
-    ) -> Result<u64, ReadError> {
-        Ok(u64::from(self.index_entry(view, offset, source)?.position))
-    }
-
     /// The last entry of a segment's index at or below `offset`. Without one, the segment's beginning.
-    fn index_entry<F: ottla_env::File>(
+    pub(super) fn index_entry(
         &self,
         view: &SegmentView,
         offset: i64,
-        source: &FileView<'_, F>,
     ) -> Result<OffsetEntry, ReadError> {
         let base_offset = view.record.base_offset;
         if view.is_last {
-            let look = |active: &Segment| active.offset_index.lookup(offset);
-            return self.with_active(&view.record, source, look);
+            return self.with_active(view, |active| active.offset_index.lookup(offset));
         }
         let first = OffsetEntry { offset: base_offset, position: 0 };
         let Ok(file) = self.open_file(view, SegmentFileKind::Index) else { return Ok(first) };
@@ -259,12 +247,12 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Calls `look` with the last segment and its indexes. Reads the indexes from the disk if they are not in memory.
-    pub(super) fn with_active<F: ottla_env::File, T>(
+    pub(super) fn with_active<T>(
         &self,
-        record: &SegmentRecord,
-        source: &FileView<'_, F>,
+        view: &SegmentView,
         look: impl FnOnce(&Segment) -> T,
     ) -> Result<T, ReadError> {
+        let record = &view.record;
         let (config, trusted) = {
             let state = self.state.lock();
             match &state.segments.active {
@@ -278,8 +266,9 @@ impl<E: Env> PartitionLog<E> {
         let empty = Segment::new(record.base_offset, record.created_ms, 0);
         let saved = if trusted { self.saved_indexes(&path) } else { None };
         let opened = saved.and_then(|saved| {
-            let opened = Segment::open(empty.clone(), &saved, source, &config);
-            opened.ok().and_then(Result::ok)
+            let file = self.open_file(view, SegmentFileKind::Log).ok()?;
+            let source = FileView { file: &**file, size: record.size };
+            Segment::open(empty, &saved, &source, &config).ok()?.ok()
         });
         // A roll writes these files once more, so a crash may have left a part of the time index.
         let fits = |segment: &Segment| {
@@ -287,10 +276,7 @@ impl<E: Env> PartitionLog<E> {
         };
         let segment = match opened.filter(fits) {
             Some(segment) => segment,
-            None => {
-                let recovered = recover(empty, source, &config, |_, _, _| {});
-                recovered.map_err(|error| io_error(&path, &error))?.segment
-            }
+            None => self.rebuild_indexes(view).map_err(|error| failed(&error))?,
         };
         let found = look(&segment);
         let mut state = self.state.lock();
@@ -323,29 +309,6 @@ impl<E: Env> PartitionLog<E> {
         self.volume.request_checkpoint();
         tracing::error!(partition = %self.id, offset, %error, "readers get a storage error; check the disk");
     }
-
-    /// The error for a segment that cannot be read.
-    pub(super) fn damaged(
-        &self,
-        view: Option<&SegmentView>,
-        path: &Path,
-        error: &io::Error,
-    ) -> ReadError {
-        if view.is_some_and(|view| self.is_rewritten(view)) {
-            // The caller looks again.
-            return io_error(path, error);
-        }
-        if error.kind() != io::ErrorKind::InvalidData
-            && error.kind() != io::ErrorKind::UnexpectedEof
-        {
-            return io_error(path, error);
-        }
-        tracing::error!(
-            path = %path.display(), %error,
-            "a segment is damaged, and its damaged records cannot be read; check the disk"
-        );
-        ReadError::Corrupt { path: path.to_path_buf(), what: error.to_string() }
-    }
 }
 
 /// The segment that holds `offset`. `None` if no segment does.
@@ -366,7 +329,7 @@ pub(super) fn view_in(state: &LogState, offset: i64) -> Option<SegmentView> {
 }
 
 /// Largest index file that is read.
-const INDEX_BYTES_MAX: u64 = 64 << 20;
+pub(super) const INDEX_BYTES_MAX: u64 = 64 << 20;
 
 /// Larger reads are checked through a buffer of this size, which stays in the processor's cache, and sent from the file.
 const CHECK_BUFFER_BYTES: usize = 128 << 10;
@@ -457,7 +420,13 @@ fn failed(error: &DiskError) -> ReadError {
 }
 
 pub(super) fn io_error(path: &Path, error: &io::Error) -> ReadError {
-    ReadError::Io { path: PathBuf::from(path), what: error.to_string() }
+    let (path, what) = (PathBuf::from(path), error.to_string());
+    match error.kind() {
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+            ReadError::Corrupt { path, what }
+        }
+        _ => ReadError::Io { path, what },
+    }
 }
 
 #[cfg(test)]

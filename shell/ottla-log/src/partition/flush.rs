@@ -15,14 +15,14 @@ use ottla_env::{Disk, Env, File};
 use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
 
+use super::cold::SegmentView;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::{Builder, PartitionRecord, SegmentRecord};
 use crate::error::DiskError;
 use crate::headway::Headway;
-use crate::index::FileView;
 use crate::lazy::Lazy;
 use crate::open_file::{OpenFile, OpenOf};
-use crate::segment::{Incoming, IndexFiles, Segment, is_out_of_reach, recover};
+use crate::segment::{Incoming, IndexFiles, Segment, is_out_of_reach};
 use crate::tail::TailBytes;
 use crate::unsynced::Unsynced;
 
@@ -241,7 +241,9 @@ impl<E: Env> PartitionLog<E> {
             if state.segments.list.is_empty() {
                 self.begin_segment(state, flushed_end, now_ms);
             }
-            if let Some(chunk) = gather(state, end, now_ms) {
+            if !self.is_last_damaged(state)
+                && let Some(chunk) = gather(state, end, now_ms)
+            {
                 return Ok(Some(chunk));
             }
             drop(guard);
@@ -329,11 +331,18 @@ impl<E: Env> PartitionLog<E> {
         now_ms: i64,
         written: &mut Lazy<Unsynced>,
     ) -> Result<(), FlushError> {
-        let (active, record, config) = {
+        let (active, view) = {
             let state = self.state.lock();
             let record = *state.segments.list.last().expect("next_chunk made a segment");
-            (state.segments.active.clone(), record, state.config.clone())
+            let view = SegmentView {
+                record,
+                is_last: true,
+                end: base_offset,
+                rewrites: state.segments.rewrites,
+            };
+            (state.segments.active.clone(), view)
         };
+        let record = view.record;
         let path = self.log_path(record.base_offset);
         self.cut_file(written)?;
         if record.size == 0 {
@@ -344,20 +353,7 @@ impl<E: Env> PartitionLog<E> {
         let active = match active {
             Some(active) => *active,
             None if record.size == 0 => Segment::new(record.base_offset, record.created_ms, 0),
-            None => {
-                let file = self.volume.handles.existing(&path)?;
-                let source = FileView { file: &**file, size: record.size };
-                let empty = Segment::new(record.base_offset, record.created_ms, 0);
-                let recovered = recover(empty, &source, &config, |_, _, _| {})
-                    .map_err(DiskError::at("read", &path))?;
-                if let Some(damage) = recovered.corruption {
-                    tracing::error!(
-                        path = %path.display(), %damage,
-                        "a segment is damaged: its indexes cover only the records before the damage"
-                    );
-                }
-                recovered.segment
-            }
+            None => self.rebuild_indexes(&view)?,
         };
         let (_, mut files) = active.seal(now_ms);
         files.txn = self.txn_index(record.base_offset, base_offset);
@@ -371,7 +367,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// The transaction index of a segment: aborted transactions that end at an offset in `from..to`.
-    fn txn_index(&self, from: i64, to: i64) -> Vec<u8> {
+    pub(super) fn txn_index(&self, from: i64, to: i64) -> Vec<u8> {
         let mut index = crate::index::TxnIndex::new();
         let state = self.state.lock();
         let inside = |last: i64| (from..to).contains(&last);

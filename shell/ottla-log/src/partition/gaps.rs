@@ -59,16 +59,14 @@ impl<E: Env> PartitionLog<E> {
         found.unwrap_or_else(|| self.epochs())
     }
 
-    /// Whether the log lacks records that may still come back. A copy in another directory would not know it.
+    /// Whether the log lacks records that may still come back, or has damaged ones. A copy in another directory would not know it.
     pub fn awaits_records(&self) -> bool {
-        self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
-            && !planted(Plant::MoveHidesGap)
+        self.is_damaged() || self.skips_awaited_records() && !planted(Plant::MoveHidesGap)
     }
 
-    /// Whether readers skip records that may still come back. They get an error for a file that vanishes while the node runs.
+    /// Whether readers skip records that may still come back. They get an error for damaged ones.
     pub fn skips_awaited_records(&self) -> bool {
-        let own = self.volume.losses.of(&self.id);
-        own.iter().any(|loss| loss.is_awaited() && loss.stage != LossStage::Vanished)
+        self.volume.losses.of(&self.id).iter().any(Loss::is_awaited)
     }
 
     /// Whether the log has any loss, also an accepted one.
@@ -116,24 +114,6 @@ impl<E: Env> PartitionLog<E> {
         let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
         let within = gaps.iter().find(|gap| gap.contains(&offset));
         within.map_or(offset, |gap| gap.start.max(self.offsets().log_start).min(offset))
-    }
-
-    /// Reports it if the file for `offset` has vanished.
-    pub(super) fn note_vanished(&self, offset: i64) {
-        let Some(view) = self.view(offset).ok().flatten().filter(|_| self.has_vanished(offset))
-        else {
-            return;
-        };
-        let (id, path) = (self.id.clone(), self.volume.path().to_path_buf());
-        let loss = Loss {
-            id,
-            path,
-            offsets: view.record.base_offset..view.end,
-            stage: LossStage::Vanished,
-        };
-        if self.volume.losses.add(loss.clone()) {
-            tracing::error!("{loss}");
-        }
     }
 
     /// Whether the log has a segment with this base offset, and a later one.

@@ -11,14 +11,18 @@ use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
 use super::cold::{SegmentView, io_error, look_ahead, view_in};
+use super::damaged::unreadable;
 use crate::fault::ReadError;
 use crate::index::{FileView, TimeIndex};
 use crate::options::{ReadOptions, TimestampedOffset};
+use crate::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
 use crate::segment::{TimestampOffset, find_timestamp};
 
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
+/// Size of one read of a search by time. The indexes lead close to the record.
+const SEARCH_BYTES: usize = 16 << 10;
 /// Size of one read if all batches must be checked.
 const SCAN_BYTES: usize = 4 << 20;
 
@@ -139,7 +143,7 @@ impl<E: Env> PartitionLog<E> {
                 });
                 let invalid = |error: BatchError| {
                     let error = io::Error::new(io::ErrorKind::InvalidData, error.to_string());
-                    self.damaged(None, &self.folder(), &error)
+                    io_error(&self.folder(), &error)
                 };
                 largest = largest.max(found.map_err(invalid)?);
             }
@@ -154,38 +158,38 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
     ) -> Result<Option<TimestampOffset>, ReadError> {
         let path = self.log_path(view.record.base_offset);
-        let file = self.open_file(view, SegmentFileKind::Log);
-        let file = file.map_err(|error| io_error(&error.path, &error.source))?;
-        let source = FileView { file: &**file, size: view.record.size };
-        let hint = self.time_hint(view, timestamp, &source)?.max(from);
-        let start = self.start_position(view, hint, &source)?;
-        let find = |at: u64| {
-            look_ahead(&file, at, (start - at) as usize, view.record.size);
-            find_timestamp(&source, at, timestamp, from, UNPACKED_BYTES_MAX)
-        };
-        let mut found = find(start);
-        if found.is_err() && start > 0 {
-            found = find(0);
+        let source =
+            SalvagedFile::new(self.open_file(view, SegmentFileKind::Log), view.record.size);
+        let source = source.map_err(|error| io_error(&path, &error.source))?;
+        let hint = self.time_hint(view, timestamp)?.max(from);
+        let mut walk = self.walk_near(view, hint, &source)?.reading(SEARCH_BYTES);
+        if let Ok(file) = self.open_file(view, SegmentFileKind::Log) {
+            look_ahead(&file, walk.position(), SEARCH_BYTES, view.record.size);
         }
-        found.map_err(|error| self.damaged(Some(view), &path, &error))
+        while let Some(part) = walk.next_part(&source).map_err(|error| io_error(&path, &error))? {
+            let batch = match self.readable(view, part, &source) {
+                Ok((_, batch)) => batch,
+                Err(offsets) if offsets.end <= hint => continue,
+                // The record may be among the damaged ones.
+                Err(offsets) => return Err(unreadable(path, &offsets, source.failure())),
+            };
+            let found = find_timestamp(&batch[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
+            if let Some(found) = found.map_err(|error| io_error(&path, &error))? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     /// An offset at or below the first record with `timestamp`.
-    fn time_hint<F: ottla_env::File>(
-        &self,
-        view: &SegmentView,
-        timestamp: i64,
-        source: &FileView<'_, F>,
-    ) -> Result<i64, ReadError> {
+    fn time_hint(&self, view: &SegmentView, timestamp: i64) -> Result<i64, ReadError> {
         let base_offset = view.record.base_offset;
         // An entry holds the largest timestamp up to its offset. Records up to that offset can be skipped only if this
         // timestamp is smaller than the wanted one.
         let overshoots = planted(Plant::TimeLookupOvershoots);
         let before = if overshoots { i64::MAX } else { timestamp.saturating_sub(1) };
         if view.is_last {
-            return self.with_active(&view.record, source, |active| {
-                active.time_index.lookup(before).offset
-            });
+            return self.with_active(view, |active| active.time_index.lookup(before).offset);
         }
         let Ok(file) = self.open_file(view, SegmentFileKind::TimeIndex) else {
             return Ok(base_offset);
@@ -216,7 +220,7 @@ impl<E: Env> PartitionLog<E> {
             };
             let Some((batch, next)) = candidate else { return Ok(None) };
             let found = find_timestamp(&batch[..], 0, timestamp, from, UNPACKED_BYTES_MAX)
-                .map_err(|error| self.damaged(None, &self.folder(), &error))?;
+                .map_err(|error| io_error(&self.folder(), &error))?;
             if let Some(found) = found {
                 return Ok(answer(found).filter(|found| found.offset < upper));
             }

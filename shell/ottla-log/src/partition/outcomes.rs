@@ -16,7 +16,7 @@ use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::AbortedTransaction;
 use crate::loss::{Loss, offsets_where, without};
-use crate::producers::{EndMarker, Producers};
+use crate::producers::{EndMarker, ProducerState, Producers};
 
 impl<E: Env> PartitionLog<E> {
     /// Writes the stand-ins of all gaps anew. The log's state has never seen the batches in the `unseen` gaps. Reads all
@@ -156,7 +156,7 @@ impl<E: Env> PartitionLog<E> {
 }
 
 /// The transactions as the checkpoint and the replay have them.
-struct KnownOutcomes<'a> {
+pub(super) struct KnownOutcomes<'a> {
     aborted: Vec<AbortedTransaction>,
     producers: Producers,
     unseen: &'a [Range<i64>],
@@ -165,6 +165,21 @@ struct KnownOutcomes<'a> {
 }
 
 impl KnownOutcomes<'_> {
+    /// The state of a log that has seen all of its batches.
+    pub(super) fn of_whole_log(aborted: Vec<AbortedTransaction>, producers: Producers) -> Self {
+        KnownOutcomes { aborted, producers, unseen: &[], returned: Vec::new() }
+    }
+
+    pub(super) fn aborted(&self) -> &[AbortedTransaction] {
+        &self.aborted
+    }
+
+    pub(super) fn has_transactions(&self) -> bool {
+        let is_transactional =
+            |one: &ProducerState| one.coordinator_epoch >= 0 || one.transaction_start.is_some();
+        !self.aborted.is_empty() || self.producers.iter().any(|(_, one)| is_transactional(one))
+    }
+
     /// The outcome of the transaction with a record at `first`. `None` if it is still open.
     fn outcome(&self, id: i64, first: i64, is_unseen: bool) -> Option<Outcome> {
         match () {
@@ -191,30 +206,30 @@ impl KnownOutcomes<'_> {
 }
 
 /// The part of a gap between two segments.
-struct GapPart {
-    before: SegmentRecord,
-    offsets: Range<i64>,
-    endings: Vec<LostMarker>,
+pub(super) struct GapPart {
+    pub(super) before: SegmentRecord,
+    pub(super) offsets: Range<i64>,
+    pub(super) endings: Vec<LostMarker>,
     /// These need no marker, because their producer's next one has the same outcome.
-    unmarked: Vec<LostMarker>,
+    pub(super) unmarked: Vec<LostMarker>,
     /// A transaction is open where the hole begins.
     is_crossed: bool,
 }
 
 /// Finds the markers that each hole needs, from the batches in their order.
 #[derive(Default)]
-struct HoleSearch {
+pub(super) struct HoleSearch {
     holes: Vec<GapPart>,
     /// First offset and epoch of each open transaction, by producer id.
     open: BTreeMap<i64, (i64, i16)>,
     /// Transactions that were open at the last hole. One may go on behind it, so it needs no marker if its producer's next
     /// one has the same outcome.
     waiting: BTreeMap<i64, LostMarker>,
-    has_transactions: bool,
+    pub(super) has_transactions: bool,
 }
 
 impl HoleSearch {
-    fn pass_batch(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
+    pub(super) fn pass_batch(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
         let id = header.producer_id;
         self.has_transactions |= header.is_transactional();
         if let Some(marker) = marker {
@@ -228,7 +243,12 @@ impl HoleSearch {
         }
     }
 
-    fn pass_hole(&mut self, before: &SegmentRecord, offsets: Range<i64>, known: &KnownOutcomes) {
+    pub(super) fn pass_hole(
+        &mut self,
+        before: &SegmentRecord,
+        offsets: Range<i64>,
+        known: &KnownOutcomes,
+    ) {
         let overlaps = |gap: &Range<i64>| gap.start < offsets.end && offsets.start < gap.end;
         let is_unseen = known.unseen.iter().any(overlaps);
         let is_crossed = !self.open.is_empty() || !self.waiting.is_empty();
@@ -256,7 +276,7 @@ impl HoleSearch {
         }
     }
 
-    fn end(mut self) -> Vec<GapPart> {
+    pub(super) fn end(mut self) -> Vec<GapPart> {
         let waiting = std::mem::take(&mut self.waiting);
         self.add(waiting.into_values());
         self.holes

@@ -6,6 +6,19 @@ use ottla_env::Env;
 use super::PartitionLog;
 
 impl<E: Env> PartitionLog<E> {
+    /// The offset from which a compacted log has dropped no tombstone and no marker. A follower that has come so far lacks none,
+    /// however long it was away. `None` for other logs.
+    pub fn purged_end(&self) -> Option<i64> {
+        let state = self.state.lock();
+        state.config.cleanup_policy.compact.then_some(state.role.purged_end)
+    }
+
+    /// Notes that the cleaner drops tombstones or markers below `offset`.
+    pub(crate) fn note_purged(&self, offset: i64) {
+        let role = &mut self.state.lock().role;
+        role.purged_end = role.purged_end.max(offset);
+    }
+
     /// Whether the log is compacted, and a tombstone behind its last record may be older than `delete.retention.ms`.
     pub fn may_miss_tombstones(&self) -> bool {
         let state = self.state.lock();

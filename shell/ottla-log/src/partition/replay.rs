@@ -89,6 +89,7 @@ impl<E: Env> PartitionLog<E> {
         let mut state = self.state.lock();
         let behind = state.offsets.log_end.saturating_add(1);
         state.derived.epochs.truncate_from_end(behind);
+        state.role.purged_end = state.offsets.log_end;
     }
 
     /// Raises the log start, at most to the log end.

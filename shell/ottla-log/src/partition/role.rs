@@ -39,6 +39,8 @@ pub(crate) struct LogRole {
     /// The named gaps are those of the current leader.
     pub(crate) has_current_names: bool,
     pub(crate) copying: CopyState,
+    /// The log has every tombstone and marker from this offset on. A start knows nothing of those before its end.
+    pub(crate) purged_end: i64,
 }
 
 /// Why a log may have committed records that its leader never had.
@@ -76,6 +78,7 @@ impl Default for LogRole {
             end_within_gap: None,
             has_current_names: false,
             copying: CopyState::default(),
+            purged_end: 0,
         }
     }
 }

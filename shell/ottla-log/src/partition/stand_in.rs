@@ -51,22 +51,35 @@ impl<E: Env> PartitionLog<E> {
         self.report_unknown(gap, &endings);
         endings.sort_by_key(|ending| ending.outcome);
         endings.truncate(usize::try_from(gap.end - gap.start).unwrap_or(0));
-        let mut markers = Vec::new();
-        for (base_offset, ending) in (gap.end - endings.len() as i64..).zip(endings) {
-            let LostMarker { producer_id, producer_epoch, outcome, .. } = ending;
-            let epoch = self.state.lock().derived.epochs.epoch_for_offset(base_offset);
-            let options = BatchOptions {
-                base_offset,
-                leader_epoch: epoch.unwrap_or(-1),
-                producer_id,
-                producer_epoch,
-                ..BatchOptions::default()
-            };
-            let commit = outcome == Outcome::Committed;
-            let marker = control::end_transaction(options, timestamp, commit, NO_COORDINATOR);
-            markers.extend_from_slice(&marker.expect("a marker has only fixed fields"));
-        }
+        let markers = (gap.end - endings.len() as i64..).zip(endings);
         markers
+            .flat_map(|(offset, ending)| self.stand_in_marker(offset, ending, timestamp))
+            .collect()
+    }
+
+    pub(super) fn stand_in_marker(
+        &self,
+        base_offset: i64,
+        ending: LostMarker,
+        timestamp: i64,
+    ) -> Bytes {
+        let LostMarker { producer_id, producer_epoch, outcome, .. } = ending;
+        let leader_epoch =
+            self.state.lock().derived.epochs.epoch_for_offset(base_offset).unwrap_or(-1);
+        let options = BatchOptions {
+            base_offset,
+            leader_epoch,
+            producer_id,
+            producer_epoch,
+            ..BatchOptions::default()
+        };
+        let marker = control::end_transaction(
+            options,
+            timestamp,
+            outcome == Outcome::Committed,
+            NO_COORDINATOR,
+        );
+        marker.expect("a marker has only fixed fields")
     }
 
     /// Logs the `endings` whose outcome is lost with `gap`.

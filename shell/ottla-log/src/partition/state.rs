@@ -97,6 +97,7 @@ impl LogState {
         state.file_work.must_cut = true;
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;
+        state.role.purged_end = record.log_end;
         if record.high_watermark == record.log_start {
             state.role.presumed_commit = record.log_end;
         }
@@ -162,6 +163,12 @@ impl LogState {
             guards.end(header.producer_id);
         }
         self.derived.apply(header, marker, self.offsets.log_end);
+        if header.base_offset > self.offsets.log_end
+            || header.records_count <= header.last_offset_delta
+        {
+            // The leader has compacted these records.
+            self.role.purged_end = header.next_offset();
+        }
         self.tail.push(header, location);
         self.offsets.log_end = header.next_offset();
     }

@@ -9,6 +9,7 @@ use ottla_env::Env;
 use ottla_plant::{Plant, planted};
 
 use super::flush::piece_end;
+use super::role::AppendSource;
 use super::{FlushError, LogState, PartitionLog};
 use crate::error::DiskError;
 use crate::options::FlushMode;
@@ -42,7 +43,9 @@ impl<E: Env> PartitionLog<E> {
             if !can_store || state.file_work.barrier_lsn > wal.stable() {
                 return Ok(StoreAnswer::Refused);
             }
-            if self.volume.options.flush == FlushMode::Wal && has_large_backlog(&state) {
+            if self.volume.options.flush == FlushMode::Wal
+                && (has_large_backlog(&state) || begins_epoch(&state))
+            {
                 return Ok(StoreAnswer::Refused);
             }
             let work = &state.file_work;
@@ -91,4 +94,15 @@ fn has_large_backlog(state: &LogState) -> bool {
     }
     let own: usize = state.tail.from(offsets.durable_end).map(|batch| batch.len()).sum();
     piece_end(state, (BACKLOG_FACTOR * own as u64).max(BACKLOG_BYTES)) < offsets.durable_end
+}
+
+/// Whether a follower has yet to make the first batch of an epoch durable. That batch goes to the write-ahead log, because no
+/// checksum covers the epoch in a segment, and a start must not learn it from there. A leader has an entry for its epoch.
+fn begins_epoch(state: &LogState) -> bool {
+    let is_new = state
+        .derived
+        .epochs
+        .latest()
+        .is_some_and(|latest| latest.start_offset >= state.offsets.durable_end);
+    is_new && !matches!(state.role.source, AppendSource::Leading(_))
 }

@@ -108,7 +108,7 @@ impl<E: Env> PartitionLog<E> {
             for segment in &longer {
                 whole.extend(self.copy_behind(segment, folder)?);
             }
-            self.shelve_surplus(folder, &whole)
+            self.shelve_surplus(folder, &whole, files.is_empty())
         })?;
         let Some(note) = shelved else { return Ok(()) };
         // The files move last, because a start removes the folder under its first name.
@@ -132,6 +132,7 @@ impl<E: Env> PartitionLog<E> {
         &self,
         folder: &Path,
         files: &[(i64, u64)],
+        has_only_copies: bool,
     ) -> Result<Option<AsideNote>, DiskError> {
         let disk = self.volume.env.disk();
         let mut all = [&log_files(disk, folder)?[..], files].concat();
@@ -143,7 +144,16 @@ impl<E: Env> PartitionLog<E> {
                 .map_err(DiskError::at("remove", folder));
         };
         let bytes = all.iter().map(|(_, size)| size).sum();
-        let log = self.aside_log(AsideReason::UnknownSegments, first.0..last.0, bytes);
+        // The copy of a segment that was cut short has a part of the first missing batch.
+        let gap =
+            self.gaps().into_iter().map(|gap| gap.offsets.start).find(|start| *start >= last.0);
+        let is_cut = |start: &i64| {
+            let state = self.state.lock();
+            let mut bases = state.segments.list.iter().map(|one| one.base_offset);
+            has_only_copies && !bases.any(|base| last.0 < base && base < *start)
+        };
+        let end = gap.filter(is_cut).map_or(last.0, |start| start + 1);
+        let log = self.aside_log(AsideReason::UnknownSegments, first.0..end, bytes);
         let note = AsideNote { log, ended: None, unfinished: None };
         aside::shelve(disk, folder, &note).map(|()| Some(note))
     }

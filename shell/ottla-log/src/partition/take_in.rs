@@ -10,22 +10,36 @@ use ottla_env::{Disk, Env, File};
 use ottla_protocol::records::BatchHeader;
 
 use super::{FlushError, PartitionLog};
+use crate::aside::log_files;
 use crate::checkpoint::SegmentRecord;
+use crate::epochs::EpochEntry;
 use crate::error::{Corruption, DiskError};
 use crate::index::{FileView, ReadAt};
 use crate::lazy::Lazy;
 use crate::producers::end_marker;
 use crate::segment::names::{self, SegmentFileKind};
-use crate::segment::{HeaderWalk, scan};
+use crate::segment::{CheckedWalk, HeaderWalk, scan};
 use crate::unsynced::Unsynced;
+
+/// The knowledge that the write-ahead log has of records which were synced in their segments.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SyncedRecords<'a> {
+    /// The segments have all records below this offset.
+    pub(crate) end: i64,
+    /// The leader epochs that begin among them.
+    pub(crate) epochs: &'a [EpochEntry],
+}
 
 impl<E: Env> PartitionLog<E> {
     /// Adds the batches below `upto` that follow the log's end in its segments. Returns the log end.
     ///
-    /// Bytes that were synced are trusted: if some are damaged since, the start goes on, and readers get an error for
-    /// their batch. Only a damaged marker ends the walk: one bit tells a commit from an abort. Without a sync, the log
-    /// ends at the first damaged batch.
-    pub(crate) fn take_in(&self, upto: i64, is_synced: bool) -> Result<i64, DiskError> {
+    /// It stops at the first damaged batch. Without a sync, the log ends there. Otherwise see
+    /// [`PartitionLog::clear_damage`].
+    pub(crate) fn take_in(
+        &self,
+        upto: i64,
+        synced: Option<SyncedRecords>,
+    ) -> Result<i64, DiskError> {
         let mut written = self.files.lock();
         loop {
             let (last, offsets) = {
@@ -37,7 +51,7 @@ impl<E: Env> PartitionLog<E> {
                 return Ok(offsets.log_end);
             }
             if let Some(last) = last
-                && self.take_from(last, upto, is_synced, &mut written)? > offsets.log_end
+                && self.take_from(last, upto, synced, &mut written)? > offsets.log_end
             {
                 continue;
             }
@@ -119,7 +133,7 @@ impl<E: Env> PartitionLog<E> {
         &self,
         known: SegmentRecord,
         upto: i64,
-        is_synced: bool,
+        synced: Option<SyncedRecords>,
         written: &mut Lazy<Unsynced>,
     ) -> Result<i64, DiskError> {
         let path = self.log_path(known.base_offset);
@@ -135,10 +149,21 @@ impl<E: Env> PartitionLog<E> {
         let found =
             self.volume.env.disk().metadata(&path).map_err(DiskError::at("look at", &path))?;
         let modified_ms = known.modified_ms.max(found.modified_ms);
+        let walk = synced.map(|synced| self.walk_unseen(known.size, synced));
         let (mut state, mut record) = (self.state.lock(), SegmentRecord { modified_ms, ..known });
         let mut take = |position: u64, header: &BatchHeader, batch: &Bytes| {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));
+            }
+            // The last batch of a file has no neighbour to vouch for its offset but the next file.
+            let is_last = position + batch.len() as u64 == size;
+            if synced.is_some()
+                && is_last
+                && header.base_offset > state.offsets.log_end
+                && self
+                    .has_file_within(state.offsets.log_end..header.next_offset(), known.base_offset)
+            {
+                return Err(Corruption::new(position, "the next segment has these offsets"));
             }
             let marker = end_marker(header, batch)?;
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
@@ -146,16 +171,28 @@ impl<E: Env> PartitionLog<E> {
             Ok(())
         };
         // The reason for the end is no error: the caller decides whether the log is long enough.
-        let read = if is_synced {
-            walk(&source, known.size, take)
-        } else {
-            scan(&source, known.size, &mut take).map(drop)
+        let read = match walk {
+            Some(walk) => take_whole(walk, &source, take),
+            None => scan(&source, known.size, &mut take).map(drop),
         };
         read.map_err(DiskError::at("read", &path))?;
         if record.size > known.size {
             written.note_file(&path);
         }
         Ok(state.offsets.log_end)
+    }
+
+    /// A walk through the batches that follow the log's end, at `position` of its last segment.
+    pub(super) fn walk_unseen(&self, position: u64, synced: SyncedRecords) -> CheckedWalk {
+        let state = self.state.lock();
+        let epochs = state.derived.epochs.latest().into_iter().chain(synced.epochs.iter().copied());
+        CheckedWalk::new(position, state.offsets.log_end..synced.end, epochs.collect())
+    }
+
+    /// Whether a segment behind the one at `own` begins within `offsets`, above the first.
+    fn has_file_within(&self, offsets: std::ops::Range<i64>, own: i64) -> bool {
+        let files = log_files(self.volume.env.disk(), &self.folder()).unwrap_or_default();
+        files.iter().any(|(base, _)| *base > own.max(offsets.start) && *base < offsets.end)
     }
 
     /// Goes on to the segment that begins at the log end. Returns whether there is one.
@@ -188,6 +225,23 @@ impl<E: Env> PartitionLog<E> {
         state.file_work.has_folder = true;
         self.begin_segment(&mut state, log_end, now_ms);
         Ok(true)
+    }
+}
+
+/// Calls `visit` for the batches before the first damage, until it returns an error.
+fn take_whole(
+    mut walk: CheckedWalk,
+    source: &impl ReadAt,
+    mut visit: impl FnMut(u64, &BatchHeader, &Bytes) -> Result<(), Corruption>,
+) -> io::Result<()> {
+    loop {
+        let position = walk.position();
+        if walk
+            .next_whole(source)?
+            .is_none_or(|(header, batch)| visit(position, &header, &batch).is_err())
+        {
+            return Ok(());
+        }
     }
 }
 

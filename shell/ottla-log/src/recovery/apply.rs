@@ -362,9 +362,7 @@ fn begin_session<E: Env>(volume: &Volume<E>, begin: &SessionStart) -> Result<(),
     if planted(Plant::SessionNotBegun) && begin.old_epoch > 0 {
         return Ok(());
     }
-    let path = folder.join("epoch");
-    let file = EpochFile { epoch: begin.old_epoch + 1, start_lsn: begin.start_lsn };
-    disk.replace_file(&path, &file.encode()).map_err(DiskError::at("replace", &path))
+    EpochFile { epoch: begin.old_epoch + 1, start_lsn: begin.start_lsn }.write(disk, volume.path())
 }
 
 fn malformed(error: CheckpointError) -> EntryReplayError {

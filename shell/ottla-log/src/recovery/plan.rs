@@ -99,7 +99,8 @@ fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
         Some(witness) => {
             let why = format!(
                 "the write-ahead log has a gap at position {end_lsn}, but the group at {} says that \
-                 entries up to {} were on stable storage",
+                 entries up to {} were on stable storage. Without its files *.wal, the node would start from its checkpoint, \
+                 and give the later offsets again",
                 witness.header.start_lsn, witness.header.durable_lsn
             );
             RecoveryPlan::Refuse { case: RecoveryCase::GroupLost, why }

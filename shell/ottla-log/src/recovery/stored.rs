@@ -11,10 +11,11 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_protocol::records::batches;
 
+use crate::epochs::EpochEntry;
 use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::ledger::RemovalReason;
-use crate::partition::{EntryError, PartitionLog, moved_at};
+use crate::partition::{EntryError, PartitionLog, SyncedRecords, moved_at};
 use crate::recovery::findings::Findings;
 use crate::recovery::survey::StoredRecords;
 use crate::registry::LogRegistry;
@@ -78,6 +79,8 @@ struct Progress {
     gaps: Vec<Range<i64>>,
     /// A log start that lay behind the log's end when its entry was replayed, as within a batch that no entry names.
     owed_start: Option<i64>,
+    /// The leader epochs in the entries whose records the log has yet to take in.
+    epochs: Vec<EpochEntry>,
 }
 
 /// The partitions with stored records, by number.
@@ -91,7 +94,14 @@ impl StoredReplay {
             let lacks_files = findings.gaps.contains_key(&number);
             (
                 number,
-                Progress { records, lacks_files, wanted: None, gaps: Vec::new(), owed_start: None },
+                Progress {
+                    records,
+                    lacks_files,
+                    wanted: None,
+                    gaps: Vec::new(),
+                    owed_start: None,
+                    epochs: Vec::new(),
+                },
             )
         };
         StoredReplay { partitions: stored.into_iter().map(begin).collect() }
@@ -149,13 +159,13 @@ impl StoredReplay {
             let Some(partition) = registry.by_number(*number) else { continue };
             progress.settle(&partition)?;
             if progress.records.is_open {
-                partition.take_in(progress.records.end, false)?;
+                partition.take_in(progress.records.end, None)?;
                 // No entry names these records. Behind a missing segment, later files show how far the log had come.
                 while gaps.contains_key(number)
                     && let Some(gap) = partition.skip_missing(progress.records.end, None)?
                 {
                     progress.gaps.push(gap);
-                    partition.take_in(progress.records.end, false)?;
+                    partition.take_in(progress.records.end, None)?;
                 }
             }
             progress.owed_start.into_iter().for_each(|offset| partition.replay_start(offset));
@@ -186,6 +196,12 @@ impl Progress {
         let is_stored = end <= self.records.end;
         if is_stored {
             self.wanted = Some(end);
+            for (header, _) in batches(&entry.payload).flatten() {
+                let (epoch, start_offset) = (header.partition_leader_epoch, header.base_offset);
+                if epoch >= 0 && self.epochs.last().is_none_or(|last| last.epoch != epoch) {
+                    self.epochs.push(EpochEntry { epoch, start_offset });
+                }
+            }
             partition.note_applied(entry.lsn);
         } else {
             self.settle(partition)?;
@@ -204,13 +220,13 @@ impl Progress {
     ) -> Result<bool, EntryReplayError> {
         let first = entry.head.offset;
         let had = entry.head.log_end_before().unwrap_or(i64::MIN);
-        let mut log_end = partition.take_in(first.min(self.records.end), false)?;
+        let mut log_end = partition.take_in(first.min(self.records.end), None)?;
         while (log_end + 1..=self.records.end).contains(&had)
             && (self.lacks_files || !partition.owns_folder()?)
             && let Some(gap) = partition.skip_missing(had, Some(had))?
         {
             self.gaps.push(gap);
-            log_end = partition.take_in(first.min(self.records.end), false)?;
+            log_end = partition.take_in(first.min(self.records.end), None)?;
         }
         // A power cut has taken earlier records. The log ends there, because a hole would go unnoticed.
         if log_end < had {
@@ -218,7 +234,7 @@ impl Progress {
             partition.note_applied(entry.lsn);
             return Ok(true);
         }
-        let taken = if end <= self.records.end { partition.take_in(end, false)? } else { log_end };
+        let taken = if end <= self.records.end { partition.take_in(end, None)? } else { log_end };
         if taken >= end {
             partition.note_applied(entry.lsn);
             return Ok(true);
@@ -243,7 +259,7 @@ impl Progress {
     ) -> Result<(), EntryReplayError> {
         let offset = moved_at(entry).unwrap_or(entry.head.offset);
         let removed = if self.records.is_open {
-            let log_end = partition.take_in(offset.min(self.records.end), false)?;
+            let log_end = partition.take_in(offset.min(self.records.end), None)?;
             match entry.head.kind {
                 EntryKind::LogStart if log_end < offset => self.owed_start = Some(offset),
                 EntryKind::Restart => self.owed_start = None,
@@ -264,11 +280,25 @@ impl Progress {
     /// Takes in the records of the replayed entries, except those that a later entry has removed.
     fn settle<E: Env>(&mut self, partition: &Arc<PartitionLog<E>>) -> Result<(), EntryReplayError> {
         let Some(wanted) = self.wanted.take() else { return Ok(()) };
-        let mut log_end = partition.take_in(wanted.min(self.records.end), true)?;
-        while log_end < wanted && wanted <= self.records.end {
-            if let Some(gap) = partition.skip_missing(wanted, Some(wanted))? {
+        let epochs = std::mem::take(&mut self.epochs);
+        let synced = SyncedRecords { end: self.records.end, epochs: &epochs };
+        let (upto, is_complete) = (wanted.min(synced.end), wanted <= synced.end);
+        // The log end at which damage was cleared last.
+        let mut cleared_at = None;
+        loop {
+            let log_end = partition.take_in(upto, Some(synced))?;
+            if log_end >= upto {
+                return Ok(());
+            }
+            if cleared_at != Some(log_end) && partition.clear_damage(synced, is_complete)? {
+                cleared_at = Some(log_end);
+                continue;
+            }
+            if !is_complete && cleared_at != Some(log_end) {
+                return Ok(());
+            }
+            if let Some(gap) = partition.skip_missing(upto, Some(upto))? {
                 self.gaps.push(gap);
-                log_end = partition.take_in(wanted, true)?;
                 continue;
             }
             let what = format!(
@@ -277,6 +307,5 @@ impl Progress {
             );
             return Err(EntryReplayError::Damaged { segment: partition.last_segment_path(), what });
         }
-        Ok(())
     }
 }

@@ -80,7 +80,7 @@ pub(crate) fn survey<D: Disk>(
 ) -> Result<Survey, OpenError> {
     let checkpoint = Checkpoint::read(disk, folder)?;
     let wal = folder.join("wal");
-    let epoch = EpochFile::read(disk, &wal.join("epoch"))?;
+    let epoch = EpochFile::read(disk, folder)?;
     let files = scan_files(disk, &wal)?;
     let mut survey = Survey { checkpoint, epoch, files, ..Survey::default() };
     read_groups(disk, &mut survey, directory)?;

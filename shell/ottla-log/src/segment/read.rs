@@ -22,6 +22,8 @@ pub struct BatchRun {
     pub next_offset: i64,
     /// Offsets are missing from the requested one on, or a batch begins before the end of the previous one.
     pub has_gap: bool,
+    /// The first batch, the last one, and each with another leader epoch than the one before it.
+    pub edges: Vec<BatchHeader>,
 }
 
 /// Limits of one read.
@@ -86,6 +88,7 @@ pub fn read_batches(
     };
     let limit = position.saturating_add(wanted as u64).min(source.size());
     let mut window = ReadWindow::new(source, position..limit, limits.buffer_bytes);
+    let (mut edges, mut last) = (Vec::new(), None::<BatchHeader>);
     while let Ok(header) = BatchHeader::parse(window.bytes_at(end, BATCH_HEADER_SIZE)?) {
         let after = end + header.size_in_bytes() as u64;
         if after > limit || header.last_offset() >= offsets.end {
@@ -99,9 +102,16 @@ pub fn read_batches(
         has_gap |= header.base_offset > next_offset
             || (header.base_offset < next_offset && end > position);
         (end, next_offset) = (after, header.next_offset());
+        if last
+            .replace(header)
+            .is_none_or(|last| last.partition_leader_epoch != header.partition_leader_epoch)
+        {
+            edges.push(header);
+        }
     }
+    edges.extend(last);
     let range = position..end;
-    Ok(Some(BatchRun { bytes: window.into_bytes(&range), range, next_offset, has_gap }))
+    Ok(Some(BatchRun { bytes: window.into_bytes(&range), range, next_offset, has_gap, edges }))
 }
 
 /// Finds the first record at or after `from_offset` whose timestamp is at least `timestamp`. Starts at
@@ -184,7 +194,7 @@ impl<'a, S: ReadAt + ?Sized> ReadWindow<'a, S> {
 }
 
 /// The CRC of a batch covers its bytes from here on.
-const CHECKSUM_FROM: u64 = 21;
+pub(super) const CHECKSUM_FROM: u64 = 21;
 
 fn invalid(error: BatchError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())

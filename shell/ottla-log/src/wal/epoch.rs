@@ -8,7 +8,9 @@ use ottla_protocol::records::crc32c;
 
 use crate::error::DiskError;
 use crate::fault::OpenError;
+use crate::twin;
 
+const PATH: &str = "wal/epoch";
 const MAGIC: u32 = 0x4f57_4550;
 /// Also changes with the format of the groups.
 const VERSION: u16 = 3;
@@ -56,12 +58,39 @@ impl EpochFile {
         Ok(EpochFile { epoch: number(8), start_lsn: number(16) })
     }
 
-    /// Reads the file. `None` if there is none. A damaged file is an error: with a wrong epoch, recovery would ignore
-    /// valid groups.
-    pub(crate) fn read<D: Disk>(disk: &D, path: &Path) -> Result<Option<EpochFile>, OpenError> {
-        let bytes =
-            disk.read_file_if_any(path, BYTES as u64).map_err(DiskError::at("read", path))?;
-        let epoch = bytes.map(|bytes| EpochFile::decode(&bytes)).transpose();
-        epoch.map_err(|what| OpenError::Corrupt { path: path.to_path_buf(), what })
+    /// Reads the file of a directory, or else its copy. `None` if there is none. If both are damaged, that is an error: with a
+    /// wrong epoch, recovery would ignore valid groups.
+    pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Option<EpochFile>, OpenError> {
+        twin::read(
+            &root.join(PATH),
+            || Ok(true),
+            |path| {
+                let bytes = disk
+                    .read_file_if_any(&path, BYTES as u64)
+                    .map_err(DiskError::at("read", &path))?;
+                bytes
+                    .map(|bytes| EpochFile::decode(&bytes))
+                    .transpose()
+                    .map_err(|what| OpenError::Corrupt { path, what })
+            },
+        )
+    }
+
+    /// Replaces the file of a directory, and its copy.
+    pub(crate) fn write<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
+        twin::replace(disk, &root.join(PATH), &self.encode())
+    }
+
+    /// Whether a directory has the file or its copy.
+    pub(crate) fn exists<D: Disk>(disk: &D, root: &Path) -> Result<bool, DiskError> {
+        let (path, has) = (root.join(PATH), |path: &Path| {
+            disk.try_exists(path).map_err(DiskError::at("look at", path))
+        });
+        Ok(has(&path)? || has(&twin::copy_of(&path))?)
+    }
+
+    /// Makes the file of a directory and its copy equal.
+    pub(crate) fn mend<D: Disk>(disk: &D, root: &Path) -> Result<(), DiskError> {
+        twin::mend(disk, &root.join(PATH), BYTES as u64, |bytes| EpochFile::decode(bytes).is_ok())
     }
 }

@@ -103,50 +103,29 @@ fn damaged_records_are_never_returned() {
         }
         for _ in 0..60 {
             let (byte, bit) = (random.below(len), random.below(8) as u8);
-            // The leader epoch of a batch is not covered by its checksum.
-            let bytes = disk.read_file(&path, 1 << 20).unwrap();
-            if name.ends_with(".log") && outside_checksum(&bytes, byte as usize) {
-                continue;
-            }
             let copy = disk.after(&LossPlan::kill());
             copy.flip_bit(&path, byte, bit).unwrap();
             let Ok((_sim, dir)) = open(copy) else {
-                noticed += 1;
+                assert_eq!(name, "meta.properties", "byte {byte} bit {bit} refuses the start");
                 continue;
             };
             let partition = dir.partitions().pop().unwrap();
             match read_all(&partition) {
                 Ok(seen) => {
-                    let harmless = !name.ends_with(".log") && !name.ends_with("checkpoint");
-                    assert!(
-                        harmless,
-                        "{name}: byte {byte} bit {bit} was not noticed, {} records, log {}",
-                        seen.len(),
-                        bytes.len()
-                    );
+                    // A header is served as it was, and marked.
+                    let is_marked = partition.is_damaged();
+                    assert_eq!(is_marked, name.ends_with(".log"), "{name}: byte {byte} bit {bit}");
                     assert_eq!(seen, expected, "{name}: byte {byte} bit {bit}");
                 }
                 Err(error) => {
                     assert!(matches!(error, ReadError::Corrupt { .. }), "{name}: {error}");
+                    assert!(partition.is_damaged(), "{name}: {error}");
                     noticed += 1;
                 }
             }
         }
     }
-    assert!(noticed > 200, "{noticed}");
-}
-
-/// Whether a byte of a `.log` file is not covered by a checksum.
-fn outside_checksum(log: &[u8], at: usize) -> bool {
-    let mut start = 0;
-    loop {
-        let length = i32::from_be_bytes(log[start + 8..start + 12].try_into().unwrap()) as usize;
-        if at < start + 12 + length {
-            let within = at - start;
-            return (12..16).contains(&within);
-        }
-        start += 12 + length;
-    }
+    assert!(noticed > 100, "{noticed}");
 }
 
 #[test]

@@ -346,12 +346,13 @@ fn a_loss_lasts_until_the_follower_has_fetched_the_records() {
 }
 
 #[test]
-fn a_file_that_vanishes_gives_an_error_and_a_loss() {
+fn a_file_that_vanishes_gives_an_error_and_a_mark() {
     let node = Node::filled();
     node.disk.remove_file(&segment(3)).unwrap();
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: 12 };
     assert!(node.log().read_blocking(4, &read).is_err());
-    assert_eq!(node.lost(), [(3, 6)]);
+    let marked: Vec<_> = node.log().damage().into_iter().map(|one| one.offsets).collect();
+    assert_eq!((marked.len(), marked.first()), (1, Some(&(3..6))));
 }
 
 /// Goal: the checkpoint lists a cleaned segment of a log that was deleted since. A newer log of the same topic has the

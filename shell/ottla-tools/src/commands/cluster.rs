@@ -6,6 +6,7 @@ use ottla_client::Admin;
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 
+mod accept_loss;
 mod elect;
 mod recommission;
 mod health;
@@ -32,6 +33,8 @@ pub enum ClusterCommand {
     Recommission(recommission::Recommission),
     /// Return leadership to the preferred replicas, or elect leaders uncleanly.
     Elect(elect::Elect),
+    /// Give up the records that `health` names as damaged or missing, so that readers go on. They are lost for good.
+    AcceptLoss(accept_loss::AcceptLoss),
 }
 
 /// Flags of the commands that only read.
@@ -67,6 +70,11 @@ pub fn run(command: ClusterCommand) -> Exit {
             connection.run(|client| async move {
                 recommission::recommission(&Admin::new(client), flags.id).await
             })
+        }
+        ClusterCommand::AcceptLoss(flags) => {
+            let connection = flags.connection.clone();
+            connection
+                .run(|client| async move { accept_loss::accept(&Admin::new(client), &flags).await })
         }
         ClusterCommand::Elect(flags) => {
             let connection = flags.connection.clone();

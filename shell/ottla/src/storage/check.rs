@@ -1,6 +1,8 @@
 //! `ottla storage check` and `ottla storage accept`.
 
 use std::fmt::Write;
+use std::io::{IsTerminal, Write as _};
+use std::path::Path;
 
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
@@ -8,10 +10,11 @@ use ottla_log::LossStage;
 use ottla_log::data_dir::read_identity;
 use ottla_log::data_dirs::check_roll;
 use ottla_log::inspect::{self, Inventory};
+use ottla_log::verify::{DamagedBytes, verify};
 use ottla_tools::exit::Exit;
 use ottla_tools::output;
 
-/// Describes each directory. Fails if one lacks something or cannot be read, or if the node had other directories.
+/// Describes each directory. Fails if one lacks something, is damaged or cannot be read, or if the node had other directories.
 pub(super) fn check(config: &BrokerConfig) -> Exit {
     let mut exit = Exit::Done;
     for root in super::directories(config) {
@@ -23,10 +26,15 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
                 known.and_then(|_| inspect::check(&OsDisk, root)).map_err(|error| error.to_string())
             }
         };
-        if !found.as_ref().is_ok_and(|found| found.losses.is_empty()) {
+        let found = found.and_then(|found| Ok((found, read_checksums(root)?)));
+        if !found.as_ref().is_ok_and(|(found, damage)| found.losses.is_empty() && damage.is_empty())
+        {
             exit = Exit::Failed;
         }
-        let text = found.map_or_else(|problem| format!("{problem}\n"), |found| describe(&found));
+        let text = match found {
+            Ok((found, damage)) => describe(&found) + &describe_damage(&damage),
+            Err(problem) => format!("{problem}\n"),
+        };
         output::print(&format!("{}: {text}", root.display()));
     }
     let options =
@@ -36,6 +44,32 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
         exit = Exit::Failed;
     }
     exit
+}
+
+/// Shows a bar while it reads, if a person looks on.
+fn read_checksums(root: &Path) -> Result<Vec<DamagedBytes>, String> {
+    let (is_watched, mut shown) = (std::io::stderr().is_terminal(), None);
+    // A closed terminal must not end the check.
+    let show = |line: &str| drop(write!(std::io::stderr(), "\r\x1b[K{line}"));
+    let damage = verify(&OsDisk, root, |done, total| {
+        let percent = (done.saturating_mul(100) / total.max(1)) as usize;
+        if is_watched && shown.replace(percent) != Some(percent) {
+            let bar = "#".repeat(percent / 4);
+            show(&format!("checksums [{bar:<25}] {percent:>3}% of {} MB", total / 1_000_000));
+        }
+    });
+    if shown.is_some() {
+        show("");
+    }
+    damage.map_err(|error| error.to_string())
+}
+
+fn describe_damage(damage: &[DamagedBytes]) -> String {
+    let line = |one: &DamagedBytes| match one.is_mendable {
+        true => format!("  damaged: {one}; the node restores their header by itself\n"),
+        false => format!("  damaged: {one}; the node repairs them if another replica has them\n"),
+    };
+    damage.iter().map(line).collect()
 }
 
 fn describe(found: &Inventory) -> String {

@@ -188,3 +188,28 @@ fn a_cleaned_segment_that_a_release_has_missed_fills_its_whole_gap() {
         assert!(!root.join("data/ottla.losses").exists());
     }
 }
+
+/// The scrubber's next round is a week away, so only the stored mark names the damage.
+#[test]
+fn a_mark_that_a_release_has_stored_can_be_accepted() {
+    for archive in archives("damaged") {
+        let folder = unpack(&archive);
+        let checked = finish(ottla(&folder).args(["storage", "check", "--set", "log.dirs=data"]));
+        assert_eq!(checked.code, Some(1));
+        assert!(
+            checked.out.contains("damaged: the offsets 1 to 1 of t-0 (bytes 69 to 137 of"),
+            "{checked:?}"
+        );
+        std::fs::write(folder.path().join("data/ottla.checkpoint"), "damaged").unwrap();
+        let node = OpenedNode::start(&folder);
+        let health = finish(&mut node.command(&["cluster", "health"]));
+        assert!(
+            health.code == Some(1) && health.out.contains("t-0 (offsets 1 to 1)"),
+            "{health:?}"
+        );
+        let accepted = node.run(&["cluster", "accept-loss", "t"]);
+        assert_eq!(accepted, "Node 1 has given up the offsets 1 to 1 of t-0.\n");
+        assert_eq!(node.run(&["consume", "t", "--exit"]), "0\n2\n");
+        node.run(&["cluster", "health"]);
+    }
+}

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::admin::AcceptedLoss;
 use ottla_env::Env;
 use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -22,6 +23,8 @@ use crate::api::context::RequestContext;
 use crate::api::named_topic::NamedTopic;
 use crate::log::LogError;
 use crate::node::Node;
+
+mod accept_loss;
 
 /// Pause between two checks for files of an earlier move, and the number of checks.
 const FORMER_PAUSE: Duration = Duration::from_millis(2);
@@ -44,11 +47,14 @@ pub(crate) async fn handle<E: Env>(
     for (topic, indexes) in wanted {
         let mut partitions = Vec::with_capacity(indexes.len());
         for (index, path) in indexes {
-            let outcome = begin(node, path, topic, index).await;
+            let outcome = match path.as_str() {
+                AcceptedLoss::DIRECTORY => accept_loss::accept(node, topic, index).await.map(Some),
+                _ => begin(node, path, topic, index).await.map(|()| None),
+            };
             partitions.push(AlterReplicaLogDirPartitionResult {
                 partition_index: index,
-                error_code: outcome.err().map_or(0, ErrorCode::code),
-                ..Default::default()
+                error_code: outcome.as_ref().err().map_or(0, |error| error.code()),
+                unknown_tagged_fields: outcome.into_iter().flatten().collect(),
             });
         }
         results.push(AlterReplicaLogDirTopicResult {

@@ -37,6 +37,7 @@ pub(crate) async fn handle<E: Env>(
     // One snapshot for all directories: otherwise a replica that moves meanwhile could be in two of them.
     let here = node.partitions.topics();
     let mut results = Vec::new();
+    let is_asked = NodeFinding::among(&request.unknown_tagged_fields).is_some();
     for (dir, (usable_bytes, total_bytes)) in node.data_dirs.of_partitions().zip(spaces) {
         let offline = dir.failed().map(|_| ErrorCode::KafkaStorageError);
         let topics = match offline {
@@ -49,16 +50,23 @@ pub(crate) async fn handle<E: Env>(
             topics,
             total_bytes,
             usable_bytes,
+            unknown_tagged_fields: is_asked.then(|| scrub_field(node, dir)).into_iter().collect(),
             ..DescribeLogDirsResult::default()
         });
     }
-    let is_asked = NodeFinding::among(&request.unknown_tagged_fields).is_some();
     let field = is_asked.then(|| NodeFinding::field(&findings(node)));
     let mut unknown_tagged_fields: Vec<_> = field.into_iter().collect();
     if NodeActivity::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.extend(activity::field(node).await);
     }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
+}
+
+fn scrub_field<E: Env>(node: &Node<E>, dir: &DataDir<E>) -> ottla_protocol::RawTaggedField {
+    let age_ms =
+        dir.scrub_place().finished_ms.map(|at| node.env.wall_ms().saturating_sub(at).max(0));
+    let repairs = dir.repair_counts().repairs.load(std::sync::atomic::Ordering::Relaxed);
+    ottla_client::admin::ScrubStatus::field(dir.damage().len(), repairs, age_ms)
 }
 
 /// Free and total bytes of a directory's file system. While the directory rejects records, it reports no free space.

@@ -64,8 +64,8 @@ impl fmt::Display for LoadError {
                 )
             }
             LoadError::Gap => f.write_str(
-                "files of its log are missing: if no other replica has them, stop this node and put them back or run \
-                 `ottla storage accept`; then make that replica the leader",
+                "files of its log are missing: if no other replica has them, stop this node and put them back, or run \
+                 `ottla cluster accept-loss`",
             ),
             LoadError::Stopped => f.write_str("this node stops"),
         }
@@ -76,11 +76,12 @@ impl std::error::Error for LoadError {}
 
 /// Loads the shard up to the end of the log at the time when this node became leader. Some of these records may not
 /// be committed yet. They will be, because a leader never truncates its own log. Failed reads are repeated while
-/// `is_needed` returns true.
+/// `is_needed` returns true. With `skips_damage`, the machine does without the damaged batches.
 pub(super) async fn load<E: Env, M: CoordinatorMachine>(
     world: ShardWorld<E, M>,
     led: LedPartition<E>,
     settings: M::Settings,
+    skips_damage: bool,
     is_needed: impl Fn() -> bool,
 ) -> Result<Arc<LiveShard<E, M>>, LoadError> {
     let mut machine = M::create(settings);
@@ -98,6 +99,17 @@ pub(super) async fn load<E: Env, M: CoordinatorMachine>(
         let options =
             ReadOptions { max_bytes: CHUNK_BYTES, min_one_batch: true, upper: offsets.log_end };
         let read = patient_read::read(&world.env, log, next, &options, &is_needed).await;
+        if skips_damage && let Err(ReadError::Corrupt { .. }) = read {
+            let own = Arc::clone(log);
+            if let Ok(Ok((damaged, markers))) =
+                world.env.run_blocking(move || own.stand_in_for_damage(next)).await
+            {
+                machine.skip_missing();
+                replay(&mut machine, &markers.concat().into(), next..offsets.log_end, &mut gaps)?;
+                next = damaged.end;
+                continue;
+            }
+        }
         let slices = read.map_err(LoadError::Read)?.ok_or(LoadError::Stopped)?;
         let next_offset = slices.next_offset;
         if next_offset <= next {

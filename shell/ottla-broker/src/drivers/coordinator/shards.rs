@@ -18,7 +18,10 @@ use crate::partition::replica_context::PartitionKey;
 /// Shards by topic id and partition.
 pub(super) type Shards<E, M> = BTreeMap<PartitionKey, Arc<ShardSlot<E, M>>>;
 
-/// A loaded shard. An error is final for its leader epoch.
+/// Pause between two looks at a log whose damage has failed a load.
+const REPAIR_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+
+/// A loaded shard. An error is final for its leader epoch, unless the log lacks records.
 type LoadedShard<E, M> = Result<Arc<LiveShard<E, M>>, ErrorCode>;
 
 /// A shard in one leader epoch of its partition.
@@ -119,6 +122,42 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 break loaded;
             }
         };
+        let awaits_records = loaded.is_err() && slot.partition.log.awaits_records();
+        self.publish(key, slot, loaded);
+        if awaits_records {
+            self.load_again_when_whole(key, slot).await;
+        }
+    }
+
+    /// A repair or the operator may end the cause of a failed load within the same leader epoch.
+    async fn load_again_when_whole(
+        self: &Arc<Self>,
+        key: PartitionKey,
+        slot: &Arc<ShardSlot<E, K::Machine>>,
+    ) {
+        let is_current = |shards: &Shards<E, K::Machine>| {
+            shards.get(&key).is_some_and(|current| Arc::ptr_eq(current, slot))
+        };
+        while slot.partition.log.awaits_records() {
+            if self.is_stopped() || !is_current(&self.shards.lock()) {
+                return;
+            }
+            self.env.sleep(REPAIR_PAUSE).await;
+        }
+        let mut shards = self.shards.lock();
+        if is_current(&shards) {
+            shards.remove(&key);
+            drop(shards);
+            let _not_led = self.slot(&slot.partition);
+        }
+    }
+
+    fn publish(
+        self: &Arc<Self>,
+        key: PartitionKey,
+        slot: &Arc<ShardSlot<E, K::Machine>>,
+        loaded: LoadedShard<E, K::Machine>,
+    ) {
         let shards = self.shards.lock();
         // The shard may have been unloaded meanwhile.
         let is_current = shards.get(&key).is_some_and(|current| Arc::ptr_eq(current, slot));
@@ -166,16 +205,22 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         };
         let is_needed = || !self.is_stopped() && led_in(&slot.partition) == Some(epoch);
         let log_start = slot.partition.log.offsets().log_start;
-        let loaded = load::load(world, led, settings, is_needed).await;
-        if loaded.is_err() && slot.partition.log.offsets().log_start > log_start {
-            // The shard of the last epoch has pruned the log meanwhile.
+        let log = &slot.partition.log;
+        // Nothing can bring these records back, and an older offset only repeats records. `health` names them meanwhile.
+        let skips_damage = K::TOPIC == "__consumer_offsets" && !log.is_replicated();
+        let repairs = log.repairs_in_directory();
+        let loaded = load::load(world, led, settings, skips_damage, is_needed).await;
+        // The shard of the last epoch has pruned the log meanwhile, or a repair has been quick.
+        if loaded.is_err()
+            && (log.offsets().log_start > log_start || log.repairs_in_directory() > repairs)
+        {
             return None;
         }
         let live = loaded.map_err(|error| {
             tracing::error!(
                 %error, partition = index,
-                "cannot load the {} of a partition of {}; they have no coordinator until the \
-                 partition gets a new leader",
+                "cannot load the {} of a partition of {}; they have no coordinator until its log is \
+                 whole or the partition gets a new leader",
                 K::SUBJECT, K::TOPIC
             );
             ErrorCode::CoordinatorNotAvailable

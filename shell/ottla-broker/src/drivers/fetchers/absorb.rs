@@ -122,6 +122,7 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
         records: answer.records.unwrap_or_default(),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
+        purged_end: gap_field::read_purged_end(&answer.unknown_tagged_fields),
     }
 }
 

@@ -2,12 +2,16 @@
 //! wait for it. It keeps its replicas, and asks to serve again as soon as the disk has room.
 
 use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
 
 use super::LifecycleDriver;
 
+const COORDINATED_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
 impl<E: Env> LifecycleDriver<E> {
     /// Whether to ask for a fence. Not if this broker has the only live in-sync replica of a partition: clients can
-    /// still read that.
+    /// still read that. Nor if a coordinator needs its replica: the reserve takes those records, and commits would stop.
     pub(super) fn wants_fence_for_full_disk(&self) -> bool {
         if !self.data_dirs.iter().any(|dir| dir.takes_no_records()) {
             return false;
@@ -22,5 +26,24 @@ impl<E: Env> LifecycleDriver<E> {
                 let partition = image.topics.partition(id.topic_id, id.partition);
                 partition.is_none_or(|partition| has_other_live(&partition.isr))
             })
+            && !self.is_needed_by_coordinator(&image, &is_other_live)
+    }
+
+    fn is_needed_by_coordinator(
+        &self,
+        image: &MetadataImage,
+        is_other_live: &dyn Fn(i32) -> bool,
+    ) -> bool {
+        let topics = COORDINATED_TOPICS.into_iter().filter_map(|name| image.topics.get(name));
+        let mut partitions = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|(index, state)| (topic.id, *index, state))
+        });
+        partitions.any(|(topic_id, index, state)| {
+            let Some(log) = self.data_dirs.partition(topic_id, index) else { return false };
+            let least = usize::try_from(log.config().min_insync_replicas)
+                .unwrap_or(1)
+                .min(state.replicas.len());
+            state.isr.iter().filter(|id| is_other_live(**id)).count() < least
+        })
     }
 }

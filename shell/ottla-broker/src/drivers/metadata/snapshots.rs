@@ -68,7 +68,7 @@ impl<E: Env> MetadataDriver<E> {
             "loaded a snapshot of the cluster's metadata"
         );
         let image = Arc::new(loader.machine.image().clone());
-        self.replica.doubt_snapshot(&image).await?;
+        self.replica.doubt_snapshot(&image, self.raft.has_unbroken_history()).await?;
         if loader.is_loaded {
             let mut changes = deletions(&before, &image);
             changes.extend(records);
@@ -89,18 +89,44 @@ impl<E: Env> MetadataDriver<E> {
             ms => Duration::from_millis(limit(ms)),
         };
         let now = self.env.now();
-        if !loader.schedule.count(bytes, now, bytes_max, interval)
-            || loader.machine.has_open_transaction()
+        if loader.schedule.count(bytes, now, bytes_max, interval) {
+            self.begin_snapshot(loader, epoch, false);
+        }
+    }
+
+    /// Replaces a damaged metadata log or snapshot by a snapshot of the image, which this node has in memory.
+    pub(crate) async fn renew_snapshot(&self) {
+        let loader = &mut *self.loader.lock().await;
+        let epoch = self.raft.epoch_before(loader.machine.next_offset());
+        if let Some(epoch) =
+            epoch.filter(|_| loader.is_loaded && !loader.schedule.is_writing.load(Ordering::SeqCst))
         {
+            self.begin_snapshot(loader, epoch, true);
+        }
+    }
+
+    /// Reads the latest snapshot, and replaces it if it is damaged.
+    pub(crate) async fn scrub_snapshot(&self) {
+        if let Some(error) = self.raft.snapshot_damage().await {
+            tracing::error!(
+                error,
+                "a snapshot of the metadata is damaged, and the node writes a new one. Check the disk"
+            );
+            self.renew_snapshot().await;
+        }
+    }
+
+    fn begin_snapshot(&self, loader: &mut Loader, epoch: i32, replaces_all: bool) {
+        if loader.machine.has_open_transaction() {
             return;
         }
-        let is_writing = loader.schedule.begin(now);
+        let is_writing = loader.schedule.begin(self.env.now());
         let image = loader.machine.image().clone();
         let at = OffsetAndEpoch::new(loader.machine.next_offset(), epoch);
         let (env, raft) = (self.env.clone(), Arc::clone(&self.raft));
         drop(self.env.spawn("metadata snapshot", async move {
             if let Ok(records) = env.run_blocking(move || snapshot::records(&image)).await {
-                raft.take_snapshot(at, records).await;
+                raft.take_snapshot(at, records, replaces_all).await;
             }
             is_writing.store(false, Ordering::SeqCst);
         }));

@@ -183,5 +183,6 @@ fn answer<E: Env>(
         records: slices.into_bytes(),
         high_watermark: offsets.high_watermark,
         log_start: offsets.log_start,
+        purged_end: log.purged_end(),
     }))
 }

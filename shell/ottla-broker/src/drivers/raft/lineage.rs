@@ -81,9 +81,20 @@ impl<E: Env> RaftDriver<E> {
         Ok(Some(lineage))
     }
 
+    /// Whether this process has fetched snapshots, and each has provably continued the node's own metadata. A topic that the node
+    /// had and that they lack was deleted then.
+    pub(crate) fn has_unbroken_history(&self) -> bool {
+        *self.is_history_unbroken.lock() == Some(true)
+    }
+
+    fn note_fetched_snapshot(&self, continues_own: bool) {
+        *self.is_history_unbroken.lock().get_or_insert(true) &= continues_own;
+    }
+
     /// Whether the leader's snapshot may replace this node's log. If it has another history, this ends the driver.
     pub(super) async fn admits_snapshot(&self, at: OffsetAndEpoch, theirs: &[BatchPrint]) -> bool {
         if theirs.is_empty() {
+            self.note_fetched_snapshot(false);
             return true;
         }
         let committed = self.core.lock().raft.ever_committed();
@@ -97,6 +108,7 @@ impl<E: Env> RaftDriver<E> {
             return false;
         };
         let Some(own) = own.last().filter(|own| lacks(theirs, **own, committed)) else {
+            self.note_fetched_snapshot(own.last().is_some_and(|own| theirs.contains(own)));
             return true;
         };
         let proof = format!(
@@ -158,7 +170,8 @@ mod tests {
                             DiskFault::new(Errno::InputOutput).at(&format!("{epoch}.checkpoint")),
                         );
                     }
-                    raft.take_snapshot(OffsetAndEpoch::new(last + 1, epoch), Vec::new()).await;
+                    raft.take_snapshot(OffsetAndEpoch::new(last + 1, epoch), Vec::new(), false)
+                        .await;
                 }
                 assert!(raft.log().offsets().log_start > expected.last().unwrap().offset);
                 assert_eq!(

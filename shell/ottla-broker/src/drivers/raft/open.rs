@@ -250,6 +250,7 @@ fn driver<E: Env>(
         drained: Notify::new(),
         resignation_known: Notify::new(),
         read_warning: WarningPause::new(),
+        is_history_unbroken: Default::default(),
         this: this.clone(),
     });
     driver.take(&mut driver.core.lock(), actions);

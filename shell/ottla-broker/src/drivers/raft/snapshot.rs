@@ -19,6 +19,7 @@ use super::lineage::{self, Lineage};
 use super::metadata_log::{BATCH_BYTES_MAX, MetadataLog};
 use super::open::{RaftStartError, file_error};
 use super::{RaftDriver, insist, voters};
+use crate::log::DiskError;
 use crate::log::{DataDir, LogError};
 
 mod write;
@@ -295,6 +296,31 @@ impl<E: Env> RaftDriver<E> {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Why the newest snapshot cannot be loaded, if it cannot.
+    pub(crate) async fn snapshot_damage(&self) -> Option<String> {
+        let (latest, disk) = (self.latest_snapshot()?, self.env.disk().clone());
+        let path = latest.path.clone();
+        let check =
+            move || match disk.read_file(&path, BYTES_MAX).map_err(DiskError::at("read", &path)) {
+                Ok(whole) => Contents::of(&Bytes::from(whole))
+                    .err()
+                    .map(|error| format!("{}: {error}", path.display())),
+                Err(error) => (!error.passes()).then(|| error.to_string()),
+            };
+        let damage = self.env.run_blocking(check).await.ok()??;
+        // A newer snapshot may have replaced it meanwhile.
+        self.latest_snapshot().is_some_and(|now| now == latest).then_some(damage)
+    }
+
+    /// The leader epoch of the record before `offset`, also if a snapshot has replaced it.
+    pub(crate) fn epoch_before(&self, offset: i64) -> Option<i32> {
+        let of_snapshot = self
+            .latest_snapshot()
+            .filter(|latest| latest.at.offset == offset)
+            .map(|latest| latest.at.epoch);
+        of_snapshot.or_else(|| self.log().epoch_before(offset))
     }
 
     /// Reads a part of a snapshot for another replica. Returns it with the size of the whole file. SNAPSHOT_NOT_FOUND

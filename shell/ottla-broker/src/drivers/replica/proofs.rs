@@ -78,6 +78,11 @@ impl RemovalProofs {
         }
     }
 
+    /// Notes a topic that the node's metadata had, and that a later snapshot of the same history lacks.
+    pub(super) fn note_deleted(&mut self, topic_id: Uuid) {
+        self.topics.insert(topic_id);
+    }
+
     /// Notes the state that a snapshot has for one of this node's logs.
     pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey, home: Uuid) {
         let Some(now) = image.topics.partition(key.0, key.1) else { return };

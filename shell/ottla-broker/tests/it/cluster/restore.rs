@@ -497,7 +497,7 @@ impl Cluster {
     }
 }
 
-/// Goal: the steps of "Damaged metadata" keep the only replica of a partition, on a voter and on a broker.
+/// Goal: the steps of "A node that refuses to start" keep the only replica of a partition, on a voter and on a broker.
 #[test]
 fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
     for (is_founded, at) in [(false, 2), (true, 2), (false, 3)] {

@@ -26,7 +26,7 @@ impl ClusterStatus {
         problems(self)
     }
 
-    /// Work in progress that somebody asked for. These are not problems.
+    /// Work in progress that somebody asked for, and leftovers. These are not problems.
     pub fn notes(&self) -> Vec<String> {
         notes(self)
     }
@@ -79,7 +79,8 @@ fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
     ];
     let all =
         all.into_iter().map(|(problem, places)| ClusterProblem { problem: problem.into(), places });
-    all.chain(findings(view)).filter(|problem| !problem.places.is_empty()).collect()
+    let found = findings(view).filter(|found| !found.problem.starts_with(health::NOTE_PREFIX));
+    all.chain(found).filter(|problem| !problem.places.is_empty()).collect()
 }
 
 /// The problems that the nodes have found themselves, such as missing records.
@@ -138,6 +139,13 @@ fn notes(view: &ClusterStatus) -> Vec<String> {
             "node {} is decommissioned and still holds {} replicas",
             node.id, node.replicas
         ));
+    }
+    for ClusterProblem { problem, places } in findings(view) {
+        notes.extend(
+            problem
+                .strip_prefix(health::NOTE_PREFIX)
+                .map(|note| format!("{note} ({})", places.join(", "))),
+        );
     }
     notes
 }

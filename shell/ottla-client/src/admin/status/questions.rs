@@ -12,6 +12,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
 
+use super::scrub::ScrubStatus;
 use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use crate::admin::{BrokerListing, Quorum, Reassignment};
 use crate::cluster::Cluster;
@@ -32,6 +33,8 @@ pub struct LogDirStatus {
     pub is_offline: bool,
     /// Free and total bytes, if the node reports them.
     pub space: Option<(u64, u64)>,
+    /// `None` for Apache Kafka and for earlier releases.
+    pub scrub: Option<ScrubStatus>,
 }
 
 /// The cluster's id and all of its brokers, fenced ones included.
@@ -92,6 +95,7 @@ pub(super) async fn log_dirs(
         path: dir.log_dir.to_string(),
         is_offline: dir.error_code != 0,
         space: bytes(dir.usable_bytes).zip(bytes(dir.total_bytes)),
+        scrub: ScrubStatus::among(&dir.unknown_tagged_fields),
     });
     Ok((dirs.collect(), NodeFinding::among(&answer.unknown_tagged_fields).unwrap_or_default()))
 }

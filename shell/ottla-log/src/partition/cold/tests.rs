@@ -107,7 +107,8 @@ fn a_large_read_stays_in_its_file() {
     let Ok(ColdRecords::File(run)) = up_to(2).run_for_sending() else { panic!("no range") };
     assert_eq!(run.next_offset, 2);
     assert!(run.range.read().unwrap() == up_to(2).run().unwrap().into_bytes());
-    assert!(matches!(up_to(3).run_for_sending(), Err(ReadError::Corrupt { .. })));
+    let Ok(ColdRecords::Memory(whole)) = up_to(3).run_for_sending() else { panic!("no batches") };
+    assert!(run.range.read().unwrap() == whole.into_bytes(), "the batches before the damage");
 }
 
 /// Goal: bytes that the system reads ahead from the disk are checked, although this process wrote them.

@@ -329,7 +329,7 @@ fn a_replay_appends_to_no_segment_before_a_gap() {
 
 /// A start reads the outcome from the segment, and one bit tells a commit from an abort.
 #[test]
-fn a_damaged_marker_that_only_a_segment_has_refuses_the_start() {
+fn a_damaged_marker_that_only_a_segment_has_is_a_loss_of_its_offset() {
     let node = Node::filled();
     let options = BatchOptions { producer_id: 1, producer_epoch: 0, ..BatchOptions::default() };
     let data = BatchOptions { transactional: true, base_sequence: 0, ..options };
@@ -351,12 +351,7 @@ fn a_damaged_marker_that_only_a_segment_has_refuses_the_start() {
     // The last byte of the record's key is the kind of marker.
     bytes[at + 61 + 8] ^= 1;
     disk.replace_file(&segment(12), &bytes).unwrap();
-    let opened = DataDirs::open(&Sim::new(1).node_on("n", disk.clone()), super::options(), false);
-    let error = opened.map(drop).unwrap_err().to_string();
-    assert!(error.contains("end at offset 13, but records up to 15"), "{error}");
-    assert!(error.starts_with(&segment(12).display().to_string()), "{error}");
-    disk.remove_file(&segment(12)).unwrap();
-    assert_eq!(Node::start(&disk).lost(), [(12, 15)]);
+    assert_eq!(Node::start(&disk).lost(), [(13, 14)]);
 }
 
 #[test]

@@ -43,7 +43,10 @@ pub(super) async fn elect(admin: &Admin<OsEnv>, flags: &Elect) -> CommandResult 
     Ok(if failed == 0 { Exit::Done } else { Exit::Failed })
 }
 
-async fn partitions_of(admin: &Admin<OsEnv>, word: &str) -> CommandResult<Vec<TopicPartition>> {
+pub(super) async fn partitions_of(
+    admin: &Admin<OsEnv>,
+    word: &str,
+) -> CommandResult<Vec<TopicPartition>> {
     if let Some((topic, partition)) = word.rsplit_once(':') {
         let wrong = || Failure::Input(format!("\"{word}\" is not TOPIC or TOPIC:PARTITION"));
         let partition = partition.parse().map_err(|_| wrong())?;

@@ -13,9 +13,10 @@ use super::{FileOf, leaders, request, sent_offsets};
 use crate::api::access::RequestAccess;
 use crate::api::fetch_response::{DivergingEpoch, FetchedBytes, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
+use crate::drivers::repair::REPAIRING_REPLICA;
 use crate::log::{
-    ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadOptions, ReadView, Sendable, Slices,
-    WorkPiece,
+    ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
+    Slices, WorkPiece,
 };
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
@@ -31,6 +32,8 @@ pub(super) struct FetchTerms {
     /// Consumers may read from this follower, so it shall know at once which records are committed.
     pub(super) informs_follower: bool,
     client: FetchingClient,
+    /// A broker reads as a consumer, to repair its own replica.
+    is_repair: bool,
     /// `None` if the client may read everything.
     access: Option<Box<RequestAccess>>,
 }
@@ -65,6 +68,7 @@ impl FetchTerms {
             reads_committed: request.isolation_level == 1,
             wants_leaders: version >= leaders::WITH_NODES,
             informs_follower: by_rack && matches!(client, FetchingClient::Follower { .. }),
+            is_repair: request::replica(request, version).0 == REPAIRING_REPLICA,
             client,
             access,
         }
@@ -175,6 +179,10 @@ async fn read_cold<E: Env>(
     let read = match read.map_err(|_| ErrorCode::KafkaStorageError)? {
         Ok(ColdRecords::Memory(slices)) => PartitionRead::of(slices),
         Ok(ColdRecords::File(run)) => PartitionRead::in_file(run),
+        // Clients retry this error and not CORRUPT_MESSAGE, and another replica is about to bring the records.
+        Err(ReadError::Corrupt { .. }) if partition.log.is_replicated() => {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         Err(error) => return Err(error.kafka_code()),
     };
     if reader.sight() == Sight::Committed && read.bytes > 0 && read.next_offset < upper {
@@ -296,6 +304,10 @@ fn look<E: Env>(
             if state_of(node, id, broker_epoch) == FollowerState::Restarted {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
+            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
+        }
+        FetchingClient::Consumer { .. } if reader.is_repair => {
+            partition.check_replica()?;
             fetched.gaps = partition.log.gaps();
         }
         FetchingClient::Consumer { may_read_followers: true, .. } => {
@@ -422,6 +434,9 @@ fn check_access(reader: &FetchTerms, key: &InterestKey) -> Result<(), ErrorCode>
     let Some(access) = &reader.access else { return Ok(()) };
     match reader.client {
         FetchingClient::Follower { .. } => access.check_cluster(),
+        FetchingClient::Consumer { .. } if reader.is_repair && access.check_cluster().is_ok() => {
+            Ok(())
+        }
         FetchingClient::Consumer { .. } => access.check_topic(key.into()),
     }
 }

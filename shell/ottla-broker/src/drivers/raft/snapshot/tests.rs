@@ -136,7 +136,7 @@ fn a_snapshot_is_read_once_descriptors_are_free_again() {
         let _tasks = raft.start();
         let (epoch, end) = (raft.watch().borrow().epoch, raft.next_offset());
         raft.committed(epoch, end - 1).await.unwrap();
-        raft.take_snapshot(OffsetAndEpoch::new(end, epoch), vec![topic(1)]).await;
+        raft.take_snapshot(OffsetAndEpoch::new(end, epoch), vec![topic(1)], false).await;
         let lack = DiskFault::new(Errno::ProcessFiles).on(&[Call::Open]).at(SUFFIX).times(3);
         env.disk().plan(lack);
         assert_eq!(raft.read_latest_snapshot().await, Ok(Some((end, vec![topic(1)]))));
@@ -160,7 +160,7 @@ fn a_new_snapshot_leaves_the_copy_of_a_later_one_alone() {
         for offset in [end - 1, end + 1] {
             env.disk().replace_file(&part(offset), b"some bytes").unwrap();
         }
-        raft.take_snapshot(OffsetAndEpoch::new(end, epoch), vec![topic(1)]).await;
+        raft.take_snapshot(OffsetAndEpoch::new(end, epoch), vec![topic(1)], false).await;
         assert_eq!(raft.latest_snapshot().unwrap().at.offset, end);
         assert!(env.disk().try_exists(&part(end + 1)).unwrap(), "the copy of a later snapshot");
         assert!(!env.disk().try_exists(&part(end - 1)).unwrap(), "an abandoned copy");

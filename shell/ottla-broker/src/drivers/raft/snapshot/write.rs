@@ -22,17 +22,26 @@ const BATCH_BYTES: usize = 512 << 10;
 
 impl<E: Env> RaftDriver<E> {
     /// Writes `records` as the snapshot of all metadata below `at.offset`. Does nothing if there is a later snapshot,
-    /// or if `at` is not committed on this node.
-    pub(crate) async fn take_snapshot(&self, at: OffsetAndEpoch, records: Vec<MetadataRecord>) {
+    /// or if `at` is not committed on this node. One that `replaces_all` takes the place of all earlier records and snapshots,
+    /// because some are damaged.
+    pub(crate) async fn take_snapshot(
+        &self,
+        at: OffsetAndEpoch,
+        records: Vec<MetadataRecord>,
+        replaces_all: bool,
+    ) {
         let set = {
             let core = self.core.lock();
             let known = core.raft.log().latest_snapshot.map_or(0, |latest| latest.offset);
-            if core.is_over || at.offset <= known || at.offset > core.raft.committed() {
+            let is_needed = at.offset > known || replaces_all && at.offset == known;
+            if core.is_over || !is_needed || at.offset > core.raft.committed().max(known) {
                 return;
             }
             core.raft.voters_at(at.offset).cloned()
         };
-        let Ok(lineage) = self.lineage_below(at.offset).await else {
+        let Some(lineage) =
+            self.lineage_below(at.offset).await.ok().or(replaces_all.then_some(None))
+        else {
             return tracing::warn!(
                 "cannot read the history of the metadata for a snapshot; the metadata log grows until one succeeds"
             );
@@ -48,7 +57,7 @@ impl<E: Env> RaftDriver<E> {
             disk.sync_dir(&folder)
         };
         match self.insist("write", &self.folder.join(name(at) + PART), write).await {
-            Ok(()) => self.delete_replaced(at).await,
+            Ok(()) => self.delete_replaced(at, replaces_all).await,
             // The log is complete without it. A later snapshot will replace it.
             Err(error) => tracing::error!(
                 error,
@@ -58,8 +67,8 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    /// Deletes the log below the previous snapshot, and all older snapshots.
-    async fn delete_replaced(&self, at: OffsetAndEpoch) {
+    /// Deletes the log below the previous snapshot or below this one, and all older snapshots.
+    async fn delete_replaced(&self, at: OffsetAndEpoch, replaces_all: bool) {
         // A copy that is being fetched from the leader is never below a snapshot of this node.
         let snapshots = match super::list(&self.env, &self.folder, at.offset) {
             Ok(snapshots) => snapshots,
@@ -68,7 +77,8 @@ impl<E: Env> RaftDriver<E> {
             }
         };
         let log_start = self.log.partition.offsets().log_start;
-        let before = snapshots.iter().rev().find(|known| known.offset < at.offset);
+        let before =
+            snapshots.iter().rev().find(|known| known.offset < at.offset + i64::from(replaces_all));
         let kept_from = before.map_or(log_start, |before| before.offset).max(log_start);
         if let Err(error) = self.log.partition.delete_records_before(kept_from) {
             if !matches!(error, LogError::Busy) {

@@ -211,8 +211,12 @@ fn a_planned_move_is_no_problem() {
 #[test]
 fn disks_are_full_or_gone() {
     let mut answers = answers();
-    let dir =
-        |path: &str, is_offline, space| LogDirStatus { path: path.to_owned(), is_offline, space };
+    let dir = |path: &str, is_offline, space| LogDirStatus {
+        path: path.to_owned(),
+        is_offline,
+        space,
+        scrub: None,
+    };
     answers.nodes.get_mut(&1).unwrap().log_dirs = vec![
         dir("/much", false, Some((11 << 30, 1 << 40))),
         dir("/little", false, Some((12 << 20, 400 << 20))),

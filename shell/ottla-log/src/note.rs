@@ -13,23 +13,23 @@ const VERSION: &str = "1";
 
 /// The lines of a file, in their order. A key may have several.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct NoteFile(Vec<(String, String)>);
+pub(crate) struct NoteFile(Vec<(String, String)>);
 
 impl NoteFile {
-    pub(super) fn add(&mut self, key: &str, value: impl ToString) {
+    pub(crate) fn add(&mut self, key: &str, value: impl ToString) {
         self.0.push((key.to_owned(), value.to_string().replace(['\r', '\n'], " ")));
     }
 
-    pub(super) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(own, _)| own == key).map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn one<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
+    pub(crate) fn one<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
         self.all(key).next()?.parse().ok()
     }
 
     /// `None` if the file does not exist or is damaged.
-    pub(super) fn read<D: Disk>(disk: &D, path: &Path) -> Result<Option<NoteFile>, DiskError> {
+    pub(crate) fn read<D: Disk>(disk: &D, path: &Path) -> Result<Option<NoteFile>, DiskError> {
         let bytes = disk.read_file_if_any(path, FILE_BYTES_MAX);
         let Some(bytes) = bytes.map_err(DiskError::at("read", path))? else { return Ok(None) };
         let note = NoteFile::parse(&String::from_utf8_lossy(&bytes));
@@ -39,7 +39,7 @@ impl NoteFile {
         Ok(note)
     }
 
-    pub(super) fn write<D: Disk>(&self, disk: &D, path: &Path) -> Result<(), DiskError> {
+    pub(crate) fn write<D: Disk>(&self, disk: &D, path: &Path) -> Result<(), DiskError> {
         disk.replace_file(path, self.text().as_bytes()).map_err(DiskError::at("write", path))
     }
 

@@ -1,0 +1,55 @@
+//! The part of AlterReplicaLogDirs that accepts the loss of a replica's records, for `ottla cluster accept-loss`. The request names
+//! the directory `AcceptedLoss::DIRECTORY`, which Apache Kafka answers with LOG_DIR_NOT_FOUND.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::{AcceptedLoss, LossOutcome};
+use ottla_env::Env;
+use ottla_protocol::{ErrorCode, RawTaggedField, Str};
+
+use crate::api::named_topic::NamedTopic;
+use crate::node::Node;
+
+/// Pause between two looks at the marks, and the number of looks. The answer then says that the work goes on.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+const LOOKS: usize = 200;
+
+/// Returns the field with the outcome for each range of offsets that was missing or damaged.
+pub(super) async fn accept<E: Env>(
+    node: &Node<E>,
+    topic: &Str,
+    index: i32,
+) -> Result<RawTaggedField, ErrorCode> {
+    let log = Arc::clone(&NamedTopic::Name(topic).partition(node, index)?.log);
+    let own = Arc::clone(&log);
+    let accepted = node
+        .env
+        .run_blocking(move || own.accept_losses())
+        .await
+        .map_err(|_| ErrorCode::KafkaStorageError)?;
+    let accepted = accepted.map_err(|error| error.kafka_code())?;
+    for _ in 0..LOOKS {
+        let damage = log.damage();
+        if damage.is_empty() || damage.iter().any(|one| !one.is_accepted) {
+            break;
+        }
+        node.env.sleep(LOOK_PAUSE).await;
+    }
+    let (damage, gaps) = (log.damage(), log.gaps());
+    let outcome = |offsets: std::ops::Range<i64>| {
+        let overlaps =
+            |other: &std::ops::Range<i64>| other.start < offsets.end && offsets.start < other.end;
+        let outcome = match () {
+            () if damage.iter().any(|one| overlaps(&one.offsets)) => LossOutcome::Pending,
+            () if gaps.iter().any(|gap| overlaps(&gap.offsets)) => LossOutcome::Lost,
+            () => LossOutcome::Repaired,
+        };
+        AcceptedLoss::new(offsets, outcome)
+    };
+    let found = damage
+        .iter()
+        .filter(|one| !one.is_accepted)
+        .map(|one| AcceptedLoss::new(one.offsets.clone(), LossOutcome::Found));
+    Ok(AcceptedLoss::field(&accepted.into_iter().map(outcome).chain(found).collect::<Vec<_>>()))
+}

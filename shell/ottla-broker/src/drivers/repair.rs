@@ -1,0 +1,243 @@
+//! Keeps the logs of this node whole. For each data directory, one task scrubs, one repairs the records that anybody has marked
+//! as damaged, and one removes the set-aside logs whose records the partition provably has (ADR 48).
+//!
+//! A repair changes no role and no ISR. It reads committed records from any other replica as a consumer does, so brokers of
+//! Apache Kafka are sources too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, Task};
+use ottla_protocol::Uuid;
+
+use super::NodeHandles;
+use super::metadata::MetadataDriver;
+use super::peers::BrokerConnections;
+use crate::log::{Damage, DataDir, PartitionLog, RepairError, SegmentPatch, WorkPiece};
+
+mod leftovers;
+mod scrubber;
+mod source;
+
+pub(crate) use scrubber::scrub_log;
+pub(crate) use source::REPAIRING_REPLICA;
+use source::SourceQuestion;
+
+/// Limits for the pause after an attempt that has repaired nothing. It doubles each time.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Size of one fetch.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// The repairs of one directory.
+struct DirRepairs<E: Env> {
+    handles: NodeHandles<E>,
+    dir: DataDir<E>,
+    metadata: Arc<MetadataDriver<E>>,
+    peers: Arc<BrokerConnections<E>>,
+}
+
+type Log<E> = Arc<PartitionLog<E>>;
+
+/// Starts the tasks of all directories.
+pub(crate) fn start<E: Env>(
+    handles: &NodeHandles<E>,
+    metadata: &Arc<MetadataDriver<E>>,
+) -> Vec<Task> {
+    let env = &handles.env;
+    let peers =
+        BrokerConnections::by_topic_id(env.clone(), handles.config.clone(), Arc::clone(metadata));
+    let mut tasks = Vec::new();
+    for dir in handles.data_dirs.iter().cloned() {
+        let (handles, metadata, peers) =
+            (handles.clone(), Arc::clone(metadata), Arc::clone(&peers));
+        let repairs = Arc::new(DirRepairs { handles, dir, metadata, peers });
+        tasks.push(env.spawn_lasting("repair", Arc::clone(&repairs).repair_all()));
+        tasks.push(env.spawn_lasting("scrubber", Arc::clone(&repairs).scrub_all()));
+        tasks.push(env.spawn_lasting("leftovers", repairs.drop_leftovers()));
+    }
+    tasks
+}
+
+/// Runs a step on the pool for blocking calls.
+async fn blocking<E: Env, T: Send + 'static>(
+    env: &E,
+    step: impl FnOnce() -> Result<T, RepairError> + Send + 'static,
+) -> Result<T, RepairError> {
+    env.run_blocking(step).await.unwrap_or(Err(RepairError::Outdated))
+}
+
+impl<E: Env> DirRepairs<E> {
+    /// Runs until it is aborted.
+    async fn repair_all(self: Arc<Self>) {
+        let (env, mut pause, mut known) = (&self.handles.env, PAUSE_MIN, Vec::new());
+        loop {
+            let logs =
+                if self.dir.failed().is_none() { self.dir.damaged_logs() } else { Vec::new() };
+            let (began, mut stuck, mut has_repaired) = (env.now(), Vec::new(), false);
+            for log in &logs {
+                for damage in log.damage() {
+                    match self.repair(log, &damage).await {
+                        Ok(()) => has_repaired = true,
+                        Err(RepairError::Outdated) => {}
+                        Err(error) => {
+                            self.note_stuck(log, &damage, &error, &known).await;
+                            stuck.push(damage);
+                        }
+                    }
+                }
+            }
+            known = stuck;
+            self.save_marks().await;
+            if logs.is_empty() {
+                // The marked copy of a move becomes a replica without a notice.
+                let _quiet = env.timeout(PAUSE_MAX, self.dir.damage_noted()).await;
+                pause = PAUSE_MIN;
+            } else if !has_repaired {
+                // A disk that takes long to fail a read gets a rest.
+                let is_noted =
+                    env.timeout(pause.max(env.now().since(began)), self.dir.damage_noted()).await;
+                pause = if is_noted.is_ok() { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            }
+        }
+    }
+
+    async fn save_marks(&self) {
+        let dir = self.dir.clone();
+        if let Err(error) = blocking(&self.handles.env, move || Ok(dir.save_marks()?)).await {
+            tracing::debug!(%error, "cannot store the marks of damaged records; the next change retries it");
+        }
+    }
+
+    /// Logs the first failure, and finds the rest of the damage in that segment: the operator must see all of it.
+    async fn note_stuck(
+        &self,
+        log: &Log<E>,
+        damage: &Damage,
+        error: &RepairError,
+        known: &[Damage],
+    ) {
+        if !known.contains(damage) {
+            tracing::warn!(
+                %error,
+                "cannot repair {damage} now, and retries. If no replica has these records, put the file back from a backup, or \
+                 give them up with `ottla cluster accept-loss {}:{}`",
+                damage.id.topic, damage.id.partition
+            );
+            let _retried =
+                scrubber::scrub_segment(&self.handles.env, log, damage.offsets.start).await;
+        }
+    }
+
+    /// Takes a mark one step towards its end. After [`RepairError::Outdated`] the log needs a moment.
+    async fn repair(&self, log: &Log<E>, damage: &Damage) -> Result<(), RepairError> {
+        let Some(patch) = self.begin_patch(log, damage).await? else {
+            // The indexes may have been built around the damage, and the segment may have more of it.
+            let _retried =
+                scrubber::scrub_segment(&self.handles.env, log, damage.offsets.start).await;
+            return Ok(());
+        };
+        if log.id().topic_id == Uuid::ONE {
+            self.metadata.renew_snapshot().await;
+            return Err(RepairError::Outdated);
+        }
+        let (offset, mut patch) = (patch.wanted().start, Some(patch));
+        let (mut failure, mut differing) =
+            (RepairError::Unfit("the partition has no other replica"), Vec::new());
+        for source in self.sources(log) {
+            let patch = match patch.take() {
+                Some(patch) => patch,
+                None => self.begin_patch(log, damage).await?.ok_or(RepairError::Outdated)?,
+            };
+            match self.patch(log, source, patch).await {
+                Ok(()) => return Ok(()),
+                // A new file gets around sectors that cannot be written.
+                Err(RepairError::Differs | RepairError::Disk(_)) => differing.push(source),
+                Err(RepairError::Outdated) => return Err(RepairError::Outdated),
+                Err(error) => failure = error,
+            }
+        }
+        let offset = offset.max(damage.offsets.start);
+        for source in differing {
+            match self.fetch_anew(log, source, offset).await {
+                Ok(()) | Err(RepairError::Outdated) => return Err(RepairError::Outdated),
+                Err(error) => failure = error,
+            }
+        }
+        if !damage.is_accepted {
+            return Err(failure);
+        }
+        let log = Arc::clone(log);
+        blocking(&self.handles.env, move || log.begin_rewrite(offset, false)?.drop_damage())
+            .await?;
+        Err(RepairError::Outdated)
+    }
+
+    async fn begin_patch(
+        &self,
+        log: &Log<E>,
+        damage: &Damage,
+    ) -> Result<Option<SegmentPatch<E>>, RepairError> {
+        let (log, offsets) = (Arc::clone(log), damage.offsets.clone());
+        blocking(&self.handles.env, move || log.begin_patch(&offsets)).await
+    }
+
+    /// The other replicas, those in sync first.
+    fn sources(&self, log: &Log<E>) -> Vec<i32> {
+        let image = self.metadata.image();
+        let Some(state) = image.topics.partition(log.id().topic_id, log.id().partition) else {
+            return Vec::new();
+        };
+        let mut others: Vec<i32> = state
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| *id != self.handles.identity.node_id)
+            .collect();
+        others.sort_by_key(|id| !state.isr.contains(id));
+        others
+    }
+
+    /// Readers wait for it, so it does not give way to appends.
+    async fn patch(
+        &self,
+        log: &Log<E>,
+        source: i32,
+        mut patch: SegmentPatch<E>,
+    ) -> Result<(), RepairError> {
+        // No replica serves the deleted records in the damaged part.
+        if patch.wanted().start < log.offsets().log_start {
+            return Err(RepairError::Differs);
+        }
+        loop {
+            let question =
+                SourceQuestion::records(patch.wanted(), patch.wanted_bytes().min(PIECE_BYTES));
+            let records = self.ask(source, log.id(), &question).await?.records;
+            let taken =
+                blocking(&self.handles.env, move || Ok((patch.take(&records)?, patch))).await?;
+            let (false, rest) = taken else { return Ok(()) };
+            patch = rest;
+        }
+    }
+
+    /// Replaces the segment with `offset`, or all sealed ones of a compacted log. The next checkpoint puts them in use.
+    async fn fetch_anew(&self, log: &Log<E>, source: i32, offset: i64) -> Result<(), RepairError> {
+        let (env, own) = (&self.handles.env, Arc::clone(log));
+        let mut rewrite = blocking(env, move || own.begin_rewrite(offset, true)).await?;
+        loop {
+            let answer = self
+                .ask(source, log.id(), &SourceQuestion::records(rewrite.wanted(), PIECE_BYTES))
+                .await;
+            let (began, bytes) =
+                (env.now(), answer.as_ref().map_or(0, |answer| answer.records.len() as u64));
+            // The pool also drops it, which removes its files.
+            let step = move || {
+                let answer = answer?;
+                Ok((!rewrite.take(&answer.records, answer.high_watermark)?).then_some(rewrite))
+            };
+            let Some(rest) = blocking(env, step).await? else { return Ok(()) };
+            rewrite = rest;
+            log.give_way(WorkPiece { began, bytes }).await;
+        }
+    }
+}

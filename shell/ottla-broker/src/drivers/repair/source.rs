@@ -1,0 +1,122 @@
+//! Reads committed records of another replica.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+
+use super::DirRepairs;
+use crate::log::{RepairError, TopicIdPartition};
+use crate::partition::gap_field;
+
+/// Kafka's replica id for a reader that may ask any replica. A broker of Ottla takes the right of a follower for it too, and
+/// names its gaps.
+pub(crate) const REPAIRING_REPLICA: i32 = -2;
+/// First version of Fetch that names topics by id. Another topic of the same name may have other records in the same epoch.
+const BY_ID: i16 = 13;
+/// First version that has the replica's id in `replica_state`.
+const WITH_REPLICA_STATE: i16 = 15;
+/// Time for a piece, beside that for any answer.
+const ANSWER_MAX: Duration = Duration::from_secs(8);
+
+pub(super) const DELETED: &str = "it has deleted these records, or has yet to get them";
+
+pub(super) struct SourceQuestion {
+    /// The replica must have no gap in these. It answers from `from` on.
+    pub(super) offsets: Range<i64>,
+    pub(super) from: i64,
+    pub(super) max_bytes: u64,
+    /// The leader epoch that the replica must have for the record before `from`, or -1.
+    pub(super) last_epoch: i32,
+}
+
+impl SourceQuestion {
+    pub(super) fn records(offsets: Range<i64>, max_bytes: u64) -> SourceQuestion {
+        SourceQuestion { from: offsets.start, offsets, max_bytes, last_epoch: -1 }
+    }
+}
+
+pub(super) struct SourceAnswer {
+    pub(super) records: Bytes,
+    pub(super) high_watermark: i64,
+    pub(super) log_start: i64,
+}
+
+impl<E: Env> DirRepairs<E> {
+    pub(super) async fn ask(
+        &self,
+        broker: i32,
+        id: &TopicIdPartition,
+        question: &SourceQuestion,
+    ) -> Result<SourceAnswer, RepairError> {
+        let silent = || RepairError::Unfit("no other replica answers");
+        let connection = self.peers.connection(broker, 0).await.ok_or_else(silent)?;
+        let version =
+            connection.version_of::<FetchRequest>().ok().filter(|version| *version >= BY_ID);
+        let request = request(
+            id,
+            question,
+            version.ok_or(RepairError::Unfit("its broker does not know topic ids"))?,
+        );
+        let response = connection.call(&request, ANSWER_MAX).await.map_err(|_| silent())?;
+        let answer = response
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partitions)
+            .next()
+            .ok_or_else(silent)?;
+        let Range { start, end } = question.offsets;
+        let gaps = gap_field::read(&answer.unknown_tagged_fields);
+        let unfit = match ErrorCode::from_code_or_unknown(answer.error_code) {
+            _ if gaps.iter().any(|gap| gap.offsets.start < end && start < gap.offsets.end) => {
+                "it lacks these records too"
+            }
+            ErrorCode::None if answer.diverging_epoch.epoch >= 0 => {
+                "it has records of another leader there"
+            }
+            ErrorCode::None => {
+                let (high_watermark, log_start) = (answer.high_watermark, answer.log_start_offset);
+                return Ok(SourceAnswer {
+                    records: answer.records.unwrap_or_default(),
+                    high_watermark,
+                    log_start,
+                });
+            }
+            ErrorCode::OffsetOutOfRange => DELETED,
+            ErrorCode::TopicAuthorizationFailed => "its ACLs do not let this broker read the topic",
+            ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError => {
+                "it cannot read these records either"
+            }
+            _ => "it does not serve these records now",
+        };
+        Err(RepairError::Unfit(unfit))
+    }
+}
+
+fn request(id: &TopicIdPartition, question: &SourceQuestion, version: i16) -> FetchRequest {
+    let max_bytes = i32::try_from(question.max_bytes).unwrap_or(i32::MAX).max(1);
+    let partition = FetchPartition {
+        partition: id.partition,
+        fetch_offset: question.from,
+        last_fetched_epoch: question.last_epoch,
+        partition_max_bytes: max_bytes,
+        ..FetchPartition::default()
+    };
+    let topics = vec![FetchTopic {
+        topic_id: id.topic_id,
+        partitions: vec![partition],
+        ..FetchTopic::default()
+    }];
+    let request = FetchRequest { max_bytes, topics, ..FetchRequest::default() };
+    if version < WITH_REPLICA_STATE {
+        return FetchRequest { replica_id: REPAIRING_REPLICA, ..request };
+    }
+    FetchRequest {
+        replica_state: ReplicaState { replica_id: REPAIRING_REPLICA, ..ReplicaState::default() },
+        ..request
+    }
+}

@@ -1,0 +1,366 @@
+//! Goal: each kind of damage to each kind of file, at each place and moment, is healed, or is a named loss of exactly its
+//! records, or refuses the start and has a cure. Method: a simulated cluster for each cell of that table.
+//!
+//! `cargo test` walks a part of the cells. `OTTLA_DAMAGE_CELLS=all` walks all, and any other text those whose name has it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use ottla_client::admin::{Election, LossOutcome};
+use ottla_client::{Admin, ClientOptions, TopicPartition};
+use ottla_env::Disk;
+use ottla_env::sim::{LossPlan, SimDisk};
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::records::{BatchOptions, batches, records};
+
+use super::*;
+use crate::world::batch;
+
+mod cells;
+mod lives;
+
+use cells::{Cell, DamagedFile, DamagedPlace, Moment, Struck};
+
+const TOPIC: &str = "t";
+const SETTINGS: [(&str, &str); 4] = [
+    ("ottla.scrub.interval.ms", "3000"),
+    ("metadata.log.max.record.bytes.between.snapshots", "500"),
+    ("broker.session.timeout.ms", "4000"),
+    ("broker.heartbeat.interval.ms", "1000"),
+];
+/// An orderly stop puts so many records into segments. The later ones are in the write-ahead log.
+const CHECKPOINTED: i64 = 30;
+/// Time in which the scrubber finds any damage, and the node repairs it.
+const SCRUBBED: Duration = Duration::from_secs(8);
+/// `cargo test` walks every so many cells. It shares no factor with the table's sides.
+const STRIDE: usize = 37;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum CellOutcome {
+    Healed,
+    NamedLoss,
+    Cured(&'static str),
+    /// A start cannot tell the end of the write-ahead log from the loss of its last groups: see `docs/known-limits.md`.
+    UnnoticedEnd,
+}
+
+/// A cluster whose first node leads the only partition. The record at each offset has that number.
+struct Trial<'a> {
+    cluster: &'a Cluster,
+    nodes: Vec<Option<Node<SimEnv>>>,
+    end: i64,
+}
+
+fn value(offset: i64) -> String {
+    format!("{offset:0>1000}")
+}
+
+impl<'a> Trial<'a> {
+    async fn begin(cluster: &'a Cluster, configs: &[(&str, &str)]) -> Trial<'a> {
+        let nodes = cluster.start_with(&SETTINGS).await;
+        let mut request = create_request(TOPIC, -1, -1);
+        let broker_ids = cluster.seats.iter().map(|seat| seat.id).collect();
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+        let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+            name: Str::copy_from(name),
+            value: Some(Str::copy_from(value)),
+            ..Default::default()
+        };
+        request.topics[0].configs =
+            [("internal.segment.bytes", "13000")].iter().chain(configs).map(config).collect();
+        assert_eq!(
+            cluster.connect(&nodes[0]).await.call(7, &request).await.topics[0].error_code,
+            0
+        );
+        Trial { cluster, nodes: nodes.into_iter().map(Some).collect(), end: 0 }
+    }
+
+    fn admin(&self) -> Admin<SimEnv> {
+        let address = |seat: &Seat| format!("{}:{CLIENTS}", seat.env().ip());
+        let bootstrap: Vec<_> = self.cluster.seats.iter().map(address).collect();
+        Admin::new(ottla_client::Client::new(
+            self.cluster.client.clone(),
+            ClientOptions::new(&bootstrap.join(",")),
+        ))
+    }
+
+    /// The index of the partition's leader.
+    async fn leader(&self) -> Option<usize> {
+        let node = self.nodes.iter().flatten().next()?;
+        let answer = metadata(&mut self.cluster.connect(node).await, &[TOPIC]).await;
+        usize::try_from(answer.topics[0].partitions.first()?.leader_id - 1).ok()
+    }
+
+    async fn write(&mut self, count: i64) {
+        let (deadline, end) = (self.cluster.client.now() + FORMING_MAX, self.end + count);
+        while self.end < end {
+            assert!(
+                self.cluster.client.now() < deadline,
+                "offset {} is not acknowledged",
+                self.end
+            );
+            let leader = self.leader().await.and_then(|at| self.nodes[at].as_ref());
+            let records = batch(BatchOptions::default(), &[&value(self.end)]);
+            let answer = match leader {
+                Some(leader) => {
+                    Some(self.cluster.connect(leader).await.produce(9, TOPIC, records).await)
+                }
+                None => None,
+            };
+            match answer.filter(|answer| answer.error_code == 0) {
+                Some(answer) => assert_eq!(
+                    answer.base_offset,
+                    std::mem::replace(&mut self.end, answer.base_offset + 1)
+                ),
+                None => self.cluster.client.sleep(Duration::from_millis(200)).await,
+            }
+        }
+    }
+
+    async fn halt(&mut self, at: usize, moment: Moment) {
+        if let (Some(Node { env, broker, .. }), Moment::Stopped) = (self.nodes[at].take(), moment) {
+            let (sender, ended) = oneshot::channel();
+            env.spawn("stop", async move {
+                ottla_on_sim::shutdown(broker).await;
+                let _ = sender.send(());
+            });
+            ended.await.unwrap();
+        }
+        self.cluster.kill(at);
+        self.cluster.revive(at);
+    }
+
+    async fn start(&mut self, at: usize, more: &[(&str, &str)]) -> Result<(), String> {
+        let started = self.cluster.try_start(at, &[&SETTINGS, more].concat()).await;
+        self.nodes[at] = Some(started.map_err(|error| error.to_string())?);
+        Ok(())
+    }
+
+    /// Waits until the cluster is healthy, or names records that no replica has. Returns those problems.
+    async fn settle(&self) -> Vec<String> {
+        let (admin, deadline) = (self.admin(), self.cluster.client.now() + FORMING_MAX);
+        loop {
+            let problems = admin.cluster_status().await.map(|status| status.problems());
+            let is_loss = |one: &ottla_client::admin::ClusterProblem| {
+                self.nodes.len() == 1
+                    && (one.problem.contains("accept-loss") || one.problem.contains("set aside"))
+            };
+            match problems {
+                Ok(problems) if problems.iter().all(is_loss) => {
+                    return problems.into_iter().flat_map(|one| one.places).collect();
+                }
+                problems => assert!(self.cluster.client.now() < deadline, "{problems:?}"),
+            }
+            self.cluster.client.sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    async fn log_end(&self) -> i64 {
+        let asked = [(TopicPartition::new(TOPIC, 0), ottla_client::OffsetSpec::Latest)];
+        let found =
+            self.admin().list_offsets(&asked, ottla_client::Isolation::ReadUncommitted).await;
+        found.unwrap()[&asked[0].0].offset
+    }
+
+    /// The offsets that a replica serves, each with its right value.
+    async fn offsets_of(&self, at: usize) -> BTreeSet<i64> {
+        let mut client = self.cluster.connect(self.nodes[at].as_ref().unwrap()).await;
+        let (mut found, mut next, deadline) =
+            (BTreeSet::new(), 0, self.cluster.client.now() + SCRUBBED);
+        while next < self.end {
+            let wanted = FetchPartition {
+                fetch_offset: next,
+                partition_max_bytes: 1 << 20,
+                ..Default::default()
+            };
+            let topics = vec![FetchTopic {
+                topic: TOPIC.into(),
+                partitions: vec![wanted],
+                ..Default::default()
+            }];
+            let request = FetchRequest {
+                replica_id: -2,
+                max_wait_ms: 100,
+                min_bytes: 1,
+                topics,
+                ..Default::default()
+            };
+            let answer = client.call(12, &request).await.responses.remove(0).partitions.remove(0);
+            assert!(
+                self.cluster.client.now() < deadline,
+                "node {}, offset {next}: {answer:?}",
+                at + 1
+            );
+            next = next.max(answer.log_start_offset)
+                + i64::from(answer.error_code == ErrorCode::OffsetOutOfRange.code());
+            for (header, bytes) in
+                batches(&answer.records.unwrap_or_default()).map_while(Result::ok)
+            {
+                header.verify_crc(&bytes).unwrap();
+                for record in records(&header, &bytes, 1 << 20).unwrap().map(Result::unwrap) {
+                    assert_eq!(record.value.unwrap(), value(record.offset));
+                    found.insert(record.offset);
+                }
+                next = header.next_offset();
+            }
+            self.cluster.client.sleep(Duration::from_millis(10)).await;
+        }
+        found
+    }
+
+    /// Accepts each loss that `health` names. Returns those offsets.
+    async fn accept_losses(&self) -> BTreeSet<i64> {
+        let mut lost = BTreeSet::new();
+        for _ in 0..3 {
+            let named = self.settle().await;
+            if named.is_empty() {
+                return lost;
+            }
+            for loss in self.admin().accept_loss(1, &TopicPartition::new(TOPIC, 0)).await.unwrap() {
+                let offsets =
+                    format!("(offsets {} to {})", loss.offsets.start, loss.offsets.end - 1);
+                if loss.outcome == LossOutcome::Lost {
+                    assert!(
+                        named.iter().any(|place| place.ends_with(&offsets)),
+                        "{loss:?} is not in {named:?}"
+                    );
+                    lost.extend(loss.offsets);
+                }
+            }
+        }
+        panic!("not healthy: {:?}", self.settle().await)
+    }
+
+    async fn assert_lacks_only(&self, lost: &BTreeSet<i64>) {
+        for at in 0..self.nodes.len() {
+            let served = self.offsets_of(at).await;
+            let lacking: BTreeSet<i64> =
+                (0..self.end).filter(|offset| !served.contains(offset)).collect();
+            assert_eq!(&lacking, lost, "node {}", at + 1);
+        }
+    }
+
+    /// Follows `docs/guide/recovery.md` after a start has refused.
+    async fn cure(&mut self, at: usize, struck: &Struck, backup: &SimDisk) -> &'static str {
+        self.halt(at, Moment::Killed).await;
+        let (disk, root) = (self.cluster.sim.disk(NAMES[at]), Path::new("/data"));
+        disk.clear_faults();
+        let _gone = disk.remove_file(&struck.path);
+        let cure = match struck.file {
+            DamagedFile::Named("meta.properties") => {
+                let refusal = self.start(at, &[]).await.unwrap_err();
+                let lines = refusal
+                    .split_once("meta.properties: ")
+                    .unwrap()
+                    .1
+                    .split_once(". To begin")
+                    .unwrap()
+                    .0;
+                self.halt(at, Moment::Killed).await;
+                let disk = self.cluster.sim.disk(NAMES[at]);
+                disk.replace_file(&struck.path, lines.replace(", ", "\n").as_bytes()).unwrap();
+                "the lines of the message"
+            }
+            DamagedFile::Named("ottla.node" | "ottla.run") => "without the file",
+            _ if self.nodes.len() > 1 => {
+                disk.remove_dir_all(root).unwrap();
+                self.start(at, &[("ottla.log.dirs.lost", "*")]).await.unwrap();
+                return "an empty disk";
+            }
+            DamagedFile::WriteAheadLog => {
+                self.start(at, &[]).await.unwrap();
+                self.end = self.log_end().await;
+                assert!(self.end >= CHECKPOINTED);
+                return "back to the checkpoint";
+            }
+            DamagedFile::MetadataSegment => {
+                disk.remove_dir_all(root).unwrap();
+                disk.copy_folder_from(backup, root).unwrap();
+                self.end = CHECKPOINTED;
+                "a backup"
+            }
+            _ => "without the file",
+        };
+        self.start(at, &[]).await.unwrap();
+        cure
+    }
+}
+
+async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
+    let mut trial = Trial::begin(cluster, &[]).await;
+    trial.write(CHECKPOINTED).await;
+    let at = usize::from(cell.place == DamagedPlace::Follower);
+    trial.halt(at, Moment::Stopped).await;
+    let backup = cluster.sim.disk(NAMES[at]).after(&LossPlan::kill());
+    trial.start(at, &[]).await.unwrap();
+    assert_eq!(trial.settle().await, [""; 0]);
+    if trial.leader().await != Some(0) {
+        trial.admin().elect_leaders(Election::Preferred, None).await.unwrap();
+    }
+    trial.write(5).await;
+    // A round of the scrubber would put the new records into a checkpoint.
+    if cell.file != DamagedFile::WriteAheadLog {
+        cluster.client.sleep(Duration::from_secs(4)).await;
+    }
+    if cell.moment != Moment::Running {
+        trial.halt(at, cell.moment).await;
+    }
+    let struck = cell.strike(&cluster.client, &cluster.sim.disk(NAMES[at]));
+    if cell.moment == Moment::Running {
+        cluster.client.sleep(SCRUBBED).await;
+        trial.halt(at, Moment::Killed).await;
+    }
+    let mut outcome = CellOutcome::Healed;
+    if let Err(refusal) = trial.start(at, &[]).await {
+        println!("  {refusal}");
+        outcome = CellOutcome::Cured(trial.cure(at, &struck, &backup).await);
+    } else if (cell.file, cell.place, cell.moment)
+        == (DamagedFile::WriteAheadLog, DamagedPlace::OnlyCopy, Moment::Killed)
+    {
+        let end = trial.log_end().await;
+        assert!(end >= CHECKPOINTED);
+        if std::mem::replace(&mut trial.end, end) != end {
+            outcome = CellOutcome::UnnoticedEnd;
+        }
+    }
+    trial.write(3).await;
+    cluster.client.sleep(SCRUBBED).await;
+    let lost = trial.accept_losses().await;
+    assert!(lost.is_subset(&struck.offsets), "lost {lost:?}, damaged {:?}", struck.offsets);
+    trial.assert_lacks_only(&lost).await;
+    // The repair is on the disk.
+    trial.halt(at, Moment::Killed).await;
+    trial.start(at, &[]).await.unwrap();
+    assert_eq!(trial.settle().await, [""; 0]);
+    trial.assert_lacks_only(&lost).await;
+    if lost.is_empty() { outcome } else { CellOutcome::NamedLoss }
+}
+
+#[test]
+fn each_cell_is_healed_or_named_or_has_a_cure() {
+    let wanted = std::env::var("OTTLA_DAMAGE_CELLS").ok();
+    let is_wanted = |(number, cell): &(usize, Cell)| match wanted.as_deref() {
+        None => number % STRIDE == 0,
+        Some(text) => {
+            text == "all" || text.split(',').all(|word| format!("{cell:?}").contains(word))
+        }
+    };
+    let (mut counts, mut failed) = (BTreeMap::<_, usize>::new(), Vec::new());
+    for (number, cell) in Cell::all().enumerate().filter(is_wanted) {
+        let nodes = if cell.place == DamagedPlace::OnlyCopy { 1 } else { 3 };
+        let walked = std::panic::catch_unwind(|| {
+            let cluster = Cluster::new(number as u64, &["broker,controller"; 3][..nodes]);
+            cluster.sim.block_on(walk(&cluster, cell))
+        });
+        println!("{cell:?}: {:?}", walked.as_ref().ok());
+        match walked {
+            Ok(outcome) => *counts.entry(outcome).or_default() += 1,
+            Err(_) => failed.push(cell),
+        }
+    }
+    println!("{counts:?}");
+    assert!(failed.is_empty() && !counts.is_empty(), "{failed:#?}");
+}

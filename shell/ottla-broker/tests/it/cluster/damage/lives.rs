@@ -1,0 +1,52 @@
+//! Damage that is no single cell of the table.
+
+use super::*;
+
+impl Trial<'_> {
+    /// Puts all records into segments.
+    async fn restart_all(&mut self) {
+        for at in 0..self.nodes.len() {
+            self.halt(at, Moment::Stopped).await;
+            self.start(at, &[]).await.unwrap();
+            assert_eq!(self.settle().await, [""; 0]);
+        }
+    }
+
+    fn flip(&self, at: usize, byte: u64) {
+        let path = Path::new("/data/t-0/00000000000000000000.log");
+        self.cluster.sim.disk(NAMES[at]).flip_bit(path, byte, 3).unwrap();
+    }
+}
+
+#[test]
+fn three_replicas_with_damage_in_three_places_end_whole() {
+    Cluster::combined(1).run(async |cluster| {
+        let mut trial = Trial::begin(cluster, &[]).await;
+        trial.write(30).await;
+        trial.restart_all().await;
+        (0..3).for_each(|at| trial.flip(at, 1500 + 3000 * at as u64));
+        cluster.client.sleep(SCRUBBED).await;
+        assert_eq!(trial.settle().await, [""; 0]);
+        trial.assert_lacks_only(&BTreeSet::new()).await;
+    });
+}
+
+#[test]
+fn damage_in_the_same_batch_of_all_replicas_loses_that_batch() {
+    Cluster::combined(2).run(async |cluster| {
+        let mut trial = Trial::begin(cluster, &[]).await;
+        trial.write(30).await;
+        trial.restart_all().await;
+        (0..3).for_each(|at| trial.flip(at, 1500));
+        cluster.client.sleep(SCRUBBED).await;
+        let problems = trial.admin().cluster_status().await.unwrap().problems();
+        let places: Vec<_> = problems.into_iter().flat_map(|one| one.places).collect();
+        assert_eq!(places, [1, 2, 3].map(|id| format!("{id}:t-0 (offsets 1 to 1)")));
+        for id in 1..=3 {
+            trial.admin().accept_loss(id, &TopicPartition::new(TOPIC, 0)).await.unwrap();
+        }
+        trial.write(3).await;
+        trial.restart_all().await;
+        trial.assert_lacks_only(&BTreeSet::from([1])).await;
+    });
+}

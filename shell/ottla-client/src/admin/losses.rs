@@ -1,0 +1,126 @@
+//! Gives up records that no replica can read, so that readers go on behind them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::messages::AlterReplicaLogDirsRequest;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use ottla_protocol::{ErrorCode, RawTaggedField, Str};
+
+use super::Admin;
+use crate::TopicPartition;
+use crate::client::{Lane, Target};
+use crate::error::{Error, Result};
+
+/// Offsets that a replica could not read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AcceptedLoss {
+    pub offsets: Range<i64>,
+    pub outcome: LossOutcome,
+}
+
+/// The fate of such offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossOutcome {
+    /// Their records are gone, and readers skip them.
+    Lost,
+    /// Another replica had them after all.
+    Repaired,
+    /// They are accepted, and the broker has yet to remove them.
+    Pending,
+    /// The broker has found their damage only now, so they are not accepted.
+    Found,
+}
+
+const OUTCOMES: [(LossOutcome, &str); 4] = [
+    (LossOutcome::Lost, "lost"),
+    (LossOutcome::Repaired, "repaired"),
+    (LossOutcome::Pending, "pending"),
+    (LossOutcome::Found, "found"),
+];
+/// Far above the tags that Kafka gives out.
+const TAG: u32 = 10_000;
+/// The broker waits for at most 20 s.
+const PATIENCE: Duration = Duration::from_secs(25);
+
+impl AcceptedLoss {
+    /// The directory that AlterReplicaLogDirs names to accept a loss. No data directory has a relative path with these signs.
+    #[doc(hidden)]
+    pub const DIRECTORY: &str = "<accept-loss>";
+
+    #[doc(hidden)]
+    pub fn new(offsets: Range<i64>, outcome: LossOutcome) -> AcceptedLoss {
+        AcceptedLoss { offsets, outcome }
+    }
+
+    /// The tagged field for a partition of the response.
+    #[doc(hidden)]
+    pub fn field(losses: &[AcceptedLoss]) -> RawTaggedField {
+        let line = |AcceptedLoss { offsets, outcome }: &AcceptedLoss| {
+            let name = OUTCOMES.iter().find(|(own, _)| own == outcome).map_or("", |(_, name)| name);
+            format!("{} {} {name}\n", offsets.start, offsets.end)
+        };
+        RawTaggedField { tag: TAG, data: losses.iter().map(line).collect::<String>().into() }
+    }
+
+    fn among(fields: &[RawTaggedField]) -> Option<Vec<AcceptedLoss>> {
+        let parse = |line: &str| {
+            let [start, end, name] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+            let outcome = OUTCOMES.iter().find(|(_, own)| *own == name)?.0;
+            Some(AcceptedLoss { offsets: start.parse().ok()?..end.parse().ok()?, outcome })
+        };
+        String::from_utf8_lossy(&fields.iter().find(|field| field.tag == TAG)?.data)
+            .lines()
+            .map(parse)
+            .collect()
+    }
+}
+
+impl<E: Env> Admin<E> {
+    /// Lets a broker give up the records of a partition that it reports as damaged or missing. It asks the other replicas for
+    /// damaged ones once more. Needs the right to alter the cluster.
+    ///
+    /// # Errors
+    /// The broker's answer. Apache Kafka does not know the request.
+    pub async fn accept_loss(
+        &self,
+        broker: i32,
+        partition: &TopicPartition,
+    ) -> Result<Vec<AcceptedLoss>> {
+        let topic = AlterReplicaLogDirTopic {
+            name: partition.topic.clone(),
+            partitions: vec![partition.partition],
+            ..Default::default()
+        };
+        let dir = AlterReplicaLogDir {
+            path: Str::from(AcceptedLoss::DIRECTORY),
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let request = AlterReplicaLogDirsRequest { dirs: vec![dir], ..Default::default() };
+        // A new client knows no broker by its id.
+        self.client.metadata(Some(&[])).await?;
+        let response =
+            self.client.call(Target::Broker(broker), Lane::default(), &request, PATIENCE).await?;
+        let answer = response.results.iter().flat_map(|topic| &topic.partitions).next();
+        let unknown = || {
+            Error::Invalid(format!(
+                "broker {broker} cannot accept a loss while it runs; stop it, and run `ottla storage accept`"
+            ))
+        };
+        let answer = answer
+            .filter(|answer| answer.error_code != ErrorCode::LogDirNotFound.code())
+            .ok_or_else(unknown)?;
+        Error::check(
+            answer.error_code,
+            || format!("accept the loss of {partition} on broker {broker}"),
+            None,
+        )?;
+        AcceptedLoss::among(&answer.unknown_tagged_fields).ok_or_else(unknown)
+    }
+}

@@ -1,0 +1,139 @@
+//! Reads a whole segment from the disk, past the page cache. Marks its damage, and writes its indexes again if they do not
+//! describe it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_env::{Disk, Env};
+
+use super::PartitionLog;
+use super::cold::{INDEX_BYTES_MAX, SegmentView, view_in};
+use super::damaged::SalvagedOf;
+use crate::config::LogConfig;
+use crate::error::DiskError;
+use crate::fault::RepairError;
+use crate::segment::{CheckedWalk, Segment, SegmentPart};
+
+/// The check of one segment, in steps. Its memory is one read and the segment's indexes.
+pub struct SegmentScrub<E: Env> {
+    log: Arc<PartitionLog<E>>,
+    view: SegmentView,
+    config: Arc<LogConfig>,
+    source: SalvagedOf<E>,
+    walk: CheckedWalk,
+    segment: Segment,
+}
+
+/// Size of one read, and of one step. The disk gets no read-ahead, so smaller ones would leave it idle.
+const STEP_BYTES: usize = 2 << 20;
+
+impl<E: Env> PartitionLog<E> {
+    /// Begins with the segment that has `offset` or, if that is deleted, the log start. `None` if no segment follows. Blocks.
+    ///
+    /// # Errors
+    /// Those that pass by themselves, and [`RepairError::Outdated`] while the segment has a temporary name.
+    pub fn begin_scrub(
+        self: &Arc<Self>,
+        offset: i64,
+    ) -> Result<Option<SegmentScrub<E>>, RepairError> {
+        let view = {
+            let state = self.state.lock();
+            view_in(&state, offset.max(state.offsets.log_start)).filter(|_| !state.deleted)
+        };
+        let Some(view) = view else { return Ok(None) };
+        if view.record.is_swap {
+            return Err(RepairError::Outdated);
+        }
+        let (source, walk) =
+            (self.salvage(&view.record, true)?, self.walk_whole(&view).reading(STEP_BYTES));
+        let segment = Segment::new(view.record.base_offset, view.record.created_ms, 0);
+        Ok(Some(SegmentScrub {
+            log: Arc::clone(self),
+            view,
+            config: self.config(),
+            source,
+            walk,
+            segment,
+        }))
+    }
+}
+
+impl<E: Env> SegmentScrub<E> {
+    /// The offset after the segment.
+    pub fn end(&self) -> i64 {
+        self.view.end
+    }
+
+    /// Checks some batches. Returns their size, or `None` once the segment is done. Blocks.
+    ///
+    /// # Errors
+    /// Those that pass by themselves, and [`RepairError::Outdated`] if the segment has changed.
+    pub fn step(&mut self) -> Result<Option<u64>, RepairError> {
+        let (log, from) = (Arc::clone(&self.log), self.walk.position());
+        let (Some(_open), true) = (log.keep_open(), log.is_listed(&self.view)) else {
+            return Err(RepairError::Outdated);
+        };
+        let path = log.log_path(self.view.record.base_offset);
+        while self.walk.position() - from < STEP_BYTES as u64 {
+            let Some(part) =
+                self.walk.next_part(&self.source).map_err(DiskError::at("read", &path))?
+            else {
+                break;
+            };
+            if let SegmentPart::Damaged(part) = &part {
+                log.distrust_cache(self.view.record.base_offset, &part.bytes);
+                log.mark(&self.view, part, self.source.failure());
+            }
+            self.segment.pass(&part, &self.config);
+        }
+        let bytes = self.walk.position() - from;
+        log.volume.damage.counts.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if bytes == 0 && !self.view.is_last && self.view.record.size > 0 {
+            self.check_indexes()?;
+        }
+        Ok((bytes > 0).then_some(bytes))
+    }
+
+    /// The indexes of the last segment are in memory, and a start checks their files.
+    fn check_indexes(&self) -> Result<(), RepairError> {
+        let (log, base_offset) = (&self.log, self.view.record.base_offset);
+        let is_own = |damage: &crate::damage::Damage| {
+            (base_offset..self.view.end).contains(&damage.offsets.start)
+        };
+        if log.damage().iter().any(is_own) {
+            return Ok(());
+        }
+        let (_, mut files) = self.segment.clone().seal(0);
+        // The log has forgotten the transactions below its start, so only the file knows them.
+        if base_offset >= log.offsets().log_start {
+            files.txn = log.txn_index(base_offset, self.view.end);
+        }
+        let has = |suffix: &str, bytes: &[u8]| {
+            let path = log.log_path(base_offset).with_extension(suffix);
+            match log
+                .volume
+                .env
+                .disk()
+                .read_file(&path, INDEX_BYTES_MAX)
+                .map_err(DiskError::at("read", &path))
+            {
+                Err(error) if error.passes() => Err(error),
+                found => Ok(found.is_ok_and(|found| found == bytes)),
+            }
+        };
+        if has("index", &files.offset)?
+            && has("timeindex", &files.time)?
+            && (files.txn.is_empty() || has("txnindex", &files.txn)?)
+        {
+            return Ok(());
+        }
+        let mut written = log.files.lock();
+        if !log.is_listed(&self.view) {
+            return Err(RepairError::Outdated);
+        }
+        log.write_indexes(base_offset, &files, &mut written)?;
+        drop(written);
+        tracing::info!(partition = %log.id, base_offset, "rebuilt the indexes of a segment from its batches");
+        Ok(())
+    }
+}

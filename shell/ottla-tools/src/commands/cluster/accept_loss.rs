@@ -1,0 +1,86 @@
+//! `ottla cluster accept-loss`: gives up the records that `health` names as damaged or missing, so that readers go on.
+
+use clap::Args;
+use ottla_client::admin::LossOutcome;
+use ottla_client::{Admin, TopicPartition};
+use ottla_env::os::OsEnv;
+
+use super::elect::partitions_of;
+use super::{ClusterFlags, CommandResult};
+use crate::exit::Exit;
+use crate::output;
+
+#[derive(Debug, Args)]
+pub struct AcceptLoss {
+    /// Partitions, as TOPIC or TOPIC:PARTITION.
+    #[arg(required = true)]
+    partitions: Vec<String>,
+    #[command(flatten)]
+    pub(super) connection: ClusterFlags,
+}
+
+pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandResult {
+    let (mut count, mut exit) = (0, Exit::Done);
+    for word in &flags.partitions {
+        let partitions = partitions_of(admin, word).await?;
+        let Some(first) = partitions.first() else { continue };
+        let topic = admin.describe_topic(&first.topic).await?;
+        for partition in &partitions {
+            let Some(known) =
+                topic.partitions.iter().find(|known| known.index == partition.partition)
+            else {
+                output::complain(&format!("{partition} does not exist"));
+                exit = Exit::Failed;
+                continue;
+            };
+            // The followers copy the gaps of their leader, so it comes first.
+            let mut replicas = known.replicas.clone();
+            replicas.sort_by_key(|id| *id != known.leader);
+            for broker in replicas {
+                match accept_on(admin, broker, partition).await {
+                    Some(accepted) => count += accepted,
+                    None => exit = Exit::Failed,
+                }
+            }
+        }
+    }
+    if count == 0 && exit == Exit::Done {
+        output::print("There is no loss to accept.\n");
+    }
+    Ok(exit)
+}
+
+/// Returns the number of ranges that the broker has dealt with, or `None` if anything is left to do.
+async fn accept_on(admin: &Admin<OsEnv>, broker: i32, partition: &TopicPartition) -> Option<usize> {
+    let losses = admin.accept_loss(broker, partition).await;
+    let losses = losses
+        .inspect_err(|error| output::complain(&format!("{partition} on node {broker}: {error}")))
+        .ok()?;
+    let mut is_done = true;
+    for loss in &losses {
+        let offsets = format!(
+            "the offsets {} to {} of {partition}",
+            loss.offsets.start,
+            loss.offsets.end - 1
+        );
+        let left = match loss.outcome {
+            LossOutcome::Lost => {
+                output::print(&format!("Node {broker} has given up {offsets}.\n"));
+                continue;
+            }
+            LossOutcome::Repaired => {
+                output::print(&format!("Node {broker} has repaired {offsets}; nothing is lost.\n"));
+                continue;
+            }
+            LossOutcome::Found => format!(
+                "node {broker} has found that {offsets} are damaged too; run the command again to give them up"
+            ),
+            _ => format!(
+                "node {broker} has yet to remove {offsets}; `ottla cluster health` shows when it is done"
+            ),
+        };
+        output::complain(&left);
+        is_done = false;
+    }
+    is_done.then_some(losses.len())
+}
