@@ -19,6 +19,7 @@ mod owned;
 mod queue;
 mod rebuilt;
 mod replicas;
+mod rot;
 mod settled;
 mod trouble;
 mod work;
@@ -141,7 +142,7 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     }
     let mut violations = std::mem::take(&mut run.setup.queue.lock().violations);
     violations.extend(run.setup.diary.judge().violations);
-    if run.trouble.is_flipped {
+    if nodes == 1 && !run.trouble.rotten.is_empty() {
         // The flipped bit may have destroyed records, so only contradictions count.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
     }
@@ -197,6 +198,7 @@ impl SwarmRun<'_> {
         tasks.extend(queue::begin(&self.clients, &self.setup, &mut self.focused));
         self.trouble.make(&mut self.cluster).await;
         self.trouble.cure_all(&mut self.cluster);
+        self.until_repaired().await?;
         self.operate().await?;
         let calm_since = self.sim.now();
         // Clients begin nothing new, and finish their current calls.

@@ -87,8 +87,6 @@ impl SwarmFault {
         match self {
             // Without another replica, the record is lost, and most promises cannot be kept.
             SwarmFault::BitFlip if nodes == 1 => 5,
-            // Damaged records are not repaired from other replicas.
-            SwarmFault::BitFlip => 0,
             SwarmFault::Ring if nodes < 4 => 0,
             _ => 35,
         }
@@ -357,7 +355,7 @@ impl Choice {
 
     /// An operator's run has few faults and few clients, so that its time goes into starts and stops.
     fn and_operator(mut self, random: &mut Random) -> Choice {
-        self.faults.retain(|fault| *fault != SwarmFault::BitFlip);
+        self.faults.retain(|fault| *fault != SwarmFault::BitFlip || self.nodes > 1);
         self.faults.push(SwarmFault::Kill);
         self.trouble_ms = random.between(200, 3_000);
         (self.passing, self.begins_at, self.has_stranger) = (Vec::new(), None, false);

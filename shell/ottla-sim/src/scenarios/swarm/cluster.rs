@@ -13,9 +13,10 @@ use ottla_env::Env;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use tokio::sync::oneshot;
 
-use super::choice::{Choice, CompactionWork, Moves};
+use super::choice::{Choice, CompactionWork, Moves, SwarmFault};
 use super::deeds::OperatorWork;
 use super::queue::QueueWork;
+use super::rot::SCRUB_INTERVAL;
 use crate::node::{Flush, PORT};
 
 /// First log directory of a node.
@@ -58,6 +59,8 @@ pub(super) struct SwarmCluster<'a> {
     compaction: Option<CompactionWork>,
     operator: Option<OperatorWork>,
     queue: Option<QueueWork>,
+    /// The scrubber has a short interval.
+    is_scrubbed: bool,
     /// Number of brokers; they are the first nodes.
     brokers: usize,
     members: Vec<SwarmNode>,
@@ -89,6 +92,7 @@ impl<'a> SwarmCluster<'a> {
             compaction,
             operator: choice.operator.clone(),
             queue: choice.queue,
+            is_scrubbed: choice.faults.contains(&SwarmFault::BitFlip),
             brokers,
             members,
             addresses,
@@ -332,6 +336,8 @@ impl<'a> SwarmCluster<'a> {
         }
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
+        let interval = ("ottla.scrub.interval.ms", SCRUB_INTERVAL.as_millis().to_string());
+        settings.extend(self.is_scrubbed.then_some(interval));
         settings.push(("listeners", listeners.join(",")));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
         settings.extend(self.operator.iter().flat_map(OperatorWork::settings));

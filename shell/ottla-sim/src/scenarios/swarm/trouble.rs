@@ -1,13 +1,14 @@
 //! Injects faults, and ends them some time later.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use ottla_env::MonoTime;
 use ottla_env::sim::{LossPlan, Op, Random, Sim};
-use ottla_env::{Disk, FileKind, MonoTime};
 
 use super::choice::{Choice, SwarmFault};
-use super::cluster::{DATA, MORE, SwarmCluster, client_name};
+use super::cluster::{MORE, SwarmCluster, client_name};
+use super::rot::RottenBatches;
 use crate::passing::Passing;
 
 /// Most effects on a disk before a planned power cut.
@@ -57,8 +58,7 @@ pub(super) struct SwarmTrouble<'a> {
     has_lost: Vec<bool>,
     /// Error of each node's wall clock.
     skews_ms: Vec<i64>,
-    /// Whether a bit was flipped, which may have destroyed records.
-    pub(super) is_flipped: bool,
+    pub(super) rotten: RottenBatches,
     pub(super) count: u32,
 }
 
@@ -82,7 +82,7 @@ impl<'a> SwarmTrouble<'a> {
             will_restart: vec![false; cluster.len()],
             has_lost: vec![false; cluster.len()],
             skews_ms: vec![0; cluster.len()],
-            is_flipped: false,
+            rotten: RottenBatches::default(),
             count: 0,
         }
     }
@@ -258,7 +258,10 @@ impl<'a> SwarmTrouble<'a> {
             }
             SwarmFault::BitFlip => {
                 cluster.kill(index);
-                self.is_flipped |= self.flip(cluster.name(index));
+                // Groups and transactions do not outlive a loss in the only copy of their topics.
+                let topics = &["steady", "table", "__consumer", "__transaction"];
+                let topics = if self.choice.nodes == 1 { &topics[..1] } else { topics };
+                self.rotten.flip(&cluster.disk(index), topics, &mut self.random);
                 self.restart_later(index);
             }
             SwarmFault::DiskError if self.loses_directory(index, cluster) => {}
@@ -404,28 +407,5 @@ impl<'a> SwarmTrouble<'a> {
                 self.cut(links);
             }
         }
-    }
-
-    /// Flips a bit of a random segment. Returns false if there is no segment.
-    fn flip(&mut self, name: &str) -> bool {
-        let disk = self.sim.disk(name);
-        let root = Path::new(DATA);
-        let mut found: Vec<(PathBuf, u64)> = Vec::new();
-        for folder in disk.read_dir(root).unwrap_or_default() {
-            let is_ours = folder.kind == FileKind::Dir && folder.name.starts_with("steady");
-            let path = root.join(&folder.name);
-            for file in disk.read_dir(&path).unwrap_or_default() {
-                let path = path.join(&file.name);
-                let length = disk.metadata(&path).map_or(0, |metadata| metadata.len);
-                if is_ours && file.name.ends_with(".log") && length > 0 {
-                    found.push((path, length));
-                }
-            }
-        }
-        if found.is_empty() {
-            return false;
-        }
-        let (path, length) = &found[self.random.index(found.len())];
-        disk.flip_bit(path, self.random.below(*length), self.random.below(8) as u8).is_ok()
     }
 }

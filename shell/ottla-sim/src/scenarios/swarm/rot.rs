@@ -1,0 +1,87 @@
+//! Flips bits in segments, and waits until the cluster has repaired them. No batch is hit twice, so a cluster always has a good
+//! copy, and must keep every promise.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_client::Admin;
+use ottla_env::Disk;
+use ottla_env::sim::{Random, SimDisk};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, batches};
+
+use super::closing::LOOK;
+use super::cluster::DATA;
+use super::files::{SEGMENT_MAX, is_partition, segments};
+use super::{CALM_LIMIT, SwarmRun, work};
+
+pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
+
+/// The batches that were hit, by partition and first offset.
+#[derive(Default)]
+pub(super) struct RottenBatches(BTreeSet<(String, i64)>);
+
+impl RottenBatches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Flips a bit of a random batch of the partitions whose names begin with `prefix`. Half of the flips hit its header.
+    pub(super) fn flip(&mut self, disk: &SimDisk, prefixes: &[&str], random: &mut Random) {
+        let mut found: Vec<(String, PathBuf)> = Vec::new();
+        for folder in
+            disk.read_dir(Path::new(DATA)).unwrap_or_default().into_iter().filter(is_partition)
+        {
+            if prefixes.iter().any(|prefix| folder.name.starts_with(prefix)) {
+                let paths = segments(disk, &Path::new(DATA).join(&folder.name)).unwrap_or_default();
+                found.extend(paths.into_iter().map(|path| (folder.name.clone(), path)));
+            }
+        }
+        if found.is_empty() {
+            return;
+        }
+        let (partition, path) = found.swap_remove(random.index(found.len()));
+        let (bytes, mut start) = (disk.read_file(&path, SEGMENT_MAX).unwrap_or_default().into(), 0);
+        let mut whole = Vec::new();
+        for (header, batch) in batches(&bytes).map_while(Result::ok) {
+            whole.push((header.base_offset, start, batch.len()));
+            start += batch.len();
+        }
+        if whole.is_empty() {
+            return;
+        }
+        let (offset, start, len) = whole[random.index(whole.len())];
+        let reach = if random.chance(50) { BATCH_HEADER_SIZE } else { len };
+        let (byte, bit) = ((start + random.index(reach)) as u64, random.below(8) as u8);
+        if self.0.insert((partition, offset)) && disk.flip_bit(&path, byte, bit).is_ok() {
+            tracing::info!(path = %path.display(), offset, byte, bit, "a bit is flipped");
+        }
+    }
+}
+
+impl SwarmRun<'_> {
+    /// Waits until the scrubbers have read everything, and no node names damaged or missing records.
+    pub(super) async fn until_repaired(&mut self) -> Result<(), String> {
+        if self.trouble.rotten.is_empty() || self.setup.choice.nodes == 1 {
+            return Ok(());
+        }
+        self.until_all_serve(CALM_LIMIT).await?;
+        self.sim.sleep(3 * SCRUB_INTERVAL).await;
+        let admin = Admin::new(work::connect(&self.clients[0], &self.setup.bootstrap));
+        let began = self.sim.now();
+        loop {
+            let problems = admin.cluster_status().await.map(|status| status.problems());
+            match problems {
+                Ok(problems)
+                    if problems.iter().all(|one| !one.problem.starts_with("replicas ")) =>
+                {
+                    return Ok(());
+                }
+                problems if self.left(began).is_zero() => {
+                    return Err(format!("liveness: the damage is not repaired: {problems:?}"));
+                }
+                _ => self.sim.sleep(LOOK).await,
+            }
+        }
+    }
+}
