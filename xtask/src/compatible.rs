@@ -9,15 +9,10 @@ use serde_json::Value;
 use crate::differential::take;
 use crate::{released, source};
 
-const USAGE: &str = "usage: cargo xtask compatible [--short] [--release COMMIT]
+const USAGE: &str = "usage: cargo xtask compatible [--short] [--release VERSION]
 
 Compiles the example programs of each release with today's crates, then compares the whole public API.
   --short   only the programs";
-/// The released commits whose public API is kept.
-const RELEASES: [&str; 15] = [
-    "cfbf547", "02c45b33", "ba44de7c", "c3614a8b", "a238e7cf", "a203d174", "361804a6", "f5b5947f",
-    "5ca8c167", "c2c438c4", "11a0acd8", "52bbd21c", "fd1e68b6", "6235376f", "d9416ce2",
-];
 /// The crates for users, and two crates whose types appear in their API.
 const CRATES: [&str; 4] = ["ottla-client", "ottla-testing", "ottla-env", "ottla-protocol"];
 /// Other libraries that the programs use.
@@ -38,7 +33,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         return Err(USAGE.to_string());
     }
     let (libraries, mut compiled) = (libraries()?, BTreeSet::new());
-    for release in given.as_deref().map_or(RELEASES.to_vec(), |one| vec![one]) {
+    for release in given.as_deref().map_or_else(released::versions, |one| vec![one]) {
         let files = harness::target().join("compatible").join(release);
         released::unpack(release, &files)?;
         compile_programs(release, &files, &libraries, &mut compiled)?;
@@ -108,7 +103,13 @@ fn compile_programs(
 fn compare(release: &str, files: &Path) -> Result<(), String> {
     install()?;
     let mut check = Command::new("cargo");
-    check.args(["semver-checks", "--baseline-rev", release, "--release-type", "minor"]);
+    check.args([
+        "semver-checks",
+        "--baseline-rev",
+        released::commit(release),
+        "--release-type",
+        "minor",
+    ]);
     let exists =
         |name: &&&str| ["pure", "shell"].iter().any(|wing| files.join(wing).join(name).is_dir());
     check.args(CRATES.iter().filter(exists).flat_map(|name| ["--package", name]));

@@ -1,4 +1,4 @@
-//! Binaries of earlier releases, built from their commits, for tests of compatibility.
+//! The releases, and their binaries, built from their commits, for tests of compatibility.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -7,7 +7,24 @@ use harness::target;
 
 use crate::source;
 
-/// The binary at this path, or that of a commit, which is built once and kept beside the other builds.
+const RELEASES: &str = include_str!("../../RELEASES");
+
+/// The versions of all releases, the oldest first.
+pub(crate) fn versions() -> Vec<&'static str> {
+    releases().map(|(version, _)| version).collect()
+}
+
+/// The commit of a version. Any other word is taken for a commit.
+pub(crate) fn commit(release: &str) -> &str {
+    releases().find(|(version, _)| *version == release).map_or(release, |(_, commit)| commit)
+}
+
+fn releases() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = RELEASES.lines().filter(|line| !line.starts_with('#'));
+    lines.map(str::split_whitespace).filter_map(|mut words| words.next().zip(words.next()))
+}
+
+/// The binary at this path, or that of a release, which is built once and kept beside the other builds.
 pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     let path = Path::new(release);
     if path.is_file() {
@@ -38,11 +55,11 @@ pub(crate) fn binary(release: &str) -> Result<PathBuf, String> {
     binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))
 }
 
-/// Extracts the files of a commit, without its history.
-pub(crate) fn unpack(commit: &str, into: &Path) -> Result<(), String> {
+/// Extracts the files of a release, without its history.
+pub(crate) fn unpack(release: &str, into: &Path) -> Result<(), String> {
     std::fs::create_dir_all(into).map_err(|error| format!("{}: {error}", into.display()))?;
     let mut archive = Command::new("git")
-        .args(["archive", "--format=tar", commit])
+        .args(["archive", "--format=tar", commit(release)])
         .current_dir(source::root())
         .stdout(Stdio::piped())
         .spawn()
@@ -52,7 +69,7 @@ pub(crate) fn unpack(commit: &str, into: &Path) -> Result<(), String> {
     let archived = archive.wait().map_err(|error| format!("git archive: {error}"))?;
     if !archived.success() {
         return Err(format!(
-            "git does not know the release {commit}; a shallow clone needs `git fetch --unshallow`"
+            "git does not know the release {release}; a shallow clone needs `git fetch --unshallow`"
         ));
     }
     match unpacked {

@@ -43,6 +43,8 @@ const NAVIGATION: [(ConsoleSection, &str, &str, &str); 7] = [
 #[derive(Debug, Default)]
 pub struct ConsoleVisit {
     pub node_id: Option<i32>,
+    /// The version and the commit of the node.
+    pub version: String,
     /// `None` without a login.
     pub user: Option<String>,
     pub is_read_only: bool,
@@ -92,10 +94,6 @@ impl ConsoleVisit {
 impl ConsoleLayout<'_> {
     fn asset(&self, name: &str) -> String {
         assets::path(name)
-    }
-
-    fn version(&self) -> &'static str {
-        env!("CARGO_PKG_VERSION")
     }
 
     /// Each entry, with whether it is the current one.

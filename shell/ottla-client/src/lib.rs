@@ -8,6 +8,7 @@
 pub mod error;
 #[doc(hidden)]
 pub mod extensions;
+mod node_build;
 pub mod login;
 pub mod options;
 #[doc(hidden)]
@@ -36,6 +37,7 @@ pub use connection::Connection;
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, GroupProtocol};
 pub use error::{Error, Result};
 pub use login::{Login, LoginMechanism};
+pub use node_build::NodeBuild;
 pub use offsets::{ConsumedOffsets, Isolation, OffsetSpec};
 pub use options::ClientOptions;
 pub use producer::{

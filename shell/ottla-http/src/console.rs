@@ -3,6 +3,7 @@
 
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
+use ottla_client::NodeBuild;
 use ottla_console::layout::ConsoleVisit;
 
 use crate::answer::{HttpBody, HttpResponse};
@@ -67,6 +68,7 @@ pub(crate) fn guards() -> HeaderMap {
 
 /// Puts a page into the response for an error.
 pub(crate) fn failure(error: &HttpError, response: HttpResponse) -> HttpResponse {
-    let page = ConsoleVisit::default().failure(error.status.as_u16(), &error.message);
+    let visit = ConsoleVisit { version: NodeBuild::own().to_string(), ..ConsoleVisit::default() };
+    let page = visit.failure(error.status.as_u16(), &error.message);
     response.map(|_| HttpBody::Whole(page.into()))
 }

@@ -25,7 +25,7 @@ use ottla_tools::commands::user::UserCommand;
 
 /// Apache Kafka, rebuilt in Rust: broker, controller and command-line tool.
 #[derive(Debug, Parser)]
-#[command(name = "ottla", version, args_conflicts_with_subcommands = true)]
+#[command(name = "ottla", version = env!("OWN_VERSION"), args_conflicts_with_subcommands = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
@@ -105,7 +105,7 @@ pub(crate) enum Command {
     },
     /// Ask a node whether it is ready for clients; the exit code is 0 if it is.
     Health(HealthFlags),
-    /// Print the version.
+    /// Print the version and the commit.
     Version,
 }
 

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use clap::Parser;
+use ottla_client::NodeBuild;
 use ottla_tools::exit::Exit;
 use ottla_tools::{commands, output};
 
@@ -23,6 +24,9 @@ mod health;
 mod server;
 mod storage;
 
+#[cfg(test)]
+mod tests;
+
 use cli::{Cli, Command};
 use drop_in::server_scripts;
 
@@ -33,6 +37,7 @@ fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
+    NodeBuild::name_own_commit(env!("OWN_COMMIT"));
     if let Some(exit) = server_scripts::run().or_else(drop_in::schema_registry::run) {
         return exit.into();
     }
@@ -68,7 +73,7 @@ fn main() -> ExitCode {
         Some(Command::Man { dir }) => manuals::man(&dir),
         Some(Command::Storage { words }) => storage::run(&words),
         Some(Command::Version) => {
-            output::print(&format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
+            output::print(&format!("ottla {}\n", NodeBuild::own()));
             Exit::Done
         }
     };

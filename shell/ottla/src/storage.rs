@@ -145,3 +145,9 @@ fn roll_options(config: &BrokerConfig, path: &Path) -> DataDirOptions {
 fn directories(config: &BrokerConfig) -> Vec<&Path> {
     std::iter::once(&config.data_dir).chain(&config.more_data_dirs).map(Path::new).collect()
 }
+
+/// The verbs and flags, for the reference of commands.
+#[cfg(test)]
+pub(crate) fn definition() -> clap::Command {
+    <StorageCommand as clap::CommandFactory>::command()
+}

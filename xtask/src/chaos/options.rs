@@ -57,7 +57,7 @@ pub(crate) struct ChaosOptions {
     /// With --measure: number of partitions in the cluster
     #[arg(long, default_value_t = 8)]
     pub(crate) partitions: i32,
-    /// Begin with an earlier release, a commit or a binary, and upgrade node by node under load
+    /// Begin with a version of the file RELEASES, a commit or a binary, and upgrade node by node under load
     #[arg(long)]
     pub(crate) upgrade_from: Option<PathBuf>,
     /// Version of Apache Kafka

@@ -41,6 +41,8 @@ pub struct ClusterNodeLine {
     pub id: i32,
     pub address: Option<String>,
     pub rack: Option<String>,
+    /// With the commit; `None` if the node does not say.
+    pub version: Option<String>,
     pub is_broker: bool,
     pub is_voter: bool,
     pub is_quorum_leader: bool,

@@ -310,7 +310,7 @@ catalogue! {
     }
     "Process" {
         /// 1, with the node's identity as labels.
-        BUILD: Gauge[version, node_id, cluster_id] = "ottla_build_info";
+        BUILD: Gauge[version, node_id, cluster_id, commit] = "ottla_build_info";
         /// 1 if /readyz succeeds.
         READY: Gauge[] = "ottla_ready";
         /// Kafka's codes: 3 running, 2 fenced, 6 stopping.

@@ -1,5 +1,6 @@
 //! Metrics of the process, its memory and its disks.
 
+use ottla_client::NodeBuild;
 use ottla_env::Env;
 use ottla_env::ProcessUsage;
 
@@ -12,7 +13,9 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let (node, usage) = (&monitor.node, monitor.node.env.usage());
     let (id, is_ready) = (&node.identity, monitor.check_ready().is_ok());
     page.family(m::BUILD, |page| {
-        page.row(&[&env!("CARGO_PKG_VERSION"), &id.node_id, &&*id.cluster_id], 1)
+        let NodeBuild { version, commit, .. } = NodeBuild::own();
+        let commit = commit.unwrap_or_default();
+        page.row(&[&version.as_str(), &id.node_id, &&*id.cluster_id, &commit.as_str()], 1)
     });
     page.single(m::READY, is_ready);
     if monitor.is_broker() {

@@ -121,6 +121,7 @@ fn node_line(node: &NodeStatus) -> ClusterNodeLine {
         id: node.id,
         address: node.address.clone(),
         rack: node.rack.clone(),
+        version: node.build.as_ref().map(ToString::to_string),
         is_broker: node.broker.is_some(),
         is_voter: node.is_voter,
         is_quorum_leader: node.is_quorum_leader,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
+use ottla_client::NodeBuild;
 use ottla_console::layout::{ConsolePage, ConsoleVisit};
 use ottla_console::table::TableQuery;
 use ottla_console::{assets, csv, link};
@@ -78,6 +79,7 @@ fn visit(call: &HttpCall) -> HttpResult<ConsoleVisit> {
     let config = call.node()?.gateway.config();
     Ok(ConsoleVisit {
         node_id: Some(config.node_id),
+        version: NodeBuild::own().to_string(),
         user: call.login.as_ref().map(|login| login.caller.name().to_owned()),
         is_read_only: config.ottla.console_read_only,
     })

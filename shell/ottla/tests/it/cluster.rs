@@ -136,10 +136,14 @@ fn a_cluster_survives_a_node_and_starts_again() {
     cluster.produce("t", "1\n2\n3\n");
     let status = cluster.out(&["cluster", "status", "-o", "jsonl"]);
     assert!(status.contains(r#""without_leader":[]"#) && status.contains(r#""voter":true"#));
+    let version = format!(r#""version":"{}""#, env!("CARGO_PKG_VERSION"));
+    assert_eq!(status.matches(&version).count(), 3, "{status}");
     let processes = cluster.processes();
     signal("KILL", &processes[0]);
     cluster.produce("t", "4\n5\n");
     cluster.until(&["cluster", "status"], "down");
+    let status = cluster.out(&["cluster", "status"]);
+    assert_eq!(status.matches(env!("OWN_VERSION")).count(), 2, "{status}");
     assert_eq!(cluster.run(&["cluster", "health"]).code, Some(1));
     let mut lines: Vec<String> =
         cluster.out(&["consume", "t", "-g", "g", "-n", "5"]).lines().map(str::to_owned).collect();

@@ -133,7 +133,8 @@ fn a_variable_may_name_a_file() {
 fn the_version_is_printed_and_unknown_words_are_rejected() {
     let folder = Folder::new();
     let version = finish(ottla(&folder).arg("version"));
-    assert_eq!(version.out, format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(version.out, format!("ottla {}\n", env!("OWN_VERSION")));
+    assert_eq!(finish(ottla(&folder).arg("--version")).out, version.out);
     assert_eq!(finish(ottla(&folder).arg("frobnicate")).code, Some(2));
     let bad_set = finish(ottla(&folder).args(["config", "check", "--set", "novalue"]));
     assert_eq!(bad_set.code, Some(1));

@@ -205,7 +205,8 @@ fn unsupported_features(features: &Features) -> Option<String> {
         .collect();
     (!named.is_empty()).then(|| {
         format!(
-            "the cluster uses {}, which this node does not support. To lower it, run \
+            "the cluster uses {}, which this node does not support. Upgrade this node. Only if the \
+             cluster has stored nothing that needs the feature, you may lower it instead: run \
              `kafka-features.sh --bootstrap-server HOST:PORT downgrade{}` with the address of a \
              broker of the cluster. Then start this node again",
             named.join(", "),

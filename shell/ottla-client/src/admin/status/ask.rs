@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
+use crate::node_build::NodeBuild;
 use crate::options::ClientOptions;
 use crate::topic_partition::TopicPartition;
 
@@ -43,6 +44,7 @@ pub enum NodeContact {
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeAnswers {
     pub(super) contact: Option<NodeContact>,
+    pub(super) build: Option<NodeBuild>,
     pub(super) log_dirs: Vec<LogDirStatus>,
     pub(super) findings: Vec<NodeFinding>,
     /// The node was decommissioned and takes no new replicas.
@@ -210,11 +212,15 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
         // A node without a report counts as silent.
         _ => return,
     };
-    let (log_dirs, is_closed) =
-        tokio::join!(questions::log_dirs(&connection), questions::is_closed(&connection, id));
+    let (log_dirs, is_closed, build) = tokio::join!(
+        questions::log_dirs(&connection),
+        questions::is_closed(&connection, id),
+        questions::build(&connection)
+    );
     let contact = Some(NodeContact::Answers);
     let (log_dirs, findings) = log_dirs.unwrap_or_default();
-    let own = NodeAnswers { contact, log_dirs, findings, is_closed: is_closed.unwrap_or_default() };
+    let is_closed = is_closed.unwrap_or_default();
+    let own = NodeAnswers { contact, build, log_dirs, findings, is_closed };
     let _late = round.reports.send(NodeReport::Node(id, own)).await;
     report_cluster(round, connection).await;
 }

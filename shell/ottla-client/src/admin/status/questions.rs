@@ -17,6 +17,7 @@ use crate::admin::{BrokerListing, Quorum, Reassignment};
 use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
+use crate::node_build::NodeBuild;
 use crate::topic_partition::TopicPartition;
 
 /// Kinds of resources in configuration requests.
@@ -94,6 +95,17 @@ pub(super) async fn log_dirs(
         space: bytes(dir.usable_bytes).zip(bytes(dir.total_bytes)),
     });
     Ok((dirs.collect(), NodeFinding::among(&answer.unknown_tagged_fields).unwrap_or_default()))
+}
+
+/// The build that the node runs. `None` if it does not say, as Apache Kafka and Ottla before 0.4.0.
+pub(super) async fn build(peer: &Connection<impl Env>) -> Option<NodeBuild> {
+    // Versions before 2 have no tagged fields.
+    if peer.version_of::<DescribeLogDirsRequest>().ok()? < 2 {
+        return None;
+    }
+    let unknown_tagged_fields = vec![NodeBuild::question()];
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
+    NodeBuild::among(&peer.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
 }
 
 /// Whether the broker takes no new replicas.

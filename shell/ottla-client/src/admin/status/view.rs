@@ -11,6 +11,7 @@ use super::questions::LogDirStatus;
 use crate::admin::health;
 use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use crate::cluster::Partition;
+use crate::node_build::NodeBuild;
 use crate::topic_partition::TopicPartition;
 
 /// A running observer fetches twice a second. The leader lists one that has gone for minutes.
@@ -23,6 +24,8 @@ pub struct NodeStatus {
     pub id: i32,
     pub address: Option<String>,
     pub rack: Option<String>,
+    /// `None` unless the node is a broker of Ottla 0.4.0 or later that answers.
+    pub build: Option<NodeBuild>,
     /// `None` for a node that is no broker.
     pub broker: Option<BrokerStatus>,
     pub is_voter: bool,
@@ -151,6 +154,7 @@ fn of_broker(broker: &BrokerListing, own: Option<&NodeAnswers>) -> NodeStatus {
         id: broker.id,
         address: Some(broker.address()),
         rack: broker.rack.as_ref().map(ToString::to_string),
+        build: own.build,
         broker: Some(status),
         ..NodeStatus::default()
     }

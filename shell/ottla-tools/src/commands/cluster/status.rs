@@ -47,8 +47,17 @@ fn text(view: &ClusterStatus) -> String {
         text.push_str(&format!("  {count} {state}\n"));
     }
     text.push('\n');
-    let header =
-        ["NODE", "ADDRESS", "ROLE", "STATE", "RACK", "LEADERS", "REPLICAS", "METADATA-LAG"];
+    let header = [
+        "NODE",
+        "ADDRESS",
+        "ROLE",
+        "STATE",
+        "RACK",
+        "LEADERS",
+        "REPLICAS",
+        "METADATA-LAG",
+        "VERSION",
+    ];
     let mut table = table::table(&header);
     let known = |word: Option<String>| word.unwrap_or_else(|| "-".to_owned());
     for node in &view.nodes {
@@ -61,6 +70,7 @@ fn text(view: &ClusterStatus) -> String {
             node.leaders.to_string(),
             node.replicas.to_string(),
             known(node.metadata_lag.map(|lag| lag.to_string())),
+            known(node.build.as_ref().map(ToString::to_string)),
         ]);
     }
     text.push_str(&table::text(&table));
@@ -109,5 +119,7 @@ fn node_json(node: &NodeStatus) -> Value {
         "leaders": node.leaders,
         "replicas": node.replicas,
         "metadata_lag": node.metadata_lag,
+        "version": node.build.as_ref().map(|build| &build.version),
+        "commit": node.build.as_ref().and_then(|build| build.commit.as_ref()),
     })
 }
