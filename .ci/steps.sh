@@ -1,7 +1,7 @@
 # Runs the steps of .ci/run, and keeps their results. A step reports a check that it left out in a line `SKIPPED …`.
 
 scratch=$(mktemp -d)
-touch "$scratch"/{passed,skipped,failed}
+touch "$scratch"/{passed,skipped,failed,parts}
 declare -A jobs_by_name
 clean_up() {
   for job in "${!jobs_by_name[@]}"; do
@@ -55,7 +55,7 @@ summary() {
   passed=$(wc -l <"$scratch/passed") skipped=$(wc -l <"$scratch/skipped")
   failed=$(grep -ac '^FAILED ' "$scratch/failed" || true)
   echo
-  cat "$scratch/skipped" "$scratch/failed"
+  cat "$scratch/parts" "$scratch/skipped" "$scratch/failed"
   echo "== ${lanes[*]}: $passed steps passed, $failed failed, $skipped checks skipped, in $((SECONDS / 60)) min $((SECONDS % 60)) s"
   if [ "$failed" != 0 ] || { [ -n "$no_skips" ] && [ "$skipped" != 0 ]; }; then exit 1; fi
   exit 0

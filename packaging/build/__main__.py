@@ -1,5 +1,7 @@
 """Builds Ottla's container image and packages. Needs Python 3.11; `image` and `deb` need Debian's apt and dpkg.
 
+dist     all files of a release, with their checksums; needs helm, and what `static` needs unless --binary is given
+archive  the binary as a tar.gz, for install.sh and cargo binstall
 image    the root folder, and an archive for `docker load` or `podman load`
 deb      a Debian package with a systemd unit, completions and man pages
 npm      an npm package that carries the binary
@@ -9,39 +11,44 @@ static   static binaries (musl); needs rustup, and cargo-zigbuild with zig
 
 import argparse
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-import image
-import packages
+import release
 from binary import DEBIAN_NAMES, REPOSITORY, Binary, build_release, build_static
-
-KINDS = {"image": image.build, "deb": packages.deb, "npm": packages.npm, "wheel": packages.wheel}
+from release import KINDS
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(
         "packaging/build", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("kinds", nargs="+", choices=[*KINDS, "static"])
-    parser.add_argument("--binary", type=Path, help="the binary to pack; without it, cargo builds a release")
+    parser.add_argument("kinds", nargs="+", choices=[*KINDS, "static", "dist"])
+    packed = "the binary to pack; without it, cargo builds a release. dist takes one for each processor"
+    parser.add_argument("--binary", type=Path, action="append", default=[], help=packed)
     parser.add_argument("--native", type=Path, help="a binary that runs here, if --binary is for another processor")
     parser.add_argument("--out", type=Path, default=REPOSITORY / "target/packages")
     parser.add_argument("--fast", action="store_true", help="do not compress")
-    parser.add_argument("--machine", choices=list(DEBIAN_NAMES), help="static: only for this processor")
-    parser.add_argument("--profile", default="release", help="static: cargo's profile")
+    parser.add_argument("--machine", choices=list(DEBIAN_NAMES), help="static, dist: only for this processor")
+    parser.add_argument("--profile", default="release", help="static, dist: cargo's profile")
     flags = parser.parse_args()
     os.umask(0o022)
     out = flags.out.resolve()
     out.mkdir(parents=True, exist_ok=True)
+    machines, level = [flags.machine] if flags.machine else list(DEBIAN_NAMES), 0 if flags.fast else 6
     for kind in flags.kinds:
         if kind == "static":
-            for machine in [flags.machine] if flags.machine else DEBIAN_NAMES:
-                print(build_static(machine, flags.profile, out))
+            for machine in machines:
+                print(shutil.copy(build_static(machine, flags.profile), out / f"ottla-{machine}-linux"))
+        elif kind == "dist":
+            release.prepare(out)
+            binaries = flags.binary or [build_static(machine, flags.profile) for machine in machines]
+            print(*release.build(binaries, flags.native, out, level), sep="\n")
         else:
-            binary = Binary(flags.binary or build_release(), flags.native)
-            print(KINDS[kind](binary, out, 0 if flags.fast else 6))
+            for path in flags.binary or [build_release()]:
+                print(KINDS[kind](Binary(path, flags.native), out, level))
 
 
 try:

@@ -19,9 +19,7 @@ class Binary:
 
     def __init__(self, path: Path, native: Path | None) -> None:
         self.content = path.read_bytes()
-        if self.content[:4] != b"\x7fELF" or self.content[18:20] not in ELF_MACHINES:
-            sys.exit(f"{path} is not a Linux binary for x86_64 or aarch64")
-        self.machine = ELF_MACHINES[self.content[18:20]]
+        self.machine = machine_of(path)
         if self.machine != platform.machine() and not native:
             sys.exit(f"{path} is for {self.machine}; add --native with the same version for this machine")
         self.native = (native or path).resolve()
@@ -30,12 +28,25 @@ class Binary:
         # The minor version of the oldest glibc that runs it; None for a static binary.
         self.glibc = max(map(int, re.findall(rb"\0GLIBC_2\.(\d+)", self.content)), default=None)
 
+    @property
+    def target(self) -> str:
+        """Rust's name of the platform."""
+        return f"{self.machine}-unknown-linux-{'gnu' if self.glibc else 'musl'}"
+
     def ask(self, *arguments: str | Path) -> str:
         return output(self.native, *arguments)
 
     def link_scripts(self, folder: Path, target: str) -> None:
         """Makes Kafka's script names in `folder` lead to `target`."""
         self.ask("scripts", "link", folder, "--target", target)
+
+
+def machine_of(path: Path) -> str:
+    with path.open("rb") as file:
+        header = file.read(20)
+    if header[:4] != b"\x7fELF" or header[18:20] not in ELF_MACHINES:
+        sys.exit(f"{path} is not a Linux binary for x86_64 or aarch64")
+    return ELF_MACHINES[header[18:20]]
 
 
 def output(*command: str | Path, folder: Path | None = None) -> str:
@@ -60,7 +71,7 @@ def build_release() -> Path:
     return REPOSITORY / "target/release/ottla"
 
 
-def build_static(machine: str, profile: str, out: Path) -> Path:
+def build_static(machine: str, profile: str) -> Path:
     """Zig compiles the parts in C, because it brings musl for both processors."""
     if not shutil.which("cargo-zigbuild"):
         sys.exit("static binaries need cargo-zigbuild and zig: pip install cargo-zigbuild ziglang")
@@ -68,5 +79,4 @@ def build_static(machine: str, profile: str, out: Path) -> Path:
     output("rustup", "target", "add", target, folder=REPOSITORY)
     flags = ["--profile", profile, "--target", target, "--target-dir", "target"]
     output("cargo", "zigbuild", "--locked", "-p", "ottla", *flags, folder=REPOSITORY)
-    built = REPOSITORY / "target" / target / ("debug" if profile == "dev" else profile) / "ottla"
-    return Path(shutil.copy(built, out / f"ottla-{machine}-linux"))
+    return REPOSITORY / "target" / target / ("debug" if profile == "dev" else profile) / "ottla"

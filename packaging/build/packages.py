@@ -1,9 +1,10 @@
-"""The packages for Debian, npm and PyPI. Each function takes the level of compression and returns the file."""
+"""The archive, and the packages for Debian, npm and PyPI. Each function takes the level of compression and returns the file."""
 
 import base64
 import email.utils
 import gzip
 import hashlib
+import io
 import json
 import os
 import shutil
@@ -20,6 +21,22 @@ COMPLETIONS = {
     "zsh": "zsh/vendor-completions/_ottla",
     "fish": "fish/vendor_completions.d/ottla.fish",
 }
+
+
+def archive(binary: Binary, out: Path, level: int) -> Path:
+    """install.sh and the metadata for binstall in shell/ottla/Cargo.toml rely on its name and layout."""
+    package = out / f"ottla-{binary.version}-{binary.target}.tar.gz"
+    files = [("ottla", binary.content, 0o755), ("LICENSE", (REPOSITORY / "LICENSE").read_bytes(), 0o644)]
+    with tarfile.open(package, "w:gz", compresslevel=level) as packed:
+        for name, content, mode in files:
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode, entry.mtime = len(content), mode, int(release_time())
+            packed.addfile(entry, io.BytesIO(content))
+    return package
+
+
+def release_time() -> float:
+    return float(os.environ.get("SOURCE_DATE_EPOCH") or CHANGES.stat().st_mtime)
 
 
 def deb(binary: Binary, out: Path, level: int) -> Path:
@@ -62,7 +79,7 @@ def deb(binary: Binary, out: Path, level: int) -> Path:
 
 def changelog(version: str) -> str:
     """One entry in Debian's format. The project has no mail address."""
-    date = email.utils.formatdate(float(os.environ.get("SOURCE_DATE_EPOCH") or CHANGES.stat().st_mtime))
+    date = email.utils.formatdate(release_time())
     entry = f"  * Ottla {version}. NEWS.gz in this folder lists the changes."
     return f"ottla ({version}) unstable; urgency=medium\n\n{entry}\n\n -- {MAINTAINER} <>  {date}\n"
 
@@ -76,8 +93,8 @@ def npm(binary: Binary, out: Path, level: int) -> Path:
     fields = json.loads((root / "package.json").read_text()) | {"version": binary.version, "cpu": [processor]}
     put(root / "package.json", json.dumps(fields | ({"libc": ["glibc"]} if binary.glibc else {}), indent=2))
     package = out / f"ottla-{binary.version}-linux-{processor}.tgz"
-    with tarfile.open(package, "w:gz", compresslevel=level) as archive:
-        archive.add(root, "package")
+    with tarfile.open(package, "w:gz", compresslevel=level) as packed:
+        packed.add(root, "package")
     shutil.rmtree(root)
     return package
 
@@ -103,9 +120,9 @@ def wheel(binary: Binary, out: Path, level: int) -> Path:
         record += f"{name},sha256={digest},{len(content)}\n"
     files[f"{about}/RECORD"] = record.encode()
     package = out / f"ottla-{binary.version}-py3-none-{'.'.join(platforms)}.whl"
-    with zipfile.ZipFile(package, "w") as archive:
+    with zipfile.ZipFile(package, "w") as packed:
         for name, content in files.items():
             entry = zipfile.ZipInfo(name)
             entry.external_attr = (0o100755 if "/bin/" in name else 0o100644) << 16
-            archive.writestr(entry, content, zipfile.ZIP_DEFLATED, level)
+            packed.writestr(entry, content, zipfile.ZIP_DEFLATED, level)
     return package

@@ -1,34 +1,41 @@
 """Checks the image and the packages as users get them. Needs Python 3.11, and Debian's apt and dpkg.
 
   packages             installs the packages outside the checkout, and uses them; needs Node.js
+  release FOLDER       the same for the files of `cargo xtask dist`, and the image's first case if containers can run
   image [CASE...]      the image's cases; needs Node.js
   compose FILE...      brings up compose files that were written for other images
   engine -- COMMAND    runs tests that use Testcontainers; every container is Ottla's image
   measure              the container's size, start and memory
 
-All but `packages` need root, iproute2 and PyYAML. They run in namespaces of their own, without a container engine.
+All but `packages` and `release` need root, iproute2 and PyYAML. They run in namespaces of their own, without a container engine.
 """
 
 import argparse
 import importlib.util
+import platform
+import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from subprocess import TimeoutExpired
 
 import containers
 import installed
+import installer
 from containers import Failed, Host, Skipped, run
+
+# The words for each processor in the names of the files.
+PROCESSORS = {"x86_64": ["x86_64", "amd64", "x64"], "aarch64": ["aarch64", "arm64"]}
+IMAGE_CASE = "kafkajs_uses_a_file_for_bitnami"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
         "packaging/check", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("what", choices=["packages", "image", "compose", "engine", "measure"])
+    parser.add_argument("what", choices=["packages", "release", "image", "compose", "engine", "measure"])
     parser.add_argument("words", nargs="*")
     parser.add_argument("--binary", type=Path, help="the binary to pack; without it, cargo builds a release")
     parser.add_argument("--image", type=Path, help="an archive that is built already")
@@ -45,9 +52,14 @@ def main() -> int:
         options = [f"--binary={flags.binary}"] if flags.binary else []
         options += [f"--out={scratch}"] + ([] if flags.what == "measure" else ["--fast"])
         build = partial(run, sys.executable, installed.PACKAGING / "build", *options, timeout=None)
+        if flags.what == "release":
+            if len(flags.words) != 1:
+                parser.error("release needs one folder")
+            return check_release(Path(flags.words[0]).resolve(), scratch)
         if flags.what == "packages":
-            build("deb", "npm", "wheel")
-            return report({case.__name__: partial(case, scratch) for case in installed.CASES}, None)
+            build("archive", "deb", "npm", "wheel")
+            cases = [installer.install_sh_checks_before_it_installs, *installed.USES, *installed.SOURCES]
+            return report({case.__name__: partial(case, scratch) for case in cases}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"
         if reason:
             print(f"SKIPPED {flags.what}: this machine cannot run the containers: {reason}")
@@ -57,6 +69,21 @@ def main() -> int:
         if flags.what == "image" and not (installed.KAFKAJS / "node_modules").exists():
             run("npm", "ci", "--prefix", installed.KAFKAJS)
         return containers.isolate(scratch)
+
+
+def check_release(folder: Path, scratch: Path) -> int:
+    """Uses the files for this machine's processor. The others are only compared with their checksums."""
+    run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=folder)
+    names = PROCESSORS[platform.machine()]
+    for file in folder.iterdir():
+        if any(name in file.name for name in names):
+            (scratch / file.name).symlink_to(file)
+    checks = {case.__name__: partial(case, scratch) for case in installed.USES}
+    checks["install_sh_takes_the_release"] = partial(installer.takes_the_release, folder, scratch)
+    checks["the_chart_names_the_image"] = partial(installed.the_chart_names_the_image, folder)
+    failed = report(checks, None)
+    image = ["image", IMAGE_CASE, "--if-possible", f"--image={next(scratch.glob('*.image.tar'))}"]
+    return failed | subprocess.run([sys.executable, installed.PACKAGING / "check", *image], check=False).returncode
 
 
 def in_isolation(flags: argparse.Namespace, archive: Path) -> int:
@@ -89,7 +116,7 @@ def report(checks: dict[str, Callable[[], str | None]], host: Host | None) -> in
         except Skipped as reason:
             print(f"SKIPPED {name}: {reason}", flush=True)
             skipped += 1
-        except (Failed, OSError, ValueError, TimeoutExpired) as error:
+        except (Failed, OSError, ValueError, subprocess.TimeoutExpired) as error:
             print(f"FAILED  {name}: {error}", flush=True)
             for container in host.containers if host else []:
                 print(f"--- {container.name}\n{container.log()[-2000:]}", file=sys.stderr)

@@ -137,10 +137,21 @@ def each_alert_fires_with_the_labels_of_the_chart(scratch: Path) -> str:
     return alerts.check(scratch)
 
 
-CASES: list[Callable[[Path], str | None]] = [
+def the_chart_names_the_image(release: Path) -> None:
+    if not shutil.which("helm"):
+        raise Skipped("helm is not installed")
+    version = next(release.glob("*.image.tar")).name.split("-")[1]
+    rendered = run("helm", "template", "k", release / f"ottla-chart-{version}.tgz")
+    expect(f"ottla/ottla:{version}" in rendered, True)
+
+
+USES: list[Callable[[Path], str | None]] = [
     the_debian_package_does_the_main_job_and_reports_to_systemd,
     the_npm_package_runs_a_broker,
     the_wheel_runs_a_broker,
+]
+# These check files of the repository.
+SOURCES: list[Callable[[Path], str | None]] = [
     the_helm_chart_is_well_formed,
     each_alert_fires_with_the_labels_of_the_chart,
 ]

@@ -33,7 +33,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         return Err(USAGE.to_string());
     }
     let (libraries, mut compiled) = (libraries()?, BTreeSet::new());
-    for release in given.as_deref().map_or_else(released::versions, |one| vec![one]) {
+    for release in given.as_deref().map_or(released::versions(), |one| vec![one]) {
         let files = harness::target().join("compatible").join(release);
         released::unpack(release, &files)?;
         compile_programs(release, &files, &libraries, &mut compiled)?;

@@ -7,6 +7,7 @@ mod codegen;
 mod compatible;
 mod conformance;
 mod differential;
+mod dist;
 mod faults;
 mod files;
 mod fuzz;
@@ -46,6 +47,8 @@ enum RepositoryTask {
     Verify(verify::VerifyOptions),
     /// Format, apply clippy's suggestions, regenerate code
     Fix,
+    /// Make all files of a release, then install and use them
+    Dist(dist::DistOptions),
     /// Run real clients against the real binary, or another broker
     Conformance(conformance::ConformanceOptions),
     /// Measure Ottla and Apache Kafka side by side; see docs/benchmarks
@@ -89,6 +92,7 @@ fn main() -> ExitCode {
         RepositoryTask::Compatible(passed) => compatible::run(&passed.args),
         RepositoryTask::Verify(options) => verify::verify(options),
         RepositoryTask::Fix => verify::fix(),
+        RepositoryTask::Dist(options) => dist::run(&options),
         RepositoryTask::Conformance(options) => conformance::run(options),
         RepositoryTask::Bench(passed) => bench::run(&passed.args),
         RepositoryTask::Torture(options) => torture::run(&options),

@@ -4,12 +4,11 @@
 use std::process::Command;
 
 use crate::codegen::protocol_dir;
+use crate::source;
 
-const NEEDS: &str = "Needs a command in KAFKA_WIRE_ORACLE. It must answer `list`, `encode NAME VERSION JSON` and \
-`decode NAME VERSION HEX`, a line each.";
+const KAFKA: &str = "4.4.0";
 
 #[derive(clap::Args)]
-#[command(after_help = NEEDS)]
 pub(crate) struct OracleOptions {
     /// Number of random values to compare
     #[arg(long, value_name = "N")]
@@ -23,13 +22,17 @@ pub(crate) struct OracleOptions {
 }
 
 pub(crate) fn run(options: &OracleOptions) -> Result<(), String> {
-    std::env::var_os("KAFKA_WIRE_ORACLE").ok_or(NEEDS)?;
     let mut cargo = Command::new(env!("CARGO"));
+    // The paths travel as variables, so that the shell does not split them.
+    cargo.env("KAFKA_WIRE_ORACLE", r#"java -cp "$ORACLE_JARS/*" "$ORACLE_PROGRAM""#);
+    cargo.env("ORACLE_JARS", harness::kafka::jars(KAFKA)?);
+    cargo.env("ORACLE_PROGRAM", source::root().join("conformance/java/KafkaWire.java"));
     cargo.args(["test", "--quiet", "--package", "ottla-protocol", "--test", "oracle"]);
     cargo.envs(options.values.iter().map(|values| ("ORACLE_VALUES", values)));
     cargo.envs(options.seed.iter().map(|seed| ("ORACLE_SEED", seed)));
     if options.write_vectors {
-        cargo.env("ORACLE_VECTORS", protocol_dir().join("tests/vectors/kafka-4.4.0.txt"));
+        cargo
+            .env("ORACLE_VECTORS", protocol_dir().join(format!("tests/vectors/kafka-{KAFKA}.txt")));
     }
     harness::run(&mut cargo)
         .map_err(|error| format!("{error}\noracle: some messages differ from Kafka's"))

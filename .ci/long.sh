@@ -1,0 +1,119 @@
+# The parts of the lane `long`, for .ci/run. Each runs by itself, and is meant to take at most 30 minutes on two cores.
+# Those that call `optimized` share the binary of the part `install`.
+
+long_parts=(
+  install instructions api oracles fuzz-stable fuzz models crashes sim plants planted-tests clients http mirror
+  suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+)
+for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
+long_parts+=(static-x86_64 static-aarch64 dist)
+
+long_part() {
+  local seed=$((16#$(git rev-parse HEAD | cut -c1-7))) ottla=${LONG_BINARY:-$target/installed/bin/ottla} began=$SECONDS
+  echo "== long:$1, with the seed $seed of this commit"
+  unset RUSTC_WORKSPACE_WRAPPER
+  case $1 in
+    suite-* | upgrade-* | static-*) "long_${1%%-*}" "${1#*-}" ;;
+    *) "long_${1//-/_}" ;;
+  esac
+  echo "== long:$1 took $(((SECONDS - began) / 60)) min" | tee -a "$scratch/parts"
+}
+
+# The README's install, once in a run.
+optimized() {
+  [ -z "${LONG_BINARY:-}${is_installed:-}" ] || return 0
+  must cargo install --locked --path shell/ottla --root "$target/installed" --target-dir "$target"
+  is_installed=1
+}
+
+long_install() {
+  optimized
+  step .ci/main-job "$ottla"
+}
+long_instructions() {
+  step "$xtask" instructions --if-possible
+  step .ci/check-macos
+}
+long_api() { step "$xtask" compatible; }
+long_oracles() {
+  step "$xtask" oracle --seed "$seed"
+  step conformance/schema-rules/compare.py avro --seed "$seed"
+  tool actionlint from_conda actionlint
+  step needs actionlint actionlint
+}
+long_fuzz_stable() { step "$xtask" fuzz --stable; }
+long_fuzz() { step nightly_fuzz; }
+nightly_fuzz() {
+  if rustup toolchain list | grep -q '^nightly'; then "$xtask" fuzz --seed "$seed"; else echo "SKIPPED fuzz: no nightly compiler"; fi
+}
+long_models() { step env OTTLA_MODEL_STATES=0 cargo test --release --locked -p ottla-raft -p ottla-replica --test it model::; }
+long_crashes() {
+  # The losses of a power cut are the same for every commit.
+  step env OTTLA_FIRST_SEED="$seed" OTTLA_CRASH_SEEDS=75 OTTLA_REBUILT_SEEDS=2000 OTTLA_SCHEDULE_SEEDS=1000 \
+    cargo test --release --locked -p ottla-log -p ottla-coordinator --test it
+}
+long_sim() { step "$xtask" sim --seconds 900 --start "$seed"; }
+# Every planted bug, also those that are too rare or too slow for the lane `faults`: by a seed, or by its test.
+long_plants() { step cargo run --release --locked -p ottla-sim --features planted -- plants --seeds 10000; }
+long_planted_tests() { step .ci/planted-tests; }
+
+long_clients() {
+  optimized
+  step "$xtask" conformance --nodes 3 --long --binary "$ottla"
+}
+long_http() {
+  optimized
+  step env OTTLA="$ottla" conformance/http/run 50 "$seed"
+}
+long_mirror() {
+  optimized
+  step python3 conformance/mirror.py "$ottla" --rounds 20 --seed "$seed"
+  step python3 conformance/mirror.py "$ottla" --kafka 4.4.0
+  step env OTTLA_FIRST_SEED="$seed" OTTLA_MIRROR_SEEDS=30 cargo test --locked -p ottla-mirror whatever_fails
+}
+long_suite() {
+  optimized
+  step "$xtask" suites "$1" --binary "$ottla"
+}
+long_faults() {
+  optimized
+  step "$xtask" faults --seconds 1500 --seed "$seed" --if-possible --binary "$ottla"
+}
+long_torture() {
+  optimized
+  step "$xtask" torture --rounds 100 --seed "$seed" --binary "$ottla"
+}
+long_mixed() {
+  optimized
+  step "$xtask" mixed --seed "$seed" --binary "$ottla"
+}
+long_migration() {
+  optimized
+  step "$xtask" migration --nodes 3 --binary "$ottla"
+  step env OTTLA="$ottla" python3 conformance/streams_handover.py
+}
+long_upgrade() {
+  optimized
+  step "$xtask" chaos --upgrade-from "$1" --rounds 20 --seed "$seed" --binary "$ottla"
+}
+
+long_static() {
+  with_zig
+  step python3 packaging/build static --machine "$1"
+}
+# Packs the static binaries in LONG_STATIC. Without that folder it builds them, unless the two parts above have.
+long_dist() {
+  tool helm from_conda kubernetes-helm
+  if [ -n "${LONG_STATIC:-}" ]; then
+    step "$xtask" dist --binary "$LONG_STATIC/ottla-x86_64-linux" --binary "$LONG_STATIC/ottla-aarch64-linux"
+  else
+    with_zig
+    step "$xtask" dist
+  fi
+}
+with_zig() {
+  tool cargo-zigbuild from_pip cargo-zigbuild ziglang
+  local python=$target/tools/cargo-zigbuild/bin/python
+  if [ -x "$python" ]; then export CARGO_ZIGBUILD_PYTHON_PATH=$python; fi
+}
+from_pip() { python3 -m venv "$1" && "$1/bin/pip" install --quiet "${@:2}"; }

@@ -1,0 +1,78 @@
+"""install.sh, with releases in a folder and on a web server of the loopback interface."""
+
+import hashlib
+import os
+import subprocess
+import threading
+import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from containers import WAIT_SECONDS, expect, run
+from installed import PACKAGING
+
+REPOSITORY = PACKAGING.parent
+
+
+def install_sh_checks_before_it_installs(scratch: Path) -> None:
+    archive, release, home = next(scratch.glob("*.tar.gz")), scratch / "a release", scratch / "a home"
+    release.mkdir()
+    (release / archive.name).symlink_to(archive)
+    binary = home / ".local/bin/ottla"
+    binary.parent.mkdir(parents=True)
+    binary.write_text("the last version")
+    line = f"{hashlib.sha256(archive.read_bytes()).hexdigest()}  {archive.name}\n"
+
+    def install(place: str | Path) -> subprocess.CompletedProcess[str]:
+        command = ["sh", REPOSITORY / "install.sh", place]
+        variables = {"PATH": os.environ["PATH"], "HOME": str(home)}
+        return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False)
+
+    with served(release) as url:
+        for checksums, place, error in [
+            (line, f"{url}/elsewhere", "cannot get"),
+            (f"{'0' * 64}{line[64:]}", url, "does not fit its checksum"),
+            (line.replace("-linux-", "-hurd-"), release, "lists no archive"),
+            (line + line.replace("ottla-", "ottla-1"), release, "several versions"),
+        ]:
+            (release / "SHA256SUMS").write_text(checksums)
+            done = install(place)
+            expect((done.returncode, error in done.stderr or done.stderr), (1, True))
+            expect((os.listdir(binary.parent), binary.read_text()), (["ottla"], "the last version"))
+        (release / "SHA256SUMS").write_text(line)
+        done = install(f"{url}/")
+    expect((done.returncode, done.stderr, os.listdir(binary.parent)), (0, "", ["ottla"]))
+    version = do_main_job(binary).split()[1]
+    # `cargo binstall` must find the same archive.
+    manifest = tomllib.loads((REPOSITORY / "shell/ottla/Cargo.toml").read_text())
+    pattern = manifest["package"]["metadata"]["binstall"]["pkg-url"].rsplit("/", 1)[1]
+    target = archive.name.removeprefix(f"ottla-{version}-").removesuffix(".tar.gz")
+    expect(pattern.replace("{ version }", version).replace("{ target }", target), archive.name)
+
+
+def takes_the_release(release: Path, scratch: Path) -> str:
+    run("sh", release / "install.sh", release, "--to", scratch / "bin")
+    return do_main_job(scratch / "bin/ottla")
+
+
+def do_main_job(binary: Path) -> str:
+    """Returns the binary's version."""
+    return run(REPOSITORY / ".ci/main-job", binary).strip()
+
+
+class QuietFiles(SimpleHTTPRequestHandler):
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextmanager
+def served(folder: Path) -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(QuietFiles, directory=str(folder))) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05]).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
