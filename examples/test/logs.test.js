@@ -20,9 +20,13 @@ appTest(
     }
     async function logAndRotate(count) {
       await log(Array.from({ length: count }, () => next((now += 10))).flat())
-      if (++rotations % 2 === 0) return renameSync(file, `${file}.${rotations}`)
-      copyFileSync(file, `${file}.${rotations}`)
-      truncateSync(file)
+      if (++rotations % 2 === 0) renameSync(file, `${file}.${rotations}`)
+      else {
+        copyFileSync(file, `${file}.${rotations}`)
+        truncateSync(file)
+      }
+      // A collector that falls far behind loses datagrams, and reads the rotated files out of their order.
+      await until('the lines are in', () => rig.of(raw).length >= sent.length)
     }
     await log(['tcp', 'file'].map(via => ({ via, text: 'x'.repeat(20 * LINE_BYTES) })))
     await logAndRotate(3000)
