@@ -1,7 +1,7 @@
 """Measures Ottla beside Apache Kafka in one run, and prints the tables and the goals.
 
 usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.json] ...
-       python3 bench/measure render FILE.json       rewrites the figures in docs/benchmarks and docs/guide/sizing.md
+       python3 bench/measure render FILE.json       rewrites the figures in docs/benchmarks
 
 Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
 and for the cell `cut` network namespaces of its own, which need root.

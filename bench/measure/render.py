@@ -9,7 +9,7 @@ import svg
 from tables import NAMES, PLOTS, TABLES, Figure, Results, number
 from tools import ROOT
 
-PAGE, SIZING = ROOT / "docs/benchmarks/README.md", ROOT / "docs/guide/sizing.md"
+PAGE, SIZING = ROOT / "docs/benchmarks/README.md", ROOT / "docs/benchmarks/sizing.md"
 # The load of the sizing page, beside 1 GB/s.
 REPLICAS, REQUESTS_PER_S, PARTITIONS, NODES = 3, 20_000, 10_000, 6
 
@@ -74,7 +74,7 @@ def sizing(results: Results) -> dict[str, str]:
              "a GB to a consumer, from the page cache: CPU-s": read, "a GB to a consumer, from the disk: CPU-s": of("backlog.cold_cpu_s_per_gb"),
              "TLS adds to a GB that a node receives: CPU-s": tls_in, "TLS adds to a GB that a node sends: CPU-s": tls_out,
              "a produce request, on all three replicas together: CPU-µs": request, "an idle partition: bytes of memory": partition,
-             "bytes that a replica writes for a byte of records": written, "most memory of a node under load: MiB": node_mib}
+             "bytes that a replica writes for a byte of records": written, "most memory under load, the mean of three nodes: MiB": node_mib}
     parts = {"leaders": leader, "two followers": (REPLICAS - 1) * follower, "one group of consumers": read,
              f"{REQUESTS_PER_S:,} produce requests a second": REQUESTS_PER_S * request / 1e6}
     plain = sum(parts.values())

@@ -1,5 +1,5 @@
 //! Every reader of a file or of standard input gets a file, a pipe, and an input past its limit. The limits are those of
-//! the table in `docs/guide/configuration.md`.
+//! the table in `docs/reference/limits.md`.
 
 use crate::shell::BashSession;
 
