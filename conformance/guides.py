@@ -2,7 +2,7 @@
 
 usage: python3 conformance/guides.py BINARY [PAGE...]
 
-Each page of docs/guide with a block "```console" gets a node and a folder, which has the files of the first application.
+Each page in PAGES gets a node and a folder, which has the files of the first application.
 
     ```js NAME            the block is saved as NAME; so is one of any other language
     ```console            each line after "$ " is run. It must succeed, and print the lines below it
@@ -10,7 +10,7 @@ Each page of docs/guide with a block "```console" gets a node and a folder, whic
     ```console fails      the commands must fail, and standard error counts as output
 
 In the output, "…" stands for any text within a line, and alone in its line for any lines. A command that ends with "&" runs
-until the page ends, and the next one waits for its output. "$ export NAME=VALUE" holds for the rest of the page.
+until the page ends, and the next one waits for its output. "$ NAME=VALUE", also with "export", holds for the rest of the page.
 The ports 9092 and 9404 of localhost stand for the page's node. 9094 and 9192 to 9194 stand for free ones.
 """
 
@@ -19,7 +19,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shlex
 import signal
 import socket
 import subprocess
@@ -36,8 +35,12 @@ from harness.node import PORT_MARKS, Node, free_port
 
 GUIDES = REPOSITORY / "docs" / "guide"
 KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
+PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
+monitoring production quotas scripts slow streams tls upgrades"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-COMMAND = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
+# A command goes on in the next line after a backslash, and within quotes.
+COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
+ASSIGNMENT = re.compile(r"export .*|\w+=(\$\(.*\)|\S)*")
 PORT = re.compile(r"(localhost:|127\.0\.0\.1:|--port )(9092|9404|9094|919[234])\b")
 SECONDS_MAX = 90
 # A page waits much of its time.
@@ -71,8 +74,10 @@ class Terminal:
 
     def enter(self, command: str, expected: str, marks: list[str]) -> None:
         command, pattern = self.with_ports(command), self.pattern(expected)
-        if command.startswith("export "):
-            self.variables |= dict(word.split("=", 1) for word in shlex.split(command)[1:])
+        if ASSIGNMENT.fullmatch(command):
+            line = ["bash", "-aec", f"{command}; env -0 -u SHLVL -u _"]
+            printed = subprocess.check_output(line, cwd=self.folder, env=self.variables, text=True, timeout=SECONDS_MAX)
+            self.variables = dict(entry.split("=", 1) for entry in printed.split("\0")[:-1])
         elif command.endswith("&"):
             self.start(command.removesuffix("&"), expected, pattern)
         else:
@@ -94,7 +99,8 @@ class Terminal:
             done = subprocess.run(
                 line, cwd=self.folder, env=self.variables, input="", stdout=subprocess.PIPE, stderr=errors, text=True, check=False
             )
-            if (done.returncode != 0) == fails and pattern.fullmatch(done.stdout):
+            # The answers that curl prints end without a line break.
+            if (done.returncode != 0) == fails and pattern.fullmatch(re.sub(r"(?<=[^\n])\Z", "\n", done.stdout)):
                 return
             if "eventually" not in marks or time.monotonic() > deadline:
                 got = f"{done.stdout}{done.stderr or ''}"
@@ -181,9 +187,8 @@ def run_blocks(terminal: Terminal, page: str) -> int:
 def main(binary: Path, names: list[str]) -> bool:
     if not (KAFKAJS / "node_modules" / "kafkajs").exists():
         subprocess.run(["npm", "ci", "--silent"], cwd=KAFKAJS, check=True)
-    names = names or [page.stem for page in sorted(GUIDES.glob("*.md")) if "\n```console" in page.read_text()]
     with ThreadPoolExecutor(PAGES_AT_ONCE) as threads:
-        results = list(threads.map(lambda name: run_page(binary, name), names))
+        results = list(threads.map(lambda name: run_page(binary, name), names or PAGES.split()))
     return all(results)
 
 

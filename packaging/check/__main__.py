@@ -57,7 +57,7 @@ def main() -> int:
                 parser.error("release needs one folder")
             return check_release(Path(flags.words[0]).resolve(), scratch)
         if flags.what == "packages":
-            build("archive", "deb", "npm", "wheel")
+            build("deb", "npm", "wheel")
             cases = [installer.install_sh_checks_before_it_installs, *installed.USES, *installed.SOURCES]
             return report({case.__name__: partial(case, scratch) for case in cases}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"

@@ -2,7 +2,9 @@
 
 import hashlib
 import os
+import platform
 import subprocess
+import tarfile
 import threading
 import tomllib
 from collections.abc import Iterator
@@ -18,9 +20,13 @@ REPOSITORY = PACKAGING.parent
 
 
 def install_sh_checks_before_it_installs(scratch: Path) -> None:
-    archive, release, home = next(scratch.glob("*.tar.gz")), scratch / "a release", scratch / "a home"
+    """A script takes the binary's place, so that the checksums cost nothing. `takes_the_release` has the real one."""
+    release, home, program = scratch / "a release", scratch / "a home", scratch / "program"
     release.mkdir()
-    (release / archive.name).symlink_to(archive)
+    program.write_text("#!/bin/sh\necho ottla 9.0.0\n")
+    archive = release / name_for_binstall("9.0.0", f"{platform.machine()}-unknown-linux-musl")
+    with tarfile.open(archive, "w:gz") as packed:
+        packed.add(program, "ottla")
     binary = home / ".local/bin/ottla"
     binary.parent.mkdir(parents=True)
     binary.write_text("the last version")
@@ -45,22 +51,22 @@ def install_sh_checks_before_it_installs(scratch: Path) -> None:
         (release / "SHA256SUMS").write_text(line)
         done = install(f"{url}/")
     expect((done.returncode, done.stderr, os.listdir(binary.parent)), (0, "", ["ottla"]))
-    version = do_main_job(binary).split()[1]
-    # `cargo binstall` must find the same archive.
-    manifest = tomllib.loads((REPOSITORY / "shell/ottla/Cargo.toml").read_text())
-    pattern = manifest["package"]["metadata"]["binstall"]["pkg-url"].rsplit("/", 1)[1]
-    target = archive.name.removeprefix(f"ottla-{version}-").removesuffix(".tar.gz")
-    expect(pattern.replace("{ version }", version).replace("{ target }", target), archive.name)
+    expect(run(binary), "ottla 9.0.0\n")
 
 
 def takes_the_release(release: Path, scratch: Path) -> str:
     run("sh", release / "install.sh", release, "--to", scratch / "bin")
-    return do_main_job(scratch / "bin/ottla")
+    printed = run(REPOSITORY / ".ci/main-job", scratch / "bin/ottla").strip()
+    targets = [f"{platform.machine()}-unknown-linux-{library}" for library in ["musl", "gnu"]]
+    expect(any((release / name_for_binstall(printed.split()[1], target)).exists() for target in targets), True)
+    return printed
 
 
-def do_main_job(binary: Path) -> str:
-    """Returns the binary's version."""
-    return run(REPOSITORY / ".ci/main-job", binary).strip()
+def name_for_binstall(version: str, target: str) -> str:
+    """The archive that `cargo binstall` asks for."""
+    manifest = tomllib.loads((REPOSITORY / "shell/ottla/Cargo.toml").read_text())
+    pattern: str = manifest["package"]["metadata"]["binstall"]["pkg-url"].rsplit("/", 1)[1]
+    return pattern.replace("{ version }", version).replace("{ target }", target)
 
 
 class QuietFiles(SimpleHTTPRequestHandler):

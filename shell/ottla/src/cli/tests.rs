@@ -6,7 +6,7 @@ use clap::{Arg, ArgAction, CommandFactory};
 
 use super::Cli;
 
-/// Every command, flag, argument and listed value of the releases, one per line. Each new release adds its own.
+/// Every command, flag, argument and listed value of the releases, one per line. `RELEASE=1` adds those of today.
 const RELEASED: &str = include_str!("released.txt");
 
 #[test]
@@ -15,6 +15,11 @@ fn every_command_and_flag_of_a_release_is_still_there() {
     collect(&Cli::command(), "ottla", &mut words);
     let missing: Vec<&str> = RELEASED.lines().filter(|line| !words.contains(*line)).collect();
     assert!(missing.is_empty(), "missing: {missing:#?}\nthere are: {words:#?}");
+    if std::env::var_os("RELEASE").is_some() {
+        let lines: String = words.iter().flat_map(|word| [word, "\n"]).collect();
+        std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/released.txt"), lines)
+            .unwrap();
+    }
 }
 
 /// Collects the words of a command and of its subcommands.
