@@ -133,15 +133,21 @@ pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }
 
-/// A topic is in use while a coordinator can run on it. One that has lost all replicas can be deleted, so that the
+/// A topic is in use while a coordinator or the registry can run on it. One that has lost all replicas can be deleted, so that the
 /// coordinators start anew.
 pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
     let is_off = topic.name == topic_name::SHARE_GROUP_STATE && !image.features.has_share_groups();
-    if !topic.is_internal()
+    let has_schemas = topic.name == topic_name::SCHEMAS;
+    if !(topic.is_internal() || has_schemas)
         || is_off
         || topic.partitions.values().all(|partition| partition.leader < 0)
     {
         return Ok(());
+    }
+    if has_schemas {
+        let message = "The topic _schemas cannot be deleted: new schemas would get the ids that stored records \
+                       have. Delete single subjects instead.";
+        return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
     }
     let message = format!(
         "The internal topic {} is in use and cannot be deleted: it holds the state of groups or \
