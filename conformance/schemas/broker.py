@@ -94,8 +94,41 @@ def the_topic() -> None:
     same(outcome(admin.create_partitions([NewPartitions("_schemas", 2)])), "INVALID_PARTITIONS")
     same(alter(admin, "_schemas", "max.message.bytes", "300"), "done")
     same(registry.register("a", record("x" * 400))["error_code"], 42209)
-    same(outcome(admin.delete_topics(["_schemas"])), "done")
-    same((registry.get("/subjects"), registry.register("b", record("y"))["id"]), ([], 1))
+    same(outcome(admin.delete_topics(["_schemas"])), "TOPIC_EXCEPTION")
+    same((registry.get("/subjects"), registry.register("b", record("y"))["id"]), (["a"], 2))
+
+
+@case
+def fields_and_parameters() -> None:
+    """a field or a parameter is carried out, or refused by its name"""
+    _, registry, _ = start()
+    path, plain = "/subjects/a/versions", {"schema": '"int"'}
+    rule = {"name": "r", "kind": "CONDITION", "mode": "WRITE", "type": "CEL"}
+    for method, target, body, code, word in [
+        ("POST", path, plain | {"schema_type": "JSON"}, 422, "schemaType"),
+        ("POST", path, plain | {"schemaTagsToAdd": [{"tags": ["PII"]}]}, 422, "schemaTagsToAdd"),
+        ("POST", path, plain | {"ruleSet": {"migrationRules": [rule]}}, 42210, "UPGRADE"),
+        ("POST", path, {"schema": 'syntax = "proto3";'}, 42201, "PROTOBUF"),
+        ("POST", path + "?dryRun=true", plain, 400, "dryRun"),
+        ("POST", path + "?format=logical", plain, 400, "logical"),
+        ("PUT", "/config", {"level": "NONE"}, 422, "level"),
+        ("DELETE", "/subjects/a?permanent=yes", None, 400, "permanent"),
+        ("GET", "/schemas/ids/1?findTags=PII", None, 400, "findTags"),
+    ]:
+        answer = registry.call(method, target, body)
+        assert answer["error_code"] == code and word in answer["message"], answer
+    same(registry.call("POST", path + "?note=1", plain | {"note": 1, "ruleSet": {"domainRules": [rule]}})["id"], 1)
+    same([registry.code("POST", path + query, {"schema": '"string"'}) for query in ["", "?force=true"]], [40901, 0])
+    same([one["id"] for one in registry.get("/schemas?ruleType=CEL&latestOnly=true")], [2])
+    found = registry.get("/schemas/ids/1?fetchMaxId=true")
+    same((found["subject"], found["version"], found["maxId"], found["ts"] > 0), ("a", 1, 2, True))
+    for body in [{"validateFields": True, "compatibilityGroup": "g"}, {"compatibilityGroup": None}]:
+        same(registry.code("PUT", "/config/:.x:b", body), 0)
+    same(registry.get("/config/:.x:b"), {"validateFields": True, "compatibilityLevel": "BACKWARD"})
+    reserved = {"metadata": {"properties": {"confluent:reserved": "old"}}}
+    same([registry.code("POST", "/subjects/:.x:b/versions", reserved | {"schema": record(name)}) for name in ["old", "new"]], [40901, 0])
+    same((registry.get("/subjects/b/versions/1")["subject"], registry.get("/contexts?contextPrefix=.x")), (":.x:b", [".x"]))
+    same({one["subject"] for one in registry.get("/schemas")}, {"a"})
 
 
 @case

@@ -40,7 +40,8 @@ pub enum JsonStyle {
     /// Avro's JSON encoding, which the REST proxy speaks: `{"string":"a"}` in a union, and one character for each byte.
     /// Protobuf's JSON mapping.
     Standard,
-    /// For people and `jq`: an optional value stands bare, a decimal is `"12.30"`, and bytes are base64.
+    /// For people and `jq`: an optional value stands bare, a decimal is `"12.30"`, a date is `"2026-12-13"`,
+    /// and bytes are base64.
     /// Protobuf's fields keep the names of the schema.
     Plain,
 }

@@ -5,6 +5,9 @@ use std::fmt::{self, Write};
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+use crate::error::PayloadError;
+use crate::limits::{MAX_JSON_OBJECTS, MAX_JSON_VALUES};
+
 /// A JSON value as it was written.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum JsonText {
@@ -231,4 +234,36 @@ impl<'de> Visitor<'de> for &mut Literals<'_> {
         }
         Ok(JsonText::Object(members))
     }
+}
+
+/// A parsed payload can take a hundred times its bytes, so its parts are counted first.
+pub(crate) fn check_counts(payload: &[u8]) -> Result<(), PayloadError> {
+    if payload.len() <= MAX_JSON_OBJECTS {
+        return Ok(());
+    }
+    let (mut values, mut objects, mut at) = (0, 0, 0);
+    while let Some(byte) = payload.get(at) {
+        values += usize::from(matches!(byte, b',' | b'[' | b'{'));
+        objects += usize::from(*byte == b'{');
+        if values > MAX_JSON_VALUES || objects > MAX_JSON_OBJECTS {
+            return Err(PayloadError::new(format_args!(
+                "the JSON has over {MAX_JSON_VALUES} values or {MAX_JSON_OBJECTS} objects"
+            )));
+        }
+        at += if *byte == b'"' { string_length(&payload[at..]) } else { 1 };
+    }
+    Ok(())
+}
+
+/// The parser's complaint with its line and column, and with the cause where the parser does not name it.
+pub fn syntax_fault(text: &str, error: &serde_json::Error) -> String {
+    let (line, column) = (error.line(), error.column());
+    let rest = text.split('\n').nth(line.saturating_sub(1)).unwrap_or_default().as_bytes();
+    let cause = match rest.get(column.saturating_sub(1)..).unwrap_or_default() {
+        _ if error.to_string().starts_with("recursion") => "; the limit is 127 levels",
+        [b'/', b'/' | b'*', ..] | [b'#', ..] => "; JSON has no comments",
+        [b'\'', ..] => "; JSON has strings only in double quotes",
+        _ => "",
+    };
+    format!("{error}{cause}")
 }

@@ -10,8 +10,10 @@ mod format;
 
 pub mod framing;
 
+mod calendar;
 mod incompatibility;
 mod json_text;
+mod pattern;
 
 mod avro;
 mod json;
@@ -26,5 +28,6 @@ pub mod registry;
 pub use error::{PayloadError, SchemaError};
 pub use format::{JsonStyle, SchemaFormat};
 pub use incompatibility::Incompatibility;
+pub use json_text::syntax_fault;
 pub use level::CompatibilityLevel;
 pub use parsed::ParsedSchema;

@@ -30,10 +30,22 @@ pub const MAX_IN_PLACE_DEPTH: usize = 40;
 /// Different regular expressions in a JSON Schema.
 pub const MAX_PATTERNS: usize = 1000;
 
+/// Bytes of one regular expression.
+pub const MAX_PATTERN_BYTES: usize = 64 << 10;
+
+/// Memory of all compiled regular expressions of a JSON Schema.
+pub const MAX_COMPILED_PATTERN_BYTES: usize = 8 << 20;
+
+/// Subschemas inside each other during the check of a JSON payload.
+pub const MAX_CHECK_DEPTH: usize = 640;
+
+/// Estimated memory of the parsed schemas that a registry keeps, and of those that the check of one batch holds.
+pub const MAX_CACHED_SCHEMA_BYTES: usize = 48 << 20;
+
 /// Levels of nesting in a payload. Protobuf's own libraries have the same limit.
 pub const MAX_PAYLOAD_DEPTH: usize = 100;
 
-/// Values in a JSON payload. Parsed, each takes up to 160 bytes.
+/// Values in a JSON payload, or fields in a Protobuf payload that is turned into JSON. Parsed, each takes up to 160 bytes.
 pub const MAX_JSON_VALUES: usize = 2_000_000;
 
 /// Objects in a JSON payload. Parsed, each takes over 600 bytes.
@@ -57,4 +69,9 @@ pub const MAX_INCOMPATIBILITIES: usize = 100;
 /// Steps that a walk over a payload of `bytes` may take. Values can take no bytes at all, so bytes alone bound nothing.
 pub(crate) fn payload_steps(bytes: usize) -> usize {
     bytes.saturating_mul(128).saturating_add(10_000)
+}
+
+/// Bytes of the JSON for a payload of `bytes`. Names and defaults come from the schema, so the JSON can be far longer.
+pub(crate) fn json_bytes(bytes: usize) -> usize {
+    bytes.saturating_mul(1024).saturating_add(8 << 20).min(MAX_CONVERTED_BYTES)
 }

@@ -8,7 +8,7 @@ use crate::error::{PayloadError, SchemaError};
 use crate::format::{JsonStyle, SchemaFormat};
 use crate::incompatibility::{FORMAT_CHANGED, Incompatibility};
 use crate::json::JsonSchema;
-use crate::json_text::JsonText;
+use crate::json_text::{JsonText, check_counts};
 use crate::limits::{
     MAX_CHECK_STEPS, MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES,
     payload_steps,
@@ -21,6 +21,7 @@ use crate::protobuf::ProtobufSchema;
 pub struct ParsedSchema {
     canonical: String,
     model: SchemaModel,
+    memory_bytes: usize,
 }
 
 enum SchemaModel {
@@ -38,23 +39,59 @@ impl ParsedSchema {
     ) -> Result<Self, SchemaError> {
         check_sizes(text, references)?;
         let text = text.trim_start_matches('\u{feff}');
-        contained(SchemaError::new, || match format {
+        let (canonical, model) = contained(SchemaError::new, || match format {
             SchemaFormat::Avro => {
                 let schema = AvroSchema::parse(text, references)?;
-                Ok(Self { canonical: schema.canonical(), model: SchemaModel::Avro(schema) })
+                Ok((schema.canonical(), SchemaModel::Avro(schema)))
             }
             SchemaFormat::Protobuf => {
                 let schema = ProtobufSchema::parse(text, references)?;
-                Ok(Self {
-                    canonical: schema.canonical(),
-                    model: SchemaModel::Protobuf(Box::new(schema)),
-                })
+                Ok((schema.canonical(), SchemaModel::Protobuf(Box::new(schema))))
             }
             SchemaFormat::Json => {
                 let (schema, canonical) = JsonSchema::parse(text, references)?;
-                Ok(Self { canonical, model: SchemaModel::Json(Box::new(schema)) })
+                Ok((canonical, SchemaModel::Json(Box::new(schema))))
             }
-        })
+        })?;
+        let texts = text.len() + references.iter().map(|(_, text)| text.len()).sum::<usize>();
+        let tables = match &model {
+            SchemaModel::Avro(schema) => schema.memory_bytes(),
+            SchemaModel::Protobuf(schema) => schema.memory_bytes(),
+            SchemaModel::Json(schema) => schema.memory_bytes(),
+        };
+        Ok(Self { canonical, model, memory_bytes: 1024 + 8 * texts + tables })
+    }
+
+    /// The faults for which a new schema is refused, such as a default of the wrong type. A stored one may have them.
+    pub fn flaws(&self) -> Vec<SchemaError> {
+        match &self.model {
+            SchemaModel::Avro(schema) => schema.flaws(),
+            SchemaModel::Protobuf(_) => Vec::new(),
+            SchemaModel::Json(schema) => schema.flaws(),
+        }
+    }
+
+    /// An estimate of the memory that this schema holds, with its compiled patterns.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Whether the schema says that a payload is a JSON array.
+    pub fn is_list(&self) -> bool {
+        match &self.model {
+            SchemaModel::Avro(schema) => schema.is_list(),
+            SchemaModel::Protobuf(_) => false,
+            SchemaModel::Json(schema) => schema.is_list(),
+        }
+    }
+
+    /// The names of the fields at the top level.
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        match &self.model {
+            SchemaModel::Avro(schema) => schema.field_names(),
+            SchemaModel::Protobuf(schema) => schema.field_names(),
+            SchemaModel::Json(schema) => schema.field_names(),
+        }
     }
 
     pub fn format(&self) -> SchemaFormat {
@@ -87,6 +124,41 @@ impl ParsedSchema {
         } else {
             None
         }
+    }
+
+    /// Avro's `format=resolved`: the text with the types of its references written out.
+    pub fn resolved(&self) -> Option<String> {
+        if let SchemaModel::Avro(schema) = &self.model {
+            Some(schema.resolved(false))
+        } else {
+            None
+        }
+    }
+
+    /// The canonical or the normalized text of this schema when it comes from a generated class, if that may differ.
+    pub(crate) fn as_generated(&self, is_normalized: bool) -> Option<String> {
+        match &self.model {
+            SchemaModel::Avro(schema) => Some(schema.resolved(is_normalized)),
+            SchemaModel::Protobuf(schema) if !is_normalized => {
+                Some(schema.without_usual_json_names())
+            }
+            _ => None,
+        }
+    }
+
+    /// For a Protobuf descriptor: its text with `map<K, V>`, and whether that text has the same message paths.
+    pub(crate) fn with_short_maps(&self) -> Option<(String, bool)> {
+        if let SchemaModel::Protobuf(schema) = &self.model {
+            schema.with_short_maps()
+        } else {
+            None
+        }
+    }
+
+    /// The full names of the Protobuf messages that a path can mean.
+    pub(crate) fn message_names(&self, path: &[i32]) -> Vec<String> {
+        let SchemaModel::Protobuf(schema) = &self.model else { return Vec::new() };
+        schema.messages_at(path).iter().map(|message| message.full_name().to_owned()).collect()
     }
 
     /// The canonical text in lines, for people.
@@ -182,6 +254,7 @@ impl ParsedSchema {
         path: &[i32],
         json: &str,
     ) -> Result<Vec<u8>, PayloadError> {
+        check_counts(json.as_bytes())?;
         contained(PayloadError::new, || match &self.model {
             SchemaModel::Avro(schema) => schema.encode(style, json),
             SchemaModel::Protobuf(schema) => schema.encode(path, json),

@@ -88,6 +88,10 @@ fn line(text: &str) -> HttpResult<HttpResponse> {
 
 /// A browser is led to the console.
 async fn root(call: HttpCall) -> HttpResult<HttpResponse> {
+    // Clients of the schema registry test their connection here.
+    if call.header("accept").is_some_and(|types| types.contains("application/vnd.schemaregistry")) {
+        return Ok(answer::whole("application/vnd.schemaregistry.v1+json", "{}"));
+    }
     let config = call.started.as_ref().map(|node| node.gateway.config());
     let has_console = config.is_some_and(|config| config.ottla.console && config.is_broker());
     let mut response = line(PATHS)?;

@@ -1,5 +1,7 @@
 //! Records as JSON, for the REST proxy and the event streams.
 
+pub(crate) mod finder;
+
 pub(crate) mod schemas;
 
 pub(crate) mod payload;

@@ -12,6 +12,8 @@ use crate::route::{BodySchema, HttpRoute, RouteRight};
 
 mod shown;
 
+mod extras;
+
 mod request;
 
 mod ids;
@@ -72,8 +74,16 @@ const ALTER_ALL: &str = "ALTER_CONFIGS on the cluster";
 
 const DELETED: QueryRow = ("deleted", "boolean", "Also soft-deleted versions");
 const DELETED_ONLY: QueryRow = ("deletedOnly", "boolean", "Only soft-deleted versions");
-const FORMAT: QueryRow =
-    ("format", "string", "serialized gives Protobuf as a descriptor in base64");
+const FORMAT: QueryRow = (
+    "format",
+    "string",
+    "serialized gives Protobuf as a descriptor in base64; resolved writes out the references of Avro",
+);
+const REFERENCES: QueryRow =
+    ("referenceFormat", "string", "qualified names the context of each reference");
+const TOPIC: QueryRow = ("topic", "string", "A topic whose settings may name the context");
+const RECURSIVE: QueryRow =
+    ("recursive", "boolean", "Of a context: also the modes of its subjects");
 const HINT: QueryRow = ("subject", "string", "A subject or a context in which the id is valid");
 const NORMALIZE: QueryRow = ("normalize", "boolean", "Ignores the order of properties and imports");
 const PREFIX: QueryRow = ("subjectPrefix", "string", "Only subjects that begin like this");
@@ -87,13 +97,16 @@ impl SchemaRows {
     #[rustfmt::skip]
     fn ids(&mut self) {
         const LATEST: QueryRow = ("latestOnly", "boolean", "Only the latest version of each subject");
-        self.add(both!(GET "/schemas"), LISTS, "All versions", &[PREFIX, DELETED, LATEST, OFFSET, LIMIT], None, ids::all);
-        self.add(both!(GET "/schemas/ids/{id}"), SEE_ANY, "The schema with an id", &[HINT, FORMAT], None, ids::schema);
+        const ALIASES: QueryRow = ("aliases", "boolean", "Adds the aliases of each subject, and finds subjects by them");
+        const RULE: QueryRow = ("ruleType", "string", "Only versions with a rule of this type");
+        const MAX_ID: QueryRow = ("fetchMaxId", "boolean", "Adds the highest id of the context");
+        self.add(both!(GET "/schemas"), LISTS, "All versions of a context", &[PREFIX, DELETED, LATEST, ALIASES, RULE, OFFSET, LIMIT], None, ids::all);
+        self.add(both!(GET "/schemas/ids/{id}"), SEE_ANY, "The schema with an id", &[HINT, TOPIC, FORMAT, REFERENCES, MAX_ID], None, ids::schema);
         self.add(both!(GET "/schemas/ids/{id}/schema"), SEE_ANY, "Its text alone", &[HINT, FORMAT], None, ids::text);
         self.add(both!(GET "/schemas/ids/{id}/subjects"), SEE_ANY, "The subjects with an id", &[HINT, DELETED, OFFSET, LIMIT], None, ids::subjects);
         self.add(both!(GET "/schemas/ids/{id}/versions"), SEE_ANY, "The versions with an id", &[HINT, DELETED, OFFSET, LIMIT], None, ids::versions);
         self.add(both!(GET "/schemas/guids/{guid}"), SEE_ANY, "The schema with a guid", &[FORMAT], None, ids::schema);
-        self.add(both!(GET "/schemas/guids/{guid}/ids"), SEE_ANY, "Its id in each context", &[], None, ids::of_guid);
+        self.add(both!(GET "/schemas/guids/{guid}/ids"), SEE_ANY, "Its id in each context", &[OFFSET, LIMIT], None, ids::of_guid);
     }
 
     #[rustfmt::skip]
@@ -101,11 +114,12 @@ impl SchemaRows {
         const KEY: QueryRow = ("key", "string", "A property of the metadata; may be repeated");
         const VALUE: QueryRow = ("value", "string", "The value of each key");
         const VERBOSE: QueryRow = ("verbose", "boolean", "Adds the reasons");
+        const NEGATIVE: QueryRow = ("deletedAsNegative", "boolean", "Gives soft-deleted versions a minus sign");
         self.add(both!(GET "/subjects"), LISTS, "The subjects", &[PREFIX, DELETED, DELETED_ONLY, OFFSET, LIMIT], None, subjects::names);
-        self.add(both!(GET "/subjects/{subject}/versions"), SEE, "The versions of a subject", &[DELETED, DELETED_ONLY, OFFSET, LIMIT], None, subjects::versions);
-        self.add(both!(GET "/subjects/{subject}/versions/{version}"), SEE, "A version, or the latest", &[DELETED, FORMAT], None, subjects::version);
+        self.add(both!(GET "/subjects/{subject}/versions"), SEE, "The versions of a subject", &[DELETED, DELETED_ONLY, NEGATIVE, OFFSET, LIMIT], None, subjects::versions);
+        self.add(both!(GET "/subjects/{subject}/versions/{version}"), SEE, "A version, or the latest", &[DELETED, FORMAT, REFERENCES, TOPIC], None, subjects::version);
         self.add(both!(GET "/subjects/{subject}/versions/{version}/schema"), SEE, "Its text alone", &[DELETED, FORMAT], None, subjects::text);
-        self.add(both!(GET "/subjects/{subject}/versions/{version}/referencedby"), SEE, "The ids of the schemas that refer to it", &[OFFSET, LIMIT], None, subjects::referrers);
+        self.add(both!(GET "/subjects/{subject}/versions/{version}/referencedby"), SEE, "The ids of the schemas that refer to it", &[DELETED, OFFSET, LIMIT], None, subjects::referrers);
         self.add(both!(GET "/subjects/{subject}/metadata"), SEE, "The latest version with this metadata", &[KEY, VALUE, DELETED, FORMAT], None, subjects::with_metadata);
         self.add(both!(POST "/subjects/{subject}"), SEE, "Finds the version with a schema", &[NORMALIZE, DELETED, FORMAT], Some(draft), subjects::look_up);
         self.add(both!(POST "/compatibility/subjects/{subject}/versions"), SEE, "Checks a schema as a registration would", &[NORMALIZE, VERBOSE], Some(draft), subjects::check);
@@ -114,7 +128,8 @@ impl SchemaRows {
 
     #[rustfmt::skip]
     fn changes(&mut self) {
-        self.add(both!(POST "/subjects/{subject}/versions"), WRITE, "Registers a schema", &[NORMALIZE, FORMAT], Some(draft), subjects::register);
+        const UNCHECKED: QueryRow = ("force", "boolean", "Skips the check of compatibility; needs ALTER_CONFIGS");
+        self.add(both!(POST "/subjects/{subject}/versions"), WRITE, "Registers a schema", &[NORMALIZE, FORMAT, UNCHECKED], Some(draft), subjects::register);
         self.add(both!(DELETE "/subjects/{subject}"), DELETE, "Deletes a subject", &[PERMANENT], None, subjects::delete);
         self.add(both!(DELETE "/subjects/{subject}/versions/{version}"), DELETE, "Deletes a version", &[PERMANENT], None, subjects::delete_version);
     }
@@ -130,17 +145,19 @@ impl SchemaRows {
         self.add(both!(DELETE "/config/{subject}"), ALTER, "Removes the settings of a subject", &[], None, settings::delete);
         self.add(both!(GET "/mode"), ANY, "The default mode", &[INHERITED], None, settings::mode);
         self.add(both!(PUT "/mode"), ALTER_ALL, "Sets the default mode", &[FORCE], Some(mode), settings::put_mode);
-        self.add(both!(DELETE "/mode"), ALTER_ALL, "Resets the default mode", &[], None, settings::delete_mode);
+        self.add(both!(DELETE "/mode"), ALTER_ALL, "Resets the default mode", &[RECURSIVE], None, settings::delete_mode);
         self.add(both!(GET "/mode/{subject}"), SEE, "The mode of a subject", &[INHERITED], None, settings::mode);
         self.add(both!(PUT "/mode/{subject}"), IMPORT, "Sets the mode of a subject", &[FORCE], Some(mode), settings::put_mode);
-        self.add(both!(DELETE "/mode/{subject}"), ALTER, "Removes the mode of a subject", &[], None, settings::delete_mode);
+        self.add(both!(DELETE "/mode/{subject}"), ALTER, "Removes the mode of a subject", &[RECURSIVE], None, settings::delete_mode);
     }
 
     #[rustfmt::skip]
     fn about(&mut self) {
+        const ASSOCIATIONS: &[QueryRow] = &[("resourceType", "string", "A filter"), ("associationType", "string", "A filter"), ("lifecycle", "string", "A filter"), OFFSET, LIMIT];
+        const BEGINNING: QueryRow = ("contextPrefix", "string", "Only contexts that begin like this");
         self.add(both!(GET "/schemas/types"), ANY, "The formats of schemas", &[], None, about::formats);
-        self.add(both!(GET "/associations/resources/{namespace}/{name}"), ANY, "None: serializers ask before their first record", &[], None, about::associations);
-        self.add((Method::GET, &["/contexts"]), ANY, "The contexts", &[OFFSET, LIMIT], None, about::contexts);
+        self.add(both!(GET "/associations/resources/{namespace}/{name}"), ANY, "None: serializers ask before their first record", ASSOCIATIONS, None, about::associations);
+        self.add(both!(GET "/contexts"), ANY, "The contexts", &[BEGINNING, OFFSET, LIMIT], None, about::contexts);
         self.add((Method::DELETE, &["/contexts/{context}"]), ALTER_ALL, "Deletes an empty context", &[], None, about::delete_context);
         self.add((Method::GET, &["/v1/metadata/id"]), ANY, "The ids of the cluster and its registry", &[], None, about::identity);
         self.add((Method::GET, &["/v1/metadata/version"]), ANY, "The version of the server", &[], None, about::version);
@@ -161,7 +178,7 @@ impl SchemaRows {
             let lone = self.lone.clone();
             let handle = move |call| {
                 let call = SchemaCall::new(call, lone.as_ref());
-                async move { handler(call?).await }
+                async move { call?.answer(query, handler).await }
             };
             let route = HttpRoute::new(
                 (method.clone(), *pattern),
@@ -203,6 +220,8 @@ fn config() -> Value {
         ]},
         "normalize": {"type": "boolean"},
         "alias": {"type": "string"},
+        "validateFields": {"type": "boolean"},
+        "validateNewSchemas": {"type": "boolean"},
         "compatibilityGroup": {"type": "string"},
         "defaultMetadata": {"type": "object"},
         "overrideMetadata": {"type": "object"},

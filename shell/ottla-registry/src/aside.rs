@@ -1,15 +1,20 @@
-//! Keeps long work from holding up the network threads. A client chooses schemas and payloads, and no count of steps
-//! bounds the time of a regular expression.
+//! Keeps long work from holding up the network threads. A client chooses schemas and payloads, and their limits in
+//! steps allow seconds.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
 
 /// Time limit for the wait for a turn.
 const TURN_PATIENCE: Duration = Duration::from_secs(5);
 /// The fewest turns at a time, so that one long piece of work does not stop all others.
 const TURNS_MIN: usize = 4;
+/// The requests of one caller that may parse or compare schemas at a time.
+const CALLER_PLACES: usize = TURNS_MIN / 2;
 
 /// Runs `work` on this thread, while another takes over its tasks. A runtime with one thread just runs it.
 pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
@@ -25,33 +30,66 @@ fn workers() -> Option<usize> {
 /// Limits the work that runs [`aside`] at a time, and so its memory.
 #[derive(Default)]
 pub(crate) struct WorkTurns {
-    running: Mutex<usize>,
+    /// The owner of each turn that is taken, if it has one.
+    running: Mutex<Vec<Option<String>>>,
     ended: Condvar,
 }
 
-struct WorkTurn<'a>(&'a WorkTurns);
+struct WorkTurn<'a>(&'a WorkTurns, Option<&'a str>);
 
 impl WorkTurns {
     /// `None` if no turn came in time, or if `work` panicked. `work` must only read.
     pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
-        let most = workers().unwrap_or(0).max(TURNS_MIN);
-        aside(|| self.take(most).and_then(|_turn| ottla_env::contained(work).ok()))
+        self.run_for(None, work)
     }
 
-    fn take(&self, most: usize) -> Option<WorkTurn<'_>> {
+    /// The same, but one owner never has all turns.
+    pub(crate) fn run_for<T>(&self, owner: Option<&str>, work: impl FnOnce() -> T) -> Option<T> {
+        let most = workers().unwrap_or(0).max(TURNS_MIN);
+        aside(|| {
+            self.take(most, owner, TURN_PATIENCE).and_then(|_turn| ottla_env::contained(work).ok())
+        })
+    }
+
+    fn take<'a>(
+        &'a self,
+        most: usize,
+        owner: Option<&'a str>,
+        patience: Duration,
+    ) -> Option<WorkTurn<'a>> {
+        let is_full = |running: &mut Vec<Option<String>>| {
+            let own = running.iter().filter(|one| owner.is_some() && one.as_deref() == owner);
+            running.len() >= most || own.count() >= most - 1
+        };
         let mut running = self.running.lock();
-        self.ended.wait_while_for(&mut running, |running| *running >= most, TURN_PATIENCE);
-        (*running < most).then(|| {
-            *running += 1;
-            WorkTurn(self)
+        self.ended.wait_while_for(&mut running, is_full, patience);
+        (!is_full(&mut running)).then(|| {
+            running.push(owner.map(str::to_owned));
+            WorkTurn(self, owner)
         })
     }
 }
 
 impl Drop for WorkTurn<'_> {
     fn drop(&mut self) {
-        *self.0.running.lock() -= 1;
-        self.0.ended.notify_one();
+        let mut running = self.0.running.lock();
+        if let Some(at) = running.iter().position(|one| one.as_deref() == self.1) {
+            running.swap_remove(at);
+        }
+        // The first waiter may be of an owner that must go on waiting.
+        self.0.ended.notify_all();
+    }
+}
+
+/// The places of the callers that have requests at the moment.
+#[derive(Default)]
+pub(crate) struct CallerPlaces(Mutex<BTreeMap<String, Arc<Semaphore>>>);
+
+impl CallerPlaces {
+    pub(crate) fn of(&self, caller: String) -> Arc<Semaphore> {
+        let mut all = self.0.lock();
+        all.retain(|_, places| Arc::strong_count(places) > 1);
+        Arc::clone(all.entry(caller).or_insert_with(|| Arc::new(Semaphore::new(CALLER_PLACES))))
     }
 }
 
@@ -62,6 +100,24 @@ mod tests {
     use ottla_env::Env;
 
     use super::*;
+
+    #[test]
+    fn one_owner_leaves_a_turn_for_the_others() {
+        let turns = WorkTurns::default();
+        let take = |owner| turns.take(4, Some(owner), Duration::ZERO);
+        let taken = ["a", "a", "a", "a", "b", "c"].map(take);
+        assert_eq!(taken.each_ref().map(Option::is_some), [true, true, true, false, true, false]);
+        drop(taken);
+        assert!(take("a").is_some());
+    }
+
+    #[test]
+    fn a_caller_without_places_leaves_those_of_others() {
+        let callers = CallerPlaces::default();
+        let taken =
+            ["a", "a", "a", "b"].map(|name| callers.of(name.into()).try_acquire_owned().ok());
+        assert_eq!(taken.each_ref().map(Option::is_some), [true, true, false, true]);
+    }
 
     #[test]
     fn the_only_worker_goes_on_during_long_work() {

@@ -8,8 +8,9 @@ use ottla_env::{Env, MonoTime};
 use ottla_protocol::{Str, Uuid};
 use ottla_schema::registry::{Registry, RegistryCode, RegistryError};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::OwnedSemaphorePermit;
 
-use crate::aside::{WorkTurns, aside};
+use crate::aside::{CallerPlaces, WorkTurns, aside};
 use crate::options::RegistryOptions;
 use crate::topic::{SchemaTopic, TopicByClient};
 
@@ -40,6 +41,7 @@ pub struct SchemaRegistry {
     has_seen_others: AtomicBool,
     /// For questions and changes, which may parse and compare schemas.
     questions: WorkTurns,
+    callers: CallerPlaces,
     /// For the checks of payloads.
     pub(crate) checks: WorkTurns,
 }
@@ -52,6 +54,8 @@ struct Replayed {
     next_offset: i64,
 }
 
+/// Clients of the registry wait for 30 s or more.
+const PLACE_PATIENCE: Duration = Duration::from_secs(25);
 /// Pause before a failed request is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -68,6 +72,7 @@ impl SchemaRegistry {
             writer: tokio::sync::Mutex::new(()),
             has_seen_others: AtomicBool::new(false),
             questions: WorkTurns::default(),
+            callers: CallerPlaces::default(),
             checks: WorkTurns::default(),
         }
     }
@@ -99,7 +104,7 @@ impl SchemaRegistry {
     }
 
     /// Like [`Self::read`], for answers that only a delete can change: they may be a second old, and then cost no
-    /// request.
+    /// request. The question runs on the caller's thread, so it must not parse a schema.
     ///
     /// # Errors
     /// See [`Self::read`].
@@ -114,6 +119,32 @@ impl SchemaRegistry {
             return Ok(answer);
         }
         Box::pin(self.read(question)).await
+    }
+
+    /// Answers a question that may take long from the state as it is. Call it after a read.
+    ///
+    /// # Errors
+    /// The question's, or if no turn comes in time.
+    pub fn work<T>(
+        &self,
+        question: impl FnOnce(&Registry) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        let answer = self.questions.run(|| self.peek(question)).ok_or_else(busy)?;
+        answer.unwrap_or_else(|| Err(unavailable(&Error::Closed)))
+    }
+
+    /// Waits until `caller` has few other requests that parse or compare schemas. Its further ones wait here, without
+    /// a thread or a turn, so they hold up nobody else.
+    ///
+    /// # Errors
+    /// If the caller's other requests take too long.
+    pub async fn place_of(&self, caller: String) -> Result<OwnedSemaphorePermit, RegistryError> {
+        let places = self.callers.of(caller);
+        tokio::select! {
+            biased;
+            place = places.acquire_owned() => place.map_err(|_| busy()),
+            () = self.topic.sleep(PLACE_PATIENCE) => Err(busy()),
+        }
     }
 
     /// Asks the state as it is. `None` before it is loaded.

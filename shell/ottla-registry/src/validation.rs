@@ -46,7 +46,8 @@ impl SchemaRegistry {
         let checking =
             || self.peek(|registry| check(registry, topic, validation, batch, is_caught_up));
         let parses = validation.rules.iter().any(SubjectRule::parses);
-        let checked = if parses { self.checks.run(checking).flatten() } else { checking() };
+        let checked =
+            if parses { self.checks.run_for(Some(topic), checking).flatten() } else { checking() };
         checked.unwrap_or(Ok(BatchVerdict::NeedsCatchUp)).unwrap_or_else(BatchVerdict::Unreadable)
     }
 }

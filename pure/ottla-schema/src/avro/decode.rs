@@ -11,7 +11,7 @@ use crate::error::PayloadError;
 use crate::format::JsonStyle;
 use crate::framing::take_zigzag;
 use crate::json_text::Quoted;
-use crate::limits::{MAX_CONVERTED_BYTES, MAX_PAYLOAD_DEPTH, payload_steps};
+use crate::limits::{MAX_CHECK_STEPS, MAX_PAYLOAD_DEPTH, json_bytes, payload_steps};
 
 impl AvroSchema {
     pub(crate) fn validate(&self, payload: &[u8], steps: &mut usize) -> Result<(), PayloadError> {
@@ -22,7 +22,8 @@ impl AvroSchema {
     }
 
     pub(crate) fn to_json(&self, style: JsonStyle, payload: &[u8]) -> Result<String, PayloadError> {
-        let mut decoder = self.decoder(Some(style), payload, payload_steps(payload.len()));
+        let steps = payload_steps(payload.len()).min(MAX_CHECK_STEPS);
+        let mut decoder = self.decoder(Some(style), payload, steps);
         decoder.whole().map(|()| decoder.json)
     }
 
@@ -32,7 +33,8 @@ impl AvroSchema {
         rest: &'a [u8],
         steps: usize,
     ) -> AvroDecoder<'a> {
-        AvroDecoder { schema: self, rest, style, json: String::new(), steps }
+        let json_bytes_max = json_bytes(rest.len());
+        AvroDecoder { schema: self, rest, style, json: String::new(), json_bytes_max, steps }
     }
 }
 
@@ -42,6 +44,7 @@ struct AvroDecoder<'a> {
     /// None writes no JSON.
     style: Option<JsonStyle>,
     json: String,
+    json_bytes_max: usize,
     steps: usize,
 }
 
@@ -83,9 +86,10 @@ impl<'a> AvroDecoder<'a> {
                 "values nest deeper than {MAX_PAYLOAD_DEPTH} levels"
             )));
         }
-        if self.json.len() > MAX_CONVERTED_BYTES {
+        if self.json.len() > self.json_bytes_max {
             return Err(PayloadError::new(format_args!(
-                "the JSON is longer than {MAX_CONVERTED_BYTES} bytes"
+                "the JSON is longer than {} bytes",
+                self.json_bytes_max
             )));
         }
         Ok(())
@@ -104,7 +108,11 @@ impl<'a> AvroDecoder<'a> {
                 if matches!(this.shape, AvroShape::Int) && i32::try_from(number).is_err() {
                     return Err(PayloadError::new(format_args!("{number} does not fit an int")));
                 }
-                self.put(number);
+                let time = this.time.filter(|_| self.style == Some(JsonStyle::Plain));
+                match time.and_then(|time| time.text(number)) {
+                    Some(text) => self.put(Quoted(&text)),
+                    None => self.put(number),
+                }
             }
             AvroShape::Float => self.array().map(|bytes| self.real(f32::from_le_bytes(bytes)))?,
             AvroShape::Double => self.array().map(|bytes| self.real(f64::from_le_bytes(bytes)))?,
@@ -185,6 +193,8 @@ impl<'a> AvroDecoder<'a> {
                         "the decimal has more than {MAX_DECIMAL_DIGITS} digits"
                     ))
                 };
+                // The conversion takes time by the square of the digits.
+                self.steps = self.steps.saturating_sub(bytes.len().min(500).pow(2) / 8);
                 self.put(Quoted(&decimal_text(bytes, digits.scale).ok_or_else(too_long)?));
             }
         }

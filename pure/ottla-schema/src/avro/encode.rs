@@ -11,14 +11,14 @@ use crate::error::PayloadError;
 use crate::format::JsonStyle;
 use crate::framing::put_zigzag;
 use crate::json_text::{JsonMembers, JsonText, Quoted};
-use crate::limits::{MAX_CONVERTED_BYTES, MAX_PAYLOAD_DEPTH, payload_steps};
+use crate::limits::{MAX_CHECK_STEPS, MAX_CONVERTED_BYTES, MAX_PAYLOAD_DEPTH, payload_steps};
 
 impl AvroSchema {
     pub(crate) fn encode(&self, style: JsonStyle, json: &str) -> Result<Vec<u8>, PayloadError> {
         let value = JsonText::parse(json)
             .map_err(|error| PayloadError::new(format_args!("this is not JSON: {error}")))?;
         // A short text can call for every default of a large schema.
-        let steps = payload_steps(json.len() + self.types.len());
+        let steps = payload_steps(json.len() + self.types.len()).min(MAX_CHECK_STEPS);
         let mut encoder =
             AvroEncoder { schema: self, style, in_default: false, out: Vec::new(), steps };
         let root = &self.types[self.root];
@@ -94,6 +94,9 @@ impl AvroEncoder<'_> {
     fn scalar(&mut self, this: &AvroType, json: &JsonText) -> Result<(), PayloadError> {
         let unfit = || PayloadError::new(format_args!("{json} is not a valid {}", this.label()));
         match (&this.shape, json) {
+            (_, JsonText::String(text)) if this.time.is_some() && text.parse::<i64>().is_err() => {
+                put_zigzag(&mut self.out, this.time.ok_or_else(unfit)?.number(text)?);
+            }
             (AvroShape::Null, JsonText::Null) => {}
             (AvroShape::Boolean, JsonText::Bool(value)) => self.out.push(u8::from(*value)),
             (AvroShape::Int, JsonText::Number(digits)) => {
@@ -176,7 +179,11 @@ impl AvroEncoder<'_> {
     ) -> Result<(usize, &'j JsonText), PayloadError> {
         self.steps = self.steps.saturating_sub(branches.len() / 16);
         let types = || branches.iter().map(|of| &self.schema.types[*of]);
-        let bare = types().position(|branch| fits(branch, json)).map(|index| (index, json));
+        let is_time = |branch: &AvroType| {
+            branch.time.zip(json.as_str()).is_some_and(|(time, text)| time.number(text).is_ok())
+        };
+        let bare = types().position(|branch| fits(branch, json));
+        let bare = bare.or_else(|| types().position(is_time)).map(|index| (index, json));
         let labelled = match json {
             JsonText::Object(members) if members.len() == 1 => {
                 let (label, inner) = &members[0];

@@ -4,6 +4,8 @@ mod compatibility;
 mod decimal;
 mod decode;
 mod encode;
+mod flaws;
+mod logical;
 mod model;
 mod print;
 mod read;

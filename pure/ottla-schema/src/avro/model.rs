@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::logical::AvroTime;
 use crate::json_text::{JsonMembers, JsonText};
 
 pub(crate) struct AvroSchema {
@@ -18,6 +19,7 @@ pub(super) struct AvroType {
     /// Members that the specification does not define, and those of logical types.
     pub(super) properties: JsonMembers,
     pub(super) decimal: Option<DecimalDigits>,
+    pub(super) time: Option<AvroTime>,
 }
 
 /// Numbers are positions in the table of types.
@@ -63,6 +65,33 @@ pub(super) struct DecimalDigits {
 }
 
 impl AvroSchema {
+    /// An estimate of the memory beyond that of the texts.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let parts = self.types.iter().map(|one| match &one.shape {
+            AvroShape::Record { fields, .. } => 2 + fields.len(),
+            AvroShape::Enum { symbols, .. } => 2 + symbols.len() / 2,
+            _ => 1,
+        });
+        let names = self.types.iter().flat_map(|one| &one.name);
+        let names = names.map(|name| name.full.len() * (1 + name.aliases.len()));
+        parts.sum::<usize>() * 320 + names.sum::<usize>()
+    }
+
+    pub(crate) fn is_list(&self) -> bool {
+        let is_array = |of: &usize| matches!(self.types[*of].shape, AvroShape::Array(_));
+        match &self.types[self.root].shape {
+            AvroShape::Union(branches) => branches.iter().any(is_array),
+            _ => is_array(&self.root),
+        }
+    }
+
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        let AvroShape::Record { fields, .. } = &self.types[self.root].shape else {
+            return Vec::new();
+        };
+        fields.iter().map(|field| field.name.as_str()).collect()
+    }
+
     /// Whether a union has at most one branch besides null, so that a value needs no label.
     pub(super) fn is_optional(&self, branches: &[usize]) -> bool {
         branches.len() < 2

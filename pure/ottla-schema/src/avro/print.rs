@@ -14,13 +14,23 @@ impl AvroSchema {
         self.print(AvroForm::Normalized)
     }
 
+    /// The text with the types of the references written out, as a generated class has it.
+    pub(crate) fn resolved(&self, is_normalized: bool) -> String {
+        let form = if is_normalized { AvroForm::Normalized } else { AvroForm::Canonical };
+        self.print_from(0, form)
+    }
+
     /// The schema for `apache-avro` to judge. It lacks defaults and aliases, whose cost in the library has no bound.
     pub(super) fn structure(&self) -> String {
         self.print(AvroForm::Structure)
     }
 
     fn print(&self, form: AvroForm) -> String {
-        AvroPrinter { schema: self, form, defined: BTreeSet::new(), depth: 0 }
+        self.print_from(self.first_own, form)
+    }
+
+    fn print_from(&self, first_own: usize, form: AvroForm) -> String {
+        AvroPrinter { schema: self, first_own, form, defined: BTreeSet::new(), depth: 0 }
             .of(self.root, "")
             .to_string()
     }
@@ -35,6 +45,8 @@ enum AvroForm {
 
 struct AvroPrinter<'a> {
     schema: &'a AvroSchema,
+    /// Types before this position appear by their name alone.
+    first_own: usize,
     form: AvroForm,
     defined: BTreeSet<usize>,
     depth: usize,
@@ -65,7 +77,7 @@ impl AvroPrinter<'_> {
         let mut inner = enclosing;
         if let Some(name) = &this.name {
             let (namespace, simple) = split_name(&name.full);
-            let (foreign, first_use) = (at < self.schema.first_own, self.defined.insert(at));
+            let (foreign, first_use) = (at < self.first_own, self.defined.insert(at));
             if self.form == AvroForm::Structure {
                 // Without namespaces, a name means the same everywhere.
                 let flat = member("name", &*format!("{}_", legal(&name.full.replace('.', "__"))));

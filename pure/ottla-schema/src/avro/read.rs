@@ -1,17 +1,18 @@
 //! Reads the text of an Avro schema into the table of types. `apache-avro` judges the structure.
 //!
-//! Like Confluent's registry, it takes defaults of the wrong type and names outside the specification's alphabet:
-//! registries in use hold many of both.
+//! It takes defaults of the wrong type and names outside the specification's alphabet, because registries in use hold many
+//! of both. `flaws` finds them in a new schema.
 
 use std::collections::BTreeMap;
 
 use super::decimal::MAX_DECIMAL_DIGITS;
+use super::logical::AvroTime;
 use super::model::{
     AvroField, AvroName, AvroSchema, AvroShape, AvroType, DecimalDigits, split_name,
 };
 use super::print::spelled_bytes;
 use crate::error::SchemaError;
-use crate::json_text::{JsonMembers, JsonText, comment_length, string_length};
+use crate::json_text::{JsonMembers, JsonText, comment_length, string_length, syntax_fault};
 use crate::limits::{MAX_FULL_NAME_BYTES, MAX_SPELLED_OUT_BYTES};
 
 impl AvroSchema {
@@ -230,7 +231,9 @@ impl<'j> TypeReader<'j> {
         let decimal = matches!(shape, AvroShape::Bytes | AvroShape::Fixed(_))
             .then(|| decimal_digits(json))
             .flatten();
+        let logical_type = json.get("logicalType").and_then(JsonText::as_str);
         self.schema.types.push(AvroType {
+            time: logical_type.and_then(|name| AvroTime::of(name, &shape)),
             shape,
             name: None,
             properties: members_except(json, &defined, also_defined),
@@ -242,7 +245,7 @@ impl<'j> TypeReader<'j> {
 
 fn json_of(text: &str) -> Result<JsonText, SchemaError> {
     JsonText::parse(&without_comments(text)).map_err(|error| {
-        SchemaError::new(format_args!("an Avro schema is JSON of at most 127 levels: {error}"))
+        SchemaError::new(format_args!("the schema is not JSON: {}", syntax_fault(text, &error)))
     })
 }
 

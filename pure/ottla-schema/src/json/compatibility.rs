@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use regex::Regex;
 use serde_json::Value;
 
 use super::graph::SchemaGraph;
@@ -18,6 +17,7 @@ use super::writer::{ARRAY, OBJECT, WrittenValues, identity, kind_names, kinds_of
 use crate::error::{MAX_NAME_BYTES, shortened};
 use crate::incompatibility::{Incompatibility, Rule};
 use crate::limits::{MAX_COMPARISON_DEPTH, MAX_COMPARISON_STEPS, MAX_INCOMPATIBILITIES};
+use crate::pattern::CountedPattern;
 
 impl JsonSchema {
     pub(crate) fn cannot_read(&self, writer: &Self) -> Vec<Incompatibility> {
@@ -42,7 +42,8 @@ pub(super) struct JsonInclusion<'a> {
     assumed: Vec<(usize, Vec<usize>)>,
     /// Pairs that are known to be the same, or to differ.
     same: BTreeMap<(usize, usize), bool>,
-    pub(super) patterns: BTreeMap<&'a str, Option<Regex>>,
+    pub(super) patterns: BTreeMap<&'a str, Option<CountedPattern>>,
+    pub(super) pattern_bytes_left: usize,
     path: Vec<String>,
     found: Vec<Incompatibility>,
     /// Comparisons under way whose reasons are not wanted.
@@ -61,6 +62,7 @@ impl<'a> JsonInclusion<'a> {
             assumed,
             same,
             patterns,
+            pattern_bytes_left: crate::limits::MAX_COMPILED_PATTERN_BYTES,
             path,
             found,
             tries: 0,

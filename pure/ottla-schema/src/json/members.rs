@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use regex::RegexBuilder;
 use serde_json::Value;
 
 use super::compatibility::JsonInclusion;
@@ -13,6 +12,8 @@ use super::rules::{
     REMOVED_FROM_CLOSED, REQUIRED_ADDED,
 };
 use super::writer::{OBJECT, STRING, WrittenValues};
+use crate::limits::MAX_COMPARISON_STEPS;
+use crate::pattern::CountedPattern;
 
 impl<'a> JsonInclusion<'a> {
     pub(super) fn object(&mut self, node: &'a Subschema, written: &WrittenValues<'a>) -> bool {
@@ -90,14 +91,16 @@ impl<'a> JsonInclusion<'a> {
     }
 
     fn matches(&mut self, pattern: &'a str, name: &str) -> bool {
-        if !self.spend(if self.patterns.contains_key(pattern) { 1 } else { 500 }) {
+        if !self.spend(1) {
             return false;
         }
-        let compile = || RegexBuilder::new(pattern).size_limit(1 << 20).build().ok();
+        let bytes_left = &mut self.pattern_bytes_left;
+        let compile = || CountedPattern::compile(pattern, bytes_left).ok();
         let known = self.patterns.entry(pattern).or_insert_with(compile);
-        let matched = known.as_ref().map(|regex| regex.is_match(name));
-        // A pattern with look-around cannot be judged, so the comparison is too complex.
-        matched.unwrap_or_else(|| self.spend(crate::limits::MAX_COMPARISON_STEPS))
+        let mut steps = MAX_COMPARISON_STEPS;
+        let matched = known.as_ref().and_then(|pattern| pattern.is_match(name, &mut steps).ok());
+        // A pattern that cannot be judged makes the comparison too complex.
+        self.spend(MAX_COMPARISON_STEPS - matched.map_or(0, |_| steps)) && matched == Some(true)
     }
 
     fn forbids(&self, ours: &[usize]) -> bool {

@@ -1,5 +1,6 @@
-//! JSON Schema, drafts 4 to 2020-12. `jsonschema` resolves references and validates payloads, with no network and no files.
+//! JSON Schema, drafts 4 to 2020-12. `jsonschema` resolves references, with no network and no files.
 
+mod checks;
 mod compatibility;
 mod graph;
 mod keywords;
@@ -7,6 +8,7 @@ mod members;
 mod rules;
 mod schema;
 mod validator;
+mod walk;
 mod writer;
 
 pub(crate) use schema::JsonSchema;

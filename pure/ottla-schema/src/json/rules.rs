@@ -52,7 +52,7 @@ fn keeps_limit(keyword: &str, limit: &Value, written: &WrittenValues<'_>) -> boo
         }
 }
 
-fn order(a: &Value, b: &Value) -> Option<Ordering> {
+pub(super) fn order(a: &Value, b: &Value) -> Option<Ordering> {
     match (whole(a.as_number()?), whole(b.as_number()?)) {
         (Some(a), Some(b)) => Some(a.cmp(&b)),
         _ => a.as_f64()?.partial_cmp(&b.as_f64()?),

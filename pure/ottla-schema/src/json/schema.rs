@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use super::graph::SchemaGraph;
+use super::keywords::Subschema;
 use super::validator::BoundedValidator;
 use crate::error::{PayloadError, SchemaError};
-use crate::json_text::{JsonText, string_length};
-use crate::limits::{MAX_CHECK_STEPS, MAX_JSON_OBJECTS, MAX_JSON_VALUES, payload_steps};
+use crate::json_text::{JsonText, check_counts, syntax_fault};
+use crate::limits::{MAX_CHECK_STEPS, payload_steps};
 
 pub(crate) struct JsonSchema {
     pub(super) graph: SchemaGraph,
@@ -19,15 +20,45 @@ impl JsonSchema {
         text: &str,
         references: &[(&str, &str)],
     ) -> Result<(Self, String), SchemaError> {
-        let canonical = JsonText::parse(text).map_err(not_json)?.to_string();
+        let canonical = JsonText::parse(text).map_err(|error| not_json(text, &error))?.to_string();
         let mut documents = Vec::new();
         for (name, text) in references {
             let document = serde_json::from_str(text)
-                .map_err(|error| not_json(error).within(format_args!("reference {name}")))?;
+                .map_err(|error| not_json(text, &error).within(format_args!("reference {name}")))?;
             documents.push(((*name).to_owned(), document));
         }
-        let graph = SchemaGraph::build(serde_json::from_str(text).map_err(not_json)?, documents)?;
+        let root = serde_json::from_str(text).map_err(|error| not_json(text, &error))?;
+        let graph = SchemaGraph::build(root, documents)?;
         Ok((Self { validator: BoundedValidator::compile(&graph)?, graph }, canonical))
+    }
+
+    pub(crate) fn flaws(&self) -> Vec<SchemaError> {
+        let patterns = self.validator.patterns.iter();
+        patterns.filter_map(|(_, compiled)| compiled.as_ref().err().cloned()).collect()
+    }
+
+    /// An estimate of the memory beyond that of the texts. Each subschema has several maps.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.graph.nodes.len() * 1500 + self.validator.pattern_bytes
+    }
+
+    /// The subschemas that always apply to the payload as a whole.
+    fn outermost(&self) -> impl Iterator<Item = &Subschema> {
+        let mut pending = vec![0];
+        std::iter::from_fn(move || {
+            let node = &self.graph.nodes[pending.pop()?];
+            pending.extend(node.all("$ref").chain(node.all("allOf")));
+            Some(node)
+        })
+    }
+
+    pub(crate) fn is_list(&self) -> bool {
+        let mut types = self.outermost().filter_map(|node| node.checks.get("type"));
+        types.any(|names| names.to_string().contains("array"))
+    }
+
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        self.outermost().flat_map(|node| node.named("properties")).map(|(name, _)| name).collect()
     }
 
     /// The steps that the check of a payload may take.
@@ -50,27 +81,8 @@ impl JsonSchema {
     }
 }
 
-/// A parsed payload can take a hundred times its bytes, so its parts are counted first.
-fn check_counts(payload: &[u8]) -> Result<(), PayloadError> {
-    if payload.len() <= MAX_JSON_OBJECTS {
-        return Ok(());
-    }
-    let (mut values, mut objects, mut at) = (0, 0, 0);
-    while let Some(byte) = payload.get(at) {
-        values += usize::from(matches!(byte, b',' | b'[' | b'{'));
-        objects += usize::from(*byte == b'{');
-        if values > MAX_JSON_VALUES || objects > MAX_JSON_OBJECTS {
-            return Err(PayloadError::new(format_args!(
-                "the JSON has over {MAX_JSON_VALUES} values or {MAX_JSON_OBJECTS} objects"
-            )));
-        }
-        at += if *byte == b'"' { string_length(&payload[at..]) } else { 1 };
-    }
-    Ok(())
-}
-
-fn not_json(error: serde_json::Error) -> SchemaError {
-    SchemaError::new(format_args!("a JSON Schema is JSON of at most 127 levels: {error}"))
+fn not_json(text: &str, error: &serde_json::Error) -> SchemaError {
+    SchemaError::new(format_args!("the schema is not JSON: {}", syntax_fault(text, error)))
 }
 
 fn payload_is_not_json(error: serde_json::Error) -> PayloadError {

@@ -4,21 +4,25 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DescriptorPool, FileDescriptor};
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor};
 use protox::file::File;
 
 use super::bounds::{check_bounds, each_option_list};
 use super::builtin::{builtin_file, well_known_file};
+use super::editions::{self, is_map_entry};
 use super::print::print_file;
 use super::serialized::{descriptor_bytes, text_of_descriptor};
-use super::spelling::normalize;
+use super::spelling::{drop_usual_json_names, normalize, shorten_maps};
 use crate::error::SchemaError;
 
 pub(crate) struct ProtobufSchema {
     /// The file with names and options as its text has them.
     pub(super) written: FileDescriptorProto,
     pub(super) resolved: FileDescriptor,
+    /// Full names of fields with implicit presence in files that the pool has as proto2.
+    implicit: BTreeSet<String>,
+    is_from_descriptor: bool,
 }
 
 impl ProtobufSchema {
@@ -38,7 +42,49 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.resolved.encode_to_vec())
+        let mut bytes = self.resolved.encode_to_vec();
+        if self.written.syntax() == "proto3"
+            && self.resolved.file_descriptor_proto().syntax() != "proto3"
+        {
+            // The field `syntax`, which the pool's copy has lost.
+            bytes.extend(b"\x62\x06proto3");
+        }
+        BASE64_STANDARD.encode(bytes)
+    }
+
+    /// The text that this schema's descriptor would get.
+    pub(crate) fn without_usual_json_names(&self) -> String {
+        let mut file = self.written.clone();
+        drop_usual_json_names(&mut file);
+        print_file(&file, false)
+    }
+
+    /// For a descriptor: its text with `map<K, V>`, and whether that text has the same message paths.
+    pub(crate) fn with_short_maps(&self) -> Option<(String, bool)> {
+        let mut file = self.is_from_descriptor.then(|| self.written.clone())?;
+        let keeps_paths = !file.message_type.iter().any(has_message_beside_map);
+        file.message_type.iter_mut().for_each(shorten_maps);
+        Some((print_file(&file, false), keeps_paths))
+    }
+
+    /// Whether JSON leaves the field out while it is not set.
+    pub(super) fn has_presence(&self, field: &FieldDescriptor) -> bool {
+        field.supports_presence()
+            && (!self.implicit.contains(field.full_name()) || field.kind().as_message().is_some())
+    }
+
+    /// An estimate of the memory beyond that of the texts. Each schema has its own copy of the files that it imports.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let pool = self.resolved.parent_pool();
+        let size = |name: &str, members: usize| (2 + members) * (900 + 2 * name.len());
+        let messages = pool.all_messages().map(|one| size(one.full_name(), one.fields().len()));
+        let enums = pool.all_enums().map(|one| size(one.full_name(), one.values().len()));
+        messages.chain(enums).sum::<usize>() + size("", pool.all_extensions().len())
+    }
+
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        let fields = self.written.message_type.iter().flat_map(|message| &message.field);
+        fields.map(|field| field.name()).collect()
     }
 
     fn compile(
@@ -46,18 +92,21 @@ impl ProtobufSchema {
         references: &[(&str, &str)],
         custom_options: bool,
     ) -> Result<Self, SchemaError> {
-        let mut pool = DescriptorPool::new();
+        let mut files = ProtoFiles { custom_options, ..ProtoFiles::default() };
         for (name, text) in references {
-            if pool.get_file_by_name(name).is_none() && well_known_file(name).is_none() {
-                add(&mut pool, name, text, custom_options)
+            if files.pool.get_file_by_name(name).is_none() && well_known_file(name).is_none() {
+                files
+                    .add(name, text)
                     .map_err(|error| error.within(format_args!("reference {name}")))?;
+                files.references.push((*name).to_owned());
             }
         }
         let name = (0..)
             .map(|tries| OWN_NAME.to_owned() + &"_".repeat(tries))
-            .find(|name| pool.get_file_by_name(name).is_none());
+            .find(|name| files.pool.get_file_by_name(name).is_none());
         let name = name.unwrap_or_default();
-        let written = add(&mut pool, &name, text, custom_options)?;
+        let (written, is_from_descriptor) = files.add(&name, text)?;
+        let ProtoFiles { pool, implicit, .. } = files;
         let malformed = |entry: &prost_reflect::MessageDescriptor| {
             !entry.fields().map(|field| field.number()).eq([1, 2])
         };
@@ -72,7 +121,7 @@ impl ProtobufSchema {
         let resolved = pool
             .get_file_by_name(&name)
             .ok_or_else(|| SchemaError::new("the file did not compile"))?;
-        Ok(Self { written, resolved })
+        Ok(Self { written, resolved, implicit, is_from_descriptor })
     }
 }
 
@@ -82,71 +131,101 @@ const OWN_NAME: &str = "default";
 /// The library finds the line of each error by a search through the whole file, so only small files get lines.
 const MAX_BYTES_FOR_LINES: usize = 32 << 10;
 
-fn add(
-    pool: &mut DescriptorPool,
-    name: &str,
-    text: &str,
+/// Most imports without a reference. Each stands for all references.
+const UNKNOWN_IMPORTS_MAX: usize = 100;
+
+/// The files of one schema, while they are compiled.
+#[derive(Default)]
+struct ProtoFiles {
+    pool: DescriptorPool,
     custom_options: bool,
-) -> Result<FileDescriptorProto, SchemaError> {
-    let printed = match descriptor_bytes(text)? {
-        Some((bytes, file)) => {
-            add_imports(pool, &file)?;
-            Some(text_of_descriptor(pool, &bytes)?)
-        }
-        None => None,
-    };
-    let text = printed.as_deref().unwrap_or(text);
-    let mut written: FileDescriptorProto =
-        File::from_source(name, text).map_err(|error| syntax_error(&error, text))?.into();
-    let lines = written.source_code_info.take().filter(|_| text.len() <= MAX_BYTES_FOR_LINES);
-    check_bounds(&mut written)?;
-    add_imports(pool, &written)?;
-    let mut file = written.clone();
-    if !custom_options {
-        each_option_list(&mut file, &mut |options| {
-            options.retain(|option| !option.name.iter().any(|part| part.is_extension))
-        });
-    }
-    let Err(error) = pool.add_file_descriptor_proto(file.clone()) else { return Ok(written) };
-    let error = pool
-        .add_file_descriptor_proto(FileDescriptorProto { source_code_info: lines, ..file })
-        .err()
-        .unwrap_or(error);
-    Err(match error.line() {
-        Some(line) => SchemaError::new(format_args!("line {}: {error}", line + 1)),
-        None => SchemaError::new(error),
-    })
+    implicit: BTreeSet<String>,
+    references: Vec<String>,
+    unknown_imports: Vec<String>,
 }
 
-fn add_imports(pool: &mut DescriptorPool, file: &FileDescriptorProto) -> Result<(), SchemaError> {
-    let mut seen = BTreeSet::new();
-    for name in &file.dependency {
-        if seen.insert(name) && pool.get_file_by_name(name).is_none() {
-            let unknown = || {
-                SchemaError::new(format_args!(
-                    "the import {name:?} is unknown: add a reference with that name"
-                ))
-            };
-            let builtin = builtin_file(name).ok_or_else(unknown)?;
-            add_imports(pool, &builtin)?;
-            pool.add_file_descriptor_proto(FileDescriptorProto {
-                source_code_info: None,
-                ..builtin
-            })
-            .map_err(SchemaError::new)?;
+impl ProtoFiles {
+    /// Returns the file as it is written, and whether it came as a descriptor.
+    fn add(&mut self, name: &str, text: &str) -> Result<(FileDescriptorProto, bool), SchemaError> {
+        let printed = match descriptor_bytes(text)? {
+            Some((bytes, file)) => {
+                self.add_imports(&file)?;
+                Some(text_of_descriptor(&self.pool, &bytes)?)
+            }
+            None => None,
+        };
+        let text = printed.as_deref().unwrap_or(text);
+        let (edition, rewritten) = editions::as_proto3(text)?.unzip();
+        let parsed = File::from_source(name, rewritten.as_deref().unwrap_or(text));
+        let mut written: FileDescriptorProto = parsed.map_err(|error| syntax_error(&error))?.into();
+        let lines = written.source_code_info.take().filter(|_| text.len() <= MAX_BYTES_FOR_LINES);
+        edition.into_iter().for_each(|edition| editions::restore(&mut written, edition));
+        check_bounds(&mut written)?;
+        if written.dependency.iter().any(|import| import == name) {
+            return Err(SchemaError::new(format_args!("the file imports itself, as {name:?}")));
         }
+        self.add_imports(&written)?;
+        let mut file = written.clone();
+        editions::lower(&mut file, &mut self.implicit);
+        if !self.custom_options {
+            each_option_list(&mut file, &mut |options| {
+                options.retain(|option| !option.name.iter().any(|part| part.is_extension))
+            });
+        }
+        let Err(error) = self.pool.add_file_descriptor_proto(file.clone()) else {
+            return Ok((written, printed.is_some()));
+        };
+        let located = FileDescriptorProto { source_code_info: lines, ..file };
+        let error = self.pool.add_file_descriptor_proto(located).err().unwrap_or(error);
+        let place = error.line().zip(error.column());
+        let place = place.map(|(line, column)| format!("line {}:{}: ", line + 1, column + 1));
+        let cause = self.unknown_imports.first().map(|name| format!("; {}", unknown_import(name)));
+        Err(SchemaError::new(format_args!(
+            "{}{error}{}",
+            place.unwrap_or_default(),
+            cause.unwrap_or_default()
+        )))
     }
-    Ok(())
+
+    fn add_imports(&mut self, file: &FileDescriptorProto) -> Result<(), SchemaError> {
+        for name in &file.dependency {
+            if self.pool.get_file_by_name(name).is_none() {
+                let import = builtin_file(name).map_or_else(|| self.stand_in(name), Ok)?;
+                self.add_imports(&import)?;
+                let import = FileDescriptorProto { source_code_info: None, ..import };
+                self.pool.add_file_descriptor_proto(import).map_err(SchemaError::new)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// As in Confluent's registry, an import needs no reference of its name: it may bring only options, and a type may
+    /// come from any reference.
+    fn stand_in(&mut self, name: &str) -> Result<FileDescriptorProto, SchemaError> {
+        if self.unknown_imports.len() == UNKNOWN_IMPORTS_MAX {
+            return Err(SchemaError::new(unknown_import(name)));
+        }
+        self.unknown_imports.push(name.to_owned());
+        Ok(FileDescriptorProto {
+            name: Some(name.to_owned()),
+            dependency: self.references.clone(),
+            public_dependency: (0..).take(self.references.len()).collect(),
+            ..FileDescriptorProto::default()
+        })
+    }
 }
 
-fn syntax_error(error: &protox::Error, text: &str) -> SchemaError {
-    if text.lines().any(|line| line.trim_start().starts_with("edition"))
-        && error.to_string().contains("edition")
-    {
-        return SchemaError::new(
-            "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"",
-        );
-    }
+fn unknown_import(name: &str) -> String {
+    format!("the import {name:?} is unknown: add a reference with that name")
+}
+
+fn has_message_beside_map(message: &DescriptorProto) -> bool {
+    let entries = message.nested_type.iter().filter(|nested| is_map_entry(nested)).count();
+    (1..message.nested_type.len()).contains(&entries)
+        || message.nested_type.iter().any(has_message_beside_map)
+}
+
+fn syntax_error(error: &protox::Error) -> SchemaError {
     // Only the debug form has the line and the column. The library gives a bad import the words of a bad group.
     let located = format!("{error:?}")
         .replace("invalid group name", "invalid group name, or an import with . or .. in its path");

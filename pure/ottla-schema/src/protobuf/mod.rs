@@ -1,13 +1,16 @@
-//! Protobuf (proto2 and proto3). `protox` parses the text, and `prost-reflect` resolves it and maps payloads to JSON.
+//! Protobuf (proto2, proto3 and editions). `protox` parses the text, and `prost-reflect` resolves it and makes payloads from JSON.
 
 mod bounds;
 mod builtin;
 mod compatibility;
 mod compile;
+mod decode;
+mod editions;
 mod payload;
 mod print;
 mod serialized;
 mod spelling;
+mod well_known;
 mod wire;
 
 pub(crate) use compile::ProtobufSchema;

@@ -1,22 +1,25 @@
 //! Finds the message of a record, and converts its payload by Protobuf's JSON mapping.
 
-use std::io;
-
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::DescriptorProto;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, MessageDescriptor};
 
 use super::compile::ProtobufSchema;
+use super::decode::ProtobufDecoder;
 use super::print::is_map_syntax;
-use super::wire::check_message;
+use super::wire::{check_message, check_outline};
 use crate::error::PayloadError;
 use crate::format::JsonStyle;
 use crate::json_text::JsonText;
-use crate::limits::MAX_CONVERTED_BYTES;
+
+/// Most messages that are tried for one path.
+const READINGS_MAX: usize = 16;
 
 impl ProtobufSchema {
     pub(crate) fn validate(&self, path: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
-        self.message_of(path, payload).map(drop)
+        let mut checks = self.messages_at(path).into_iter().map(|of| check_message(&of, payload));
+        let first = checks.next().ok_or_else(|| no_message(path))?;
+        first.or_else(|error| checks.find(Result::is_ok).unwrap_or(Err(error)))
     }
 
     pub(crate) fn to_json(
@@ -25,21 +28,11 @@ impl ProtobufSchema {
         path: &[i32],
         payload: &[u8],
     ) -> Result<String, PayloadError> {
-        let of = self.message_of(path, payload)?;
-        let message = DynamicMessage::decode(of.clone(), payload).map_err(PayloadError::new)?;
-        let options = SerializeOptions::new()
-            .skip_default_fields(false)
-            .use_proto_field_name(style == JsonStyle::Plain);
-        let mut serializer = serde_json::Serializer::new(BoundedJson(Vec::new()));
-        message.serialize_with_options(&mut serializer, &options).map_err(PayloadError::new)?;
-        let json = String::from_utf8(serializer.into_inner().0).map_err(PayloadError::new)?;
-        let Ok(mut parsed) = JsonText::parse(&json) else { return Ok(json) };
-        sort_maps(&of, &mut parsed);
-        Ok(parsed.to_string())
+        ProtobufDecoder::whole(self, style, &self.message_of(path, payload)?, payload)
     }
 
     pub(crate) fn encode(&self, path: &[i32], json: &str) -> Result<Vec<u8>, PayloadError> {
-        let of = self.message_at(path, false)?;
+        let of = self.messages_at(path).into_iter().next().ok_or_else(|| no_message(path))?;
         let mut deserializer = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(of.clone(), &mut deserializer)
             .and_then(|message| deserializer.end().map(|()| message));
@@ -66,42 +59,59 @@ impl ProtobufSchema {
         local.split('.').map(step).collect()
     }
 
-    /// The message that the payload is valid for. In a path, Java's serializer counts only the messages of the text, and
-    /// others count the entries of maps too.
+    /// The one message that the path can mean and that the payload is valid for.
     fn message_of(&self, path: &[i32], payload: &[u8]) -> Result<MessageDescriptor, PayloadError> {
-        let fitting = |counts_maps| {
-            let of = self.message_at(path, counts_maps)?;
-            check_message(&of, payload).map(|()| of)
-        };
-        fitting(false).or_else(|error| {
-            if path.len() > 1 {
-                fitting(true).ok().filter(|of| !of.is_map_entry()).ok_or(error)
-            } else {
-                Err(error)
+        let (mut fitting, mut refusal) = (Vec::new(), None);
+        for of in self.messages_at(path) {
+            match check_outline(&of, payload) {
+                Ok(knows_all) => fitting.push((of, knows_all)),
+                Err(error) => refusal = refusal.or(Some(error)),
             }
-        })
+        }
+        if fitting.iter().any(|(_, knows_all)| *knows_all) {
+            fitting.retain(|(_, knows_all)| *knows_all);
+        }
+        match &fitting[..] {
+            [] => Err(refusal.unwrap_or_else(|| no_message(path))),
+            [(only, _)] => Ok(only.clone()),
+            [(one, _), (other, _), ..] => Err(PayloadError::new(format_args!(
+                "the message path {path:?} can mean {} or {}: serializers differ in whether they count a map \
+                 among the nested messages. Declare these messages at the top level of the schema",
+                one.full_name(),
+                other.full_name()
+            ))),
+        }
     }
 
-    fn message_at(
-        &self,
-        path: &[i32],
-        counts_maps: bool,
-    ) -> Result<MessageDescriptor, PayloadError> {
-        let unknown =
-            || PayloadError::new(format_args!("the schema has no message at the path {path:?}"));
-        let (mut among, mut name) = (&self.written.message_type, self.written.package().to_owned());
+    /// The messages that a path can mean. First comes the one of the text, which Java's deserializer takes.
+    ///
+    /// Most serializers count the messages of a descriptor. There each `map<K, V>` has one, at a place that the text hides.
+    pub(crate) fn messages_at(&self, path: &[i32]) -> Vec<MessageDescriptor> {
+        let mut readings = vec![(self.written.package().to_owned(), &self.written.message_type)];
         for index in if path.is_empty() { &[0] } else { path } {
-            let index = usize::try_from(*index).map_err(|_| unknown())?;
-            let message = if counts_maps { among.get(index) } else { declared(among).nth(index) };
-            let message = message.ok_or_else(unknown)?;
-            name.extend([".", message.name()]);
-            among = &message.nested_type;
+            let Ok(index) = usize::try_from(*index) else { return Vec::new() };
+            let deeper = readings.iter().flat_map(|(scope, among)| {
+                let (among, scope): (&Vec<DescriptorProto>, _) = (*among, scope.clone());
+                // A file has no maps, and may have thousands of messages.
+                let is_file = std::ptr::eq(among, &self.written.message_type);
+                let maps = if is_file { 0 } else { among.len() - declared(among).count() };
+                let places = std::iter::once(index).chain(index.saturating_sub(maps)..index);
+                let at = move |place| {
+                    if maps == 0 { among.get(place) } else { declared(among).nth(place) }
+                };
+                let found = places.take(READINGS_MAX).filter_map(at);
+                found.map(move |one| (format!("{scope}.{}", one.name()), &one.nested_type))
+            });
+            readings = deeper.take(READINGS_MAX).collect();
         }
-        self.resolved
-            .parent_pool()
-            .get_message_by_name(name.trim_start_matches('.'))
-            .ok_or_else(unknown)
+        let pool = self.resolved.parent_pool();
+        let names = readings.iter().map(|(name, _)| name.trim_start_matches('.'));
+        names.filter_map(|name| pool.get_message_by_name(name)).collect()
     }
+}
+
+fn no_message(path: &[i32]) -> PayloadError {
+    PayloadError::new(format_args!("the schema has no message at the path {path:?}"))
 }
 
 fn declared(messages: &[DescriptorProto]) -> impl Iterator<Item = &DescriptorProto> {
@@ -119,52 +129,5 @@ fn name_the_field(of: &MessageDescriptor, json: &str, error: PayloadError) -> Pa
     match members.iter().find(fails) {
         Some((name, _)) => error.in_field(name),
         None => error,
-    }
-}
-
-/// The library keeps a map in the order of a random hash, but one payload must always give the same text.
-fn sort_maps(of: &MessageDescriptor, json: &mut JsonText) {
-    if of.package_name() == "google.protobuf" {
-        *json = json.sorted();
-        return;
-    }
-    match json {
-        JsonText::Array(items) => items.iter_mut().for_each(|item| sort_maps(of, item)),
-        JsonText::Object(members) if of.is_map_entry() => {
-            members.sort_by(|a, b| a.0.cmp(&b.0));
-            if let Some(of) = of.map_entry_value_field().kind().as_message() {
-                members.iter_mut().for_each(|(_, value)| sort_maps(of, value));
-            }
-        }
-        JsonText::Object(members) => {
-            for (name, value) in members {
-                let kind = of
-                    .get_field_by_name(name)
-                    .or_else(|| of.get_field_by_json_name(name))
-                    .map(|field| field.kind());
-                kind.iter()
-                    .filter_map(|kind| kind.as_message())
-                    .for_each(|of| sort_maps(of, value));
-            }
-        }
-        _ => {}
-    }
-}
-
-struct BoundedJson(Vec<u8>);
-
-impl io::Write for BoundedJson {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > MAX_CONVERTED_BYTES {
-            return Err(io::Error::other(format!(
-                "the JSON is longer than {MAX_CONVERTED_BYTES} bytes"
-            )));
-        }
-        self.0.extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -21,8 +21,12 @@ macro_rules! options {
 }
 
 pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> String {
-    let proto3 = file.syntax() == "proto3";
-    let mut text = format!("syntax = \"{}\";\n", if proto3 { "proto3" } else { "proto2" });
+    let syntax = ProtoSyntax::of(file);
+    let mut text = match syntax {
+        ProtoSyntax::Two => "syntax = \"proto2\";\n".to_owned(),
+        ProtoSyntax::Three => "syntax = \"proto3\";\n".to_owned(),
+        ProtoSyntax::Edition => format!("edition = \"{}\";\n", file.syntax()),
+    };
     if !file.package().is_empty() {
         text += &format!("package {};\n", file.package());
     }
@@ -37,7 +41,7 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
     let import = |(public, name): (bool, &String)| {
         format!("import {}{};\n", if public { "public " } else { "" }, quoted(name.as_bytes()))
     };
-    let mut scope = ProtoScope::new(proto3, &file.message_type);
+    let mut scope = ProtoScope::new(syntax, &file.message_type);
     let extensions = scope.extensions(&file.extension);
     text + &sections([
         imports.into_iter().map(import).collect(),
@@ -48,16 +52,34 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
     ])
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProtoSyntax {
+    Two,
+    Three,
+    /// The file's `syntax` has the year.
+    Edition,
+}
+
+impl ProtoSyntax {
+    pub(super) fn of(file: &FileDescriptorProto) -> Self {
+        match file.syntax() {
+            "" | "proto2" => Self::Two,
+            "proto3" => Self::Three,
+            _ => Self::Edition,
+        }
+    }
+}
+
 /// The messages of a file or of a message. A map or a group prints its message inside its field.
 struct ProtoScope<'a> {
-    proto3: bool,
+    syntax: ProtoSyntax,
     unprinted: BTreeMap<&'a str, &'a DescriptorProto>,
 }
 
 impl<'a> ProtoScope<'a> {
-    fn new(proto3: bool, messages: &'a [DescriptorProto]) -> Self {
+    fn new(syntax: ProtoSyntax, messages: &'a [DescriptorProto]) -> Self {
         Self {
-            proto3,
+            syntax,
             unprinted: messages.iter().map(|message| (message.name(), message)).collect(),
         }
     }
@@ -66,9 +88,9 @@ impl<'a> ProtoScope<'a> {
     fn types(&self, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> String {
         let left = messages.iter().filter(|message| self.unprinted.contains_key(message.name()));
         let printed = left.map(|message| {
-            block(&format!("message {}", message.name()), &message_body(message, self.proto3))
+            block(&format!("message {}", message.name()), &message_body(message, self.syntax))
         });
-        printed.chain(enums.iter().map(enumeration)).collect()
+        printed.chain(enums.iter().map(|one| enumeration(one, self.syntax))).collect()
     }
 
     fn extensions(&mut self, fields: &[FieldDescriptorProto]) -> String {
@@ -83,7 +105,11 @@ impl<'a> ProtoScope<'a> {
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
-            Label::Optional if field.proto3_optional() || !self.proto3 && !in_oneof => "optional ",
+            Label::Optional
+                if field.proto3_optional() || self.syntax == ProtoSyntax::Two && !in_oneof =>
+            {
+                "optional "
+            }
             Label::Optional => "",
         };
         let (name, number, options, local) = (
@@ -97,7 +123,7 @@ impl<'a> ProtoScope<'a> {
                 self.unprinted.remove(local);
                 block(
                     &format!("{label}group {local} = {number}{options}"),
-                    &message_body(group, self.proto3),
+                    &message_body(group, self.syntax),
                 )
             }
             Some(entry) if is_map_syntax(entry) && field.label() == Label::Repeated => {
@@ -115,8 +141,8 @@ pub(super) fn is_map_syntax(message: &DescriptorProto) -> bool {
     message.options.as_ref().is_some_and(|options| options.map_entry())
 }
 
-fn message_body(message: &DescriptorProto, proto3: bool) -> String {
-    let mut scope = ProtoScope::new(proto3, &message.nested_type);
+fn message_body(message: &DescriptorProto, syntax: ProtoSyntax) -> String {
+    let mut scope = ProtoScope::new(syntax, &message.nested_type);
     let (mut fields, mut oneofs, mut places) = (String::new(), Vec::new(), BTreeMap::new());
     for field in &message.field {
         let index = field.oneof_index.filter(|_| !field.proto3_optional());
@@ -147,7 +173,7 @@ fn message_body(message: &DescriptorProto, proto3: bool) -> String {
         .map(|range| span(range.start(), range.end().saturating_sub(1), MAX_FIELD_NUMBER));
     let extensions = scope.extensions(&message.extension);
     sections([
-        reservations(reserved, &message.reserved_name),
+        reservations(reserved, &message.reserved_name, syntax),
         statements(&options!(message)),
         fields,
         oneofs.collect(),
@@ -157,13 +183,13 @@ fn message_body(message: &DescriptorProto, proto3: bool) -> String {
     ])
 }
 
-fn enumeration(one: &EnumDescriptorProto) -> String {
+fn enumeration(one: &EnumDescriptorProto, syntax: ProtoSyntax) -> String {
     let reserved =
         one.reserved_range.iter().map(|range| span(range.start(), range.end(), i32::MAX));
     let values = one.value.iter().map(|value| {
         format!("{} = {}{};\n", value.name(), value.number(), bracketed(&options!(value)))
     });
-    let body = reservations(reserved, &one.reserved_name)
+    let body = reservations(reserved, &one.reserved_name, syntax)
         + &statements(&options!(one))
         + &values.collect::<String>();
     block(&format!("enum {}", one.name()), &sections([body]))
@@ -209,7 +235,7 @@ fn field_options(field: &FieldDescriptorProto) -> Vec<String> {
     options
 }
 
-fn option_text(option: &UninterpretedOption) -> String {
+pub(super) fn option_text(option: &UninterpretedOption) -> String {
     let value = (option.identifier_value.clone())
         .or(option.positive_int_value.map(|number| number.to_string()))
         .or(option.negative_int_value.map(|number| number.to_string()))
@@ -246,9 +272,16 @@ fn span(first: i32, last: i32, max: i32) -> String {
     }
 }
 
-fn reservations(spans: impl Iterator<Item = String>, names: &[String]) -> String {
+fn reservations(
+    spans: impl Iterator<Item = String>,
+    names: &[String],
+    syntax: ProtoSyntax,
+) -> String {
+    let is_bare = syntax == ProtoSyntax::Edition;
     spans
-        .chain(names.iter().map(|name| quoted(name.as_bytes())))
+        .chain(
+            names.iter().map(|name| if is_bare { name.clone() } else { quoted(name.as_bytes()) }),
+        )
         .map(|one| format!("reserved {one};\n"))
         .collect()
 }

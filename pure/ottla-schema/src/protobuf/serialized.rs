@@ -11,7 +11,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value}
 
 use super::bounds::{check_bounds, each_option_list};
 use super::print::{print_file, quoted};
-use super::spelling::use_short_forms;
+use super::spelling::drop_usual_json_names;
 use crate::error::SchemaError;
 
 /// Returns None for a text that is not base64. Every `.proto` text has a character outside that alphabet.
@@ -23,10 +23,8 @@ pub(super) fn descriptor_bytes(
     if bytes.is_empty() {
         return Err(SchemaError::new("the schema is empty"));
     }
-    if !matches!(file.syntax(), "" | "proto2" | "proto3") {
-        return Err(SchemaError::new(
-            "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"",
-        ));
+    if !matches!(file.syntax(), "" | "proto2" | "proto3" | "editions") {
+        return Err(invalid(format_args!("it has the syntax {:?}", file.syntax())));
     }
     let mut compiled = true;
     each_option_list(&mut file, &mut |options| compiled &= options.is_empty());
@@ -58,7 +56,12 @@ pub(super) fn text_of_descriptor(
     )
     .map_err(invalid)?;
     spell_options(&mut file)?;
+    let edition = file.get_field_by_name("edition").and_then(|value| value.as_enum_number());
     let mut file: FileDescriptorProto = file.transcode_to().map_err(invalid)?;
+    if file.syntax() == "editions" {
+        // The edition 2023 has the number 1000.
+        file.syntax = Some(edition.unwrap_or(0).saturating_add(1023).to_string());
+    }
     // In the package `io.confluent`, the name `confluent.field_meta` would mean `io.confluent.field_meta`.
     let inner: BTreeSet<String> = file.package().split('.').skip(1).map(str::to_owned).collect();
     each_option_list(&mut file, &mut |options| {
@@ -70,7 +73,8 @@ pub(super) fn text_of_descriptor(
             }
         }
     });
-    use_short_forms(&mut file);
+    // The entries of maps stay spelled out, as in Confluent's registry: the serializer counts them in a message path.
+    drop_usual_json_names(&mut file);
     Ok(print_file(&file, false))
 }
 

@@ -21,7 +21,8 @@ pub(super) fn normalize(file: &mut FileDescriptorProto, resolved: &FileDescripto
     normalize_fields(&mut file.extension, &resolved.extension);
     normalize_types(&mut file.message_type, &mut file.enum_type, &resolved.message_type);
     each_option_list(file, &mut |options| options.sort_by_cached_key(option_name));
-    use_short_forms(file);
+    drop_usual_json_names(file);
+    file.message_type.iter_mut().for_each(shorten_maps);
 }
 
 fn normalize_types(
@@ -52,18 +53,23 @@ fn normalize_fields(fields: &mut [FieldDescriptorProto], resolved: &[FieldDescri
     fields.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
 }
 
-/// Drops each `json_name` that is the default, and turns spelled-out map entries into `map<K, V>`.
-pub(super) fn use_short_forms(file: &mut FileDescriptorProto) {
+/// Drops each `json_name` that is the default.
+pub(super) fn drop_usual_json_names(file: &mut FileDescriptorProto) {
     file.extension.iter_mut().for_each(|field| field.json_name = None);
-    file.message_type.iter_mut().for_each(shorten);
+    file.message_type.iter_mut().for_each(drop_json_names);
 }
 
-fn shorten(message: &mut DescriptorProto) {
+fn drop_json_names(message: &mut DescriptorProto) {
     message.extension.iter_mut().for_each(|field| field.json_name = None);
     for field in &mut message.field {
         let usual = camel_case(field.name(), false);
         field.json_name.take_if(|name| *name == usual);
     }
+    message.nested_type.iter_mut().for_each(drop_json_names);
+}
+
+/// Turns spelled-out map entries into `map<K, V>`.
+pub(super) fn shorten_maps(message: &mut DescriptorProto) {
     let lists = message.field.iter().filter(|field| field.label() == Label::Repeated);
     let lists: BTreeMap<_, _> = lists
         .map(|field| (camel_case(field.name(), true) + "Entry", last_name(field.type_name())))
@@ -78,10 +84,10 @@ fn shorten(message: &mut DescriptorProto) {
             _ => {}
         }
     }
-    message.nested_type.iter_mut().for_each(shorten);
+    message.nested_type.iter_mut().for_each(shorten_maps);
 }
 
-fn camel_case(name: &str, mut upper: bool) -> String {
+pub(super) fn camel_case(name: &str, mut upper: bool) -> String {
     let mut camel = String::new();
     for letter in name.chars() {
         if letter != '_' {

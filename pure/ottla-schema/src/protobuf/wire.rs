@@ -8,23 +8,107 @@ use prost_reflect::{Cardinality, Kind, MessageDescriptor};
 
 use crate::error::PayloadError;
 use crate::framing::take_varint;
-use crate::limits::MAX_PAYLOAD_DEPTH;
+use crate::limits::{MAX_JSON_VALUES, MAX_PAYLOAD_DEPTH};
 
 pub(super) fn check_message(
     of: &MessageDescriptor,
     mut payload: &[u8],
 ) -> Result<(), PayloadError> {
-    WireCheck { required: Vec::new() }.fields(Some(of), &mut payload, None, 0)
+    WireCheck { unpacks_any: true, ..WireCheck::default() }.fields(Some(of), &mut payload, None, 0)
+}
+
+/// Checks all but the content of each `Any`. Returns whether the type knows every field.
+pub(super) fn check_outline(
+    of: &MessageDescriptor,
+    mut payload: &[u8],
+) -> Result<bool, PayloadError> {
+    let mut check = WireCheck::default();
+    check.fields(Some(of), &mut payload, None, 0).map(|()| !check.has_unknown_fields)
+}
+
+/// One occurrence of a field. The default is the zero of every type.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WireField<'a> {
+    pub(super) number: u32,
+    wire_type: u8,
+    /// Without the key and the length.
+    pub(super) bytes: &'a [u8],
+}
+
+impl<'a> WireField<'a> {
+    pub(super) fn sized(bytes: &'a [u8]) -> Self {
+        Self { number: 0, wire_type: SIZED as u8, bytes }
+    }
+
+    pub(super) fn wire_type(self) -> u64 {
+        self.wire_type.into()
+    }
+
+    /// The bits of a number of any kind.
+    pub(super) fn bits(mut self) -> u64 {
+        match self.wire_type() {
+            VARINT => take_varint(&mut self.bytes).unwrap_or(0),
+            _ => self.bytes.iter().take(8).rev().fold(0, |bits, byte| bits << 8 | u64::from(*byte)),
+        }
+    }
+}
+
+/// Appends the fields of a checked message to `found`, and counts them off `fields_left`.
+pub(super) fn split_fields<'a>(
+    mut bytes: &'a [u8],
+    found: &mut Vec<WireField<'a>>,
+    fields_left: &mut usize,
+) -> Result<(), PayloadError> {
+    while !bytes.is_empty() {
+        *fields_left = fields_left.checked_sub(1).ok_or_else(|| {
+            PayloadError::new(format_args!("the payload has over {MAX_JSON_VALUES} fields"))
+        })?;
+        let key = varint(&mut bytes)?;
+        let field = match key & 7 {
+            GROUP_START => WireField {
+                bytes: take_group(&mut bytes)?,
+                wire_type: GROUP_START as u8,
+                number: 0,
+            },
+            wire_type => take_packed(wire_type, &mut bytes)?,
+        };
+        found.push(WireField { number: (key >> 3) as u32, ..field });
+    }
+    Ok(())
+}
+
+/// Takes a value that has no key before it.
+pub(super) fn take_packed<'a>(
+    wire_type: u64,
+    bytes: &mut &'a [u8],
+) -> Result<WireField<'a>, PayloadError> {
+    take(wire_type, bytes).map(|bytes| WireField { number: 0, wire_type: wire_type as u8, bytes })
+}
+
+fn take_group<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], PayloadError> {
+    let (whole, mut open) = (*bytes, 1);
+    loop {
+        let length = whole.len() - bytes.len();
+        match varint(bytes)? & 7 {
+            GROUP_START => open += 1,
+            GROUP_END if open == 1 => return Ok(&whole[..length]),
+            GROUP_END => open -= 1,
+            wire_type => drop(take(wire_type, bytes)?),
+        }
+    }
 }
 
 const VARINT: u64 = 0;
 const EIGHT_BYTES: u64 = 1;
-const SIZED: u64 = 2;
+pub(super) const SIZED: u64 = 2;
 const GROUP_START: u64 = 3;
 const GROUP_END: u64 = 4;
 const FOUR_BYTES: u64 = 5;
 
+#[derive(Default)]
 struct WireCheck {
+    unpacks_any: bool,
+    has_unknown_fields: bool,
     /// The number of required fields of the proto2 types seen last, so that a long list does not count them for each item.
     required: Vec<(MessageDescriptor, usize)>,
 }
@@ -65,13 +149,15 @@ impl WireCheck {
                     self.value(&field.kind(), field.is_list(), field.is_group(), key, bytes, depth);
                 value.map_err(|error| error.in_field(field.full_name()))?;
             } else if wire_type == GROUP_START {
+                self.has_unknown_fields = true;
                 self.fields(None, bytes, Some(number), depth + 1)?;
             } else {
+                self.has_unknown_fields = true;
                 take(wire_type, bytes).map_err(|error| error.in_field(&format!("#{number}")))?;
             }
         }
         match of {
-            Some(of) if of.full_name() == "google.protobuf.Any" => {
+            Some(of) if self.unpacks_any && of.full_name() == "google.protobuf.Any" => {
                 self.packed_message(of, whole, depth)
             }
             Some(of) => self.check_required(of, &required),
@@ -112,7 +198,7 @@ impl WireCheck {
         }
     }
 
-    /// The JSON mapping unpacks an `Any` with no limit of its own, so the depth inside must count here.
+    /// Readers unpack an `Any` with no limit of their own, so the depth inside must count here.
     fn packed_message(
         &mut self,
         any: &MessageDescriptor,
@@ -168,7 +254,10 @@ impl WireCheck {
 
 fn take<'a>(wire_type: u64, bytes: &mut &'a [u8]) -> Result<&'a [u8], PayloadError> {
     let length = match wire_type {
-        VARINT => return varint(bytes).map(|_| &[][..]),
+        VARINT => {
+            let mut rest = *bytes;
+            varint(&mut rest).map(|_| bytes.len() - rest.len())?
+        }
         EIGHT_BYTES => 8,
         FOUR_BYTES => 4,
         SIZED => usize::try_from(varint(bytes)?).unwrap_or(usize::MAX),

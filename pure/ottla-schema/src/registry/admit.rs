@@ -11,7 +11,7 @@ use super::queries::SubjectVersion;
 use super::state::Registry;
 use super::stored::{SchemaGuid, StoredSchema};
 use super::subject::Subject;
-use crate::limits::MAX_CHECK_STEPS;
+use crate::limits::{MAX_CACHED_SCHEMA_BYTES, MAX_CHECK_STEPS};
 use crate::{ParsedSchema, framing};
 
 /// The demands of a topic on its keys, or on its values.
@@ -50,6 +50,8 @@ pub struct SchemaCheck<'a> {
     topic: &'a str,
     rule: &'a SubjectRule,
     seen: BTreeMap<SchemaTag, SeenSchema>,
+    /// The memory of the parsed schemas in `seen`.
+    held_bytes: usize,
     /// The steps that are left for all further payloads.
     pub(super) steps: usize,
 }
@@ -71,7 +73,14 @@ struct SeenSchema {
 
 impl<'a> SchemaCheck<'a> {
     pub fn new(registry: &'a Registry, topic: &'a str, rule: &'a SubjectRule) -> Self {
-        SchemaCheck { registry, topic, rule, seen: BTreeMap::new(), steps: MAX_CHECK_STEPS }
+        SchemaCheck {
+            registry,
+            topic,
+            rule,
+            seen: BTreeMap::new(),
+            held_bytes: 0,
+            steps: MAX_CHECK_STEPS,
+        }
     }
 
     /// Checks a key or a value. `header` is the record's header with the guid, if it has one.
@@ -88,10 +97,22 @@ impl<'a> SchemaCheck<'a> {
         let (tag, rest) = named.ok_or_else(|| {
             malformed(&"it names no schema; write it with a serializer of the schema registry")
         })?;
-        let SchemaCheck { registry, topic, rule, seen, steps } = self;
+        let SchemaCheck { registry, topic, rule, seen, held_bytes, steps } = self;
+        if *held_bytes > MAX_CACHED_SCHEMA_BYTES && !seen.contains_key(&tag) {
+            (*seen, *held_bytes) = Default::default();
+        }
         let seen = match seen.entry(tag) {
             Entry::Occupied(seen) => seen.into_mut(),
-            Entry::Vacant(place) => place.insert(SeenSchema::find(registry, rule, tag)?),
+            Entry::Vacant(_) if *steps == 0 => {
+                return Err(malformed(&"its batch takes too long to check; send smaller batches"));
+            }
+            Entry::Vacant(place) => {
+                let found = SeenSchema::find(registry, rule, tag)?;
+                // A batch may name more schemas than the cache holds, and each of them many times.
+                let bytes = found.parsed.as_ref().map_or(0, |parsed| parsed.memory_bytes());
+                (*held_bytes, *steps) = (*held_bytes + bytes, steps.saturating_sub(bytes / 8));
+                place.insert(found)
+            }
         };
         let (path, rest) = match seen.parsed.as_ref().map(|parsed| parsed.format()) {
             Some(format) => {
@@ -100,13 +121,20 @@ impl<'a> SchemaCheck<'a> {
             None => (Vec::new(), rest),
         };
         if !seen.admitted.contains(&path) {
-            let subject = registry.resolve(&seen.subject(topic, rule, &path)?);
-            let versions = registry.subjects.get(&subject).into_iter().flatten();
-            let mut live = versions.rev().filter(|(_, entry)| !entry.is_deleted);
-            if !live.any(|(_, entry)| match tag {
-                SchemaTag::Id(id) => entry.id == id && subject.context() == rule.scope().context(),
-                SchemaTag::Guid(guid) => entry.schema.guid == guid,
-            }) {
+            let subjects = seen.subjects(topic, rule, &path);
+            let has_it = |subject: &Subject| {
+                let subject = registry.resolve(subject);
+                let versions = registry.subjects.get(&subject).into_iter().flatten();
+                versions.rev().filter(|(_, entry)| !entry.is_deleted).any(|(_, entry)| match tag {
+                    SchemaTag::Id(id) => {
+                        entry.id == id && subject.context() == rule.scope().context()
+                    }
+                    SchemaTag::Guid(guid) => entry.schema.guids().any(|own| own == guid),
+                })
+            };
+            if !subjects.iter().any(has_it) {
+                let nameless = || malformed(&"the topic's strategy needs a schema with a name");
+                let subject = registry.resolve(subjects.first().ok_or_else(nameless)?);
                 return Err(Unfit::Unregistered(format!(
                     "{tag} is not a version of subject '{subject}'; register it there"
                 )));
@@ -138,21 +166,18 @@ impl SeenSchema {
         })
     }
 
-    fn subject(&self, topic: &str, rule: &SubjectRule, path: &[i32]) -> Result<Subject, Unfit> {
-        let record = || {
-            let names = |parsed: &Arc<_>| self.stored.names.get_or_init(|| record_names(parsed));
-            let name = self.parsed.as_ref().and_then(|parsed| names(parsed).get(path));
-            name.cloned().ok_or_else(|| {
-                Unfit::Malformed("the topic's strategy needs a schema with a name".to_owned())
-            })
+    fn subjects(&self, topic: &str, rule: &SubjectRule, path: &[i32]) -> Vec<Subject> {
+        let records =
+            || self.parsed.iter().flat_map(|parsed| record_names(&self.stored, parsed, path));
+        let names: Vec<_> = match rule.strategy {
+            SubjectStrategy::TopicName if rule.is_key => vec![format!("{topic}-key")],
+            SubjectStrategy::TopicName => vec![format!("{topic}-value")],
+            SubjectStrategy::RecordName => records().collect(),
+            SubjectStrategy::TopicRecordName => {
+                records().map(|name| format!("{topic}-{name}")).collect()
+            }
         };
-        let name = match rule.strategy {
-            SubjectStrategy::TopicName if rule.is_key => format!("{topic}-key"),
-            SubjectStrategy::TopicName => format!("{topic}-value"),
-            SubjectStrategy::RecordName => record()?,
-            SubjectStrategy::TopicRecordName => format!("{topic}-{}", record()?),
-        };
-        Ok(Subject::in_context(&rule.context, &name))
+        names.iter().map(|name| Subject::in_context(&rule.context, name)).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads and changes settings and modes. A subject has its own, or else those of its context.
 
+use super::contract::ContractRules;
 use super::error::{RegistryCode, RegistryError};
 use super::record::{EntryKey, RegistryChange, SubjectJson, json};
 use super::settings::{RegistryMode, SubjectSettings};
@@ -42,7 +43,25 @@ impl Registry {
         subject: &Subject,
         update: &SubjectSettings,
     ) -> Result<RegistryChange<SubjectSettings>, RegistryError> {
+        self.reconfigure(subject, update, &[])
+    }
+
+    /// The same, and removes the settings that have one of the names `cleared` in a request.
+    ///
+    /// # Errors
+    /// See [`Registry::configure`].
+    pub fn reconfigure(
+        &self,
+        subject: &Subject,
+        update: &SubjectSettings,
+        cleared: &[&str],
+    ) -> Result<RegistryChange<SubjectSettings>, RegistryError> {
         subject.check()?;
+        update
+            .default_rule_set
+            .iter()
+            .chain(&update.override_rule_set)
+            .try_for_each(ContractRules::check)?;
         let mut update = update.clone();
         if let Some(name) = &mut update.compatibility_level {
             name.make_ascii_uppercase();
@@ -55,7 +74,7 @@ impl Registry {
         }
         self.check_writable(subject)?;
         let (old, mut records) = (self.settings.get(subject), Vec::new());
-        let settings = update.clone().or(old.cloned().unwrap_or_default());
+        let settings = update.clone().or(old.cloned().unwrap_or_default().without(cleared));
         if old != Some(&settings) {
             let value = json(&SubjectJson { settings, ..SubjectJson::of(subject) });
             self.write(&mut records, &EntryKey::Settings(subject.clone()), Some(value));
@@ -135,6 +154,30 @@ impl Registry {
             self.write(&mut records, &EntryKey::Mode(subject.clone()), None);
         }
         Ok(RegistryChange { records, reply })
+    }
+
+    /// Removes the modes of a context and of all its subjects. Replies with the context's.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub fn unset_modes_within(
+        &self,
+        scope: &Subject,
+    ) -> Result<RegistryChange<RegistryMode>, RegistryError> {
+        let mut records = Vec::new();
+        for subject in self.modes.keys().filter(|subject| scope.covers(subject)) {
+            self.write(&mut records, &EntryKey::Mode(subject.clone()), None);
+        }
+        if records.is_empty() {
+            return self.unset_mode(scope);
+        }
+        Ok(RegistryChange { records, reply: self.mode_in_force(scope) })
+    }
+
+    /// Pairs of an alias and the subject that it stands for.
+    pub fn aliases(&self) -> impl Iterator<Item = (&Subject, Subject)> {
+        let pairs = self.settings.keys().map(|alias| (alias, self.resolve(alias)));
+        pairs.filter(|(alias, target)| *alias != target)
     }
 
     /// The subject that a name stands for: its alias if it has one, otherwise itself.

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use md5::{Digest, Md5};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::error::{RegistryCode, RegistryError};
+
 /// The `metadata` of a schema.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -89,19 +91,71 @@ impl ContractRules {
         self
     }
 
-    pub(super) fn hash_into(&self, digest: &mut Md5) {
-        let rules = self.migration_rules.iter().chain(&self.domain_rules);
-        for rule in rules.chain(&self.encoding_rules) {
+    /// Whether a rule has this `type`.
+    pub fn has_type(&self, name: &str) -> bool {
+        self.all().any(|rule| rule.executor.as_deref() == Some(name))
+    }
+
+    /// Clients skip or fail on a rule that stands in the wrong list.
+    pub(super) fn check(&self) -> Result<(), RegistryError> {
+        let (migrating, others) =
+            (["UPGRADE", "DOWNGRADE", "UPDOWN"], ["WRITE", "READ", "WRITEREAD"]);
+        let mut names = BTreeSet::new();
+        for (index, rule) in self.all().enumerate() {
+            let modes = if index < self.migration_rules.len() { migrating } else { others };
+            let twice = || (!names.insert(&rule.name)).then(|| "another rule has its name".into());
+            if let Some(fault) = rule.fault(modes).or_else(twice) {
+                let message = format!("The rule '{}' is invalid: {fault}.", rule.name);
+                return Err(RegistryCode::InvalidRules.because(message));
+            }
+        }
+        Ok(())
+    }
+
+    fn all(&self) -> impl Iterator<Item = &ContractRule> {
+        self.migration_rules.iter().chain(&self.domain_rules).chain(&self.encoding_rules)
+    }
+
+    /// Confluent's registry digests the flag `disabled` only if it is set. Ottla 0.3 had `with_unset_flags`.
+    pub(super) fn hash_into(&self, digest: &mut Md5, with_unset_flags: bool) {
+        for rule in self.all() {
             let head = [&rule.doc, &rule.kind, &rule.mode, &rule.executor].into_iter().flatten();
             let params = rule.params.iter().flat_map(|(key, value)| [key, value]);
             let tail = [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().flatten();
             let texts = std::iter::once(&rule.name).chain(head).chain(&rule.tags).chain(params);
             texts.chain(tail).for_each(|text| digest.update(text));
-            digest.update([u8::from(rule.disabled)]);
+            if rule.disabled || with_unset_flags {
+                digest.update([u8::from(rule.disabled)]);
+            }
         }
         self.enable_at.iter().for_each(|text| digest.update(text));
     }
 }
+
+impl ContractRule {
+    /// The last of `modes` has two directions, and an action for each.
+    fn fault(&self, modes: [&str; 3]) -> Option<String> {
+        let mode = self.mode.as_deref().unwrap_or("WRITEREAD");
+        let is_name = self.name.chars().count() <= RULE_NAME_MAX
+            && self.name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+            && self.name.chars().all(|one| one.is_alphanumeric() || matches!(one, '_' | '-'));
+        let mut actions = [&self.on_success, &self.on_failure].into_iter().flatten();
+        Some(match self.kind.as_deref() {
+            _ if !is_name => format!(
+                "its name needs a letter first, and then up to {RULE_NAME_MAX} letters, digits, _ and -"
+            ),
+            _ if self.executor.is_none() => "it has no type".to_owned(),
+            _ if !modes.contains(&mode) => format!("its list takes the modes {}", modes.join(", ")),
+            _ if mode != modes[2] && actions.any(|action| action.contains(',')) => {
+                format!("only the mode {} takes two actions", modes[2])
+            }
+            None | Some("TRANSFORM" | "CONDITION") => return None,
+            Some(_) => "its kind is not TRANSFORM or CONDITION".to_owned(),
+        })
+    }
+}
+
+const RULE_NAME_MAX: usize = 256;
 
 /// Reads `null` like a missing field, as Confluent's registry does.
 pub(super) fn or_default<'de, D, T>(from: D) -> Result<T, D::Error>

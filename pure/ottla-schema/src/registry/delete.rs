@@ -116,7 +116,7 @@ impl Registry {
     }
 
     /// Adds the tombstones of versions of one subject.
-    fn erase(&self, records: &mut Vec<RegistryRecord>, versions: &[SubjectVersion]) {
+    pub(super) fn erase(&self, records: &mut Vec<RegistryRecord>, versions: &[SubjectVersion]) {
         let Some(SubjectVersion { subject, .. }) = versions.first() else { return };
         let highest = self.contexts.get(subject.context()).map_or(0, |ids| ids.highest);
         // Another registry writes no such record when it deletes the highest id.

@@ -32,6 +32,7 @@ pub enum RegistryCode {
     Referenced = 42206,
     InvalidSubject = 42208,
     TooLarge = 42209,
+    InvalidRules = 42210,
     ContextNotEmpty = 42211,
     /// The topic cannot be read or written at the moment.
     Store = 50001,

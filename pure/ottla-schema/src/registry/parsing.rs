@@ -1,19 +1,14 @@
 //! Resolves references and parses schemas when they are needed.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use super::error::{RegistryCode, RegistryError};
-use super::state::{ParsedCache, Registry};
+use super::state::{ParsedCache, Registry, VersionKey};
 use super::stored::{SchemaReference, StoredSchema};
 use super::subject::Subject;
-use crate::limits::MAX_REFERENCES;
+use crate::limits::{MAX_CACHED_SCHEMA_BYTES, MAX_REFERENCES};
 use crate::{ParsedSchema, SchemaFormat};
-
-/// Limit for the text behind the parsed schemas that are kept. Past it the cache begins anew.
-const CACHE_BYTES_MAX: usize = 8 << 20;
-/// A parsed schema counts as this much more than its text.
-const CACHE_ENTRY_BYTES: usize = 1024;
 
 impl Registry {
     /// Parses a stored schema, or finds it parsed.
@@ -23,38 +18,36 @@ impl Registry {
         version: i32,
         schema: &StoredSchema,
     ) -> Result<Arc<ParsedSchema>, RegistryError> {
-        let cache = || self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (subject.clone(), version);
-        if let Some(parsed) = cache().schemas.get(&key) {
+        if let Some(parsed) = self.cache().schemas.get(&key) {
             return Ok(Arc::clone(parsed));
         }
         let parsed = self.parse(subject, &schema.schema_type, &schema.text, &schema.references);
-        let (parsed, bytes) = parsed.map_err(|error| {
+        let parsed = Arc::new(parsed.map_err(|error| {
             error.code.because(format!("Version {version} of subject '{subject}': {error}"))
-        })?;
-        let (parsed, mut cache) = (Arc::new(parsed), cache());
-        if cache.weight > CACHE_BYTES_MAX {
-            *cache = ParsedCache::default();
-        }
-        cache.weight += bytes + CACHE_ENTRY_BYTES;
-        cache.schemas.insert(key, Arc::clone(&parsed));
+        })?);
+        // Their memory is freed outside the lock.
+        let _evicted = self.cache().keep(key, &parsed);
         Ok(parsed)
     }
 
-    /// Parses a schema of `subject`. Also returns the size of its text with all imports.
+    pub(super) fn cache(&self) -> MutexGuard<'_, ParsedCache> {
+        self.parsed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Parses a schema of `subject`.
     pub(super) fn parse(
         &self,
         subject: &Subject,
         schema_type: &str,
         text: &str,
         references: &[SchemaReference],
-    ) -> Result<(ParsedSchema, usize), RegistryError> {
+    ) -> Result<ParsedSchema, RegistryError> {
         let format = SchemaFormat::from_name(schema_type).ok_or_else(|| {
             invalid(format!("the schemaType '{schema_type}' is not AVRO, PROTOBUF or JSON"))
         })?;
         let imports = self.imports(subject, references)?;
-        let parsed = ParsedSchema::parse(format, text, &imports).map_err(invalid)?;
-        Ok((parsed, text.len() + imports.iter().map(|(_, text)| text.len()).sum::<usize>()))
+        ParsedSchema::parse(format, text, &imports).map_err(invalid)
     }
 
     /// The names and texts of all schemas that `references` lead to, each behind those that it imports.
@@ -83,6 +76,26 @@ impl Registry {
             path.push((key.0, entry.schema.references.iter(), Some(own)));
         }
         Ok(imports)
+    }
+}
+
+impl ParsedCache {
+    /// Returns the oldest schemas that had to make room.
+    fn keep(&mut self, key: VersionKey, parsed: &Arc<ParsedSchema>) -> Vec<Arc<ParsedSchema>> {
+        let mut evicted = Vec::new();
+        if self.schemas.contains_key(&key) {
+            return evicted;
+        }
+        self.memory_bytes += parsed.memory_bytes();
+        while self.memory_bytes > MAX_CACHED_SCHEMA_BYTES
+            && let Some(oldest) = self.order.pop_front().and_then(|key| self.schemas.remove(&key))
+        {
+            self.memory_bytes -= oldest.memory_bytes();
+            evicted.push(oldest);
+        }
+        self.order.push_back(key.clone());
+        self.schemas.insert(key, Arc::clone(parsed));
+        evicted
     }
 }
 

@@ -1,5 +1,6 @@
 //! Questions about subjects, versions and ids.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::{RegistryCode, RegistryError};
@@ -16,6 +17,8 @@ pub struct SubjectVersion {
     pub id: i32,
     pub is_deleted: bool,
     pub schema: Arc<StoredSchema>,
+    /// The timestamp of its record. `None` before that is written.
+    pub written_ms: Option<i64>,
 }
 
 /// A version as a request names it.
@@ -36,16 +39,9 @@ pub enum SoftDeleted {
 impl Registry {
     /// The subjects whose name begins with `prefix`, in the context of the prefix. `:*:` stands for all contexts.
     pub fn subjects(&self, prefix: &str, deleted: SoftDeleted) -> Vec<Subject> {
-        let (any_context, start) = (prefix.strip_prefix(":*:"), Subject::new(prefix));
         let listed = self.subjects.iter().filter(|(subject, versions)| {
-            let is_named = match any_context {
-                Some(prefix) => subject.name().starts_with(prefix),
-                None => {
-                    subject.context() == start.context() && subject.name().starts_with(start.name())
-                }
-            };
             let is_live = || versions.values().any(|entry| !entry.is_deleted);
-            is_named && deleted.shows(!is_live())
+            subject.has_prefix(prefix) && deleted.shows(!is_live())
         });
         listed.map(|(subject, _)| subject.clone()).collect()
     }
@@ -85,20 +81,65 @@ impl Registry {
 
     /// The versions that have an id, soft-deleted ones too: records with that id may still exist.
     ///
-    /// Each context has its own ids. `hint` names the context, or a subject that has the id in some context.
+    /// Each context has its own ids. `hint` names the context, or the subject of a record's topic. Then the id is that of the
+    /// context in which the topic has it, or else of the default one. If only other contexts have it for the topic, and
+    /// they disagree, there is no version: a guess would decode records with the wrong schema.
     pub fn with_id<'a>(
         &'a self,
         id: i32,
         hint: &Subject,
     ) -> impl Iterator<Item = SubjectVersion> + use<'a> {
-        let has_it = |context: &&String| {
-            let versions = self.subjects.get(&Subject::in_context(context, hint.name()));
-            versions.is_some_and(|versions| versions.values().any(|entry| entry.id == id))
+        let is_open =
+            self.contexts.len() > 1 && hint.context() == DEFAULT_CONTEXT && !hint.name().is_empty();
+        let context = if is_open { self.context_of(id, hint) } else { Some(hint.context()) };
+        let uses = context.map(|context| self.uses(context, id));
+        uses.into_iter().flatten().map(|(key, entry)| SubjectVersion::new(key, entry))
+    }
+
+    fn context_of(&self, id: i32, hint: &Subject) -> Option<&str> {
+        let has_id =
+            |versions: &BTreeMap<i32, VersionEntry>| versions.values().any(|one| one.id == id);
+        let in_subject = |context: &str| {
+            self.subjects.get(&Subject::in_context(context, hint.name())).is_some_and(has_id)
         };
-        let is_open = self.contexts.len() > 1 && hint.context() == DEFAULT_CONTEXT;
-        let found = is_open.then(|| self.contexts.keys().find(has_it)).flatten();
-        let context = found.map_or(hint.context(), String::as_str);
-        self.uses(context, id).map(|(key, entry)| SubjectVersion::new(key, entry))
+        // Also `orders-shop.Order`, but not `orders-eu-value`.
+        let in_topic = |context: &str| {
+            let start = Subject::in_context(context, &format!("{}-", hint.topic()));
+            let near = self.subjects.range(&start..);
+            let mut near =
+                near.take_while(|(subject, _)| subject.as_str().starts_with(start.as_str()));
+            near.any(|(one, versions)| {
+                [hint.topic(), one.name()].contains(&one.topic()) && has_id(versions)
+            })
+        };
+        let schema =
+            |context: &str| self.uses(context, id).next().map(|(_, entry)| entry.schema.guid);
+        for has_it in [&in_subject as &dyn Fn(&str) -> bool, &in_topic] {
+            // The default context comes first.
+            let mut found = self.contexts.keys().filter(|one| schema(one).is_some() && has_it(one));
+            if let Some(first) = found.next() {
+                let is_clear =
+                    first == DEFAULT_CONTEXT || found.all(|other| schema(other) == schema(first));
+                return is_clear.then_some(first);
+            }
+        }
+        Some(DEFAULT_CONTEXT)
+    }
+
+    /// The subject itself, or the only one with its name in another context if the default context lacks it.
+    pub fn in_any_context(&self, subject: &Subject) -> Subject {
+        if subject.context() != DEFAULT_CONTEXT || self.subjects.contains_key(subject) {
+            return subject.clone();
+        }
+        let others =
+            self.contexts.keys().map(|context| Subject::in_context(context, subject.name()));
+        let mut others = others.filter(|other| self.subjects.contains_key(other));
+        others.next().filter(|_| others.next().is_none()).unwrap_or_else(|| subject.clone())
+    }
+
+    /// The highest id that the context of a subject has given.
+    pub fn highest_id(&self, subject: &Subject) -> i32 {
+        self.contexts.get(subject.context()).map_or(0, |ids| ids.highest)
     }
 
     /// The versions that have a guid, in all contexts.
@@ -132,6 +173,19 @@ impl Registry {
         self.parse_stored(&of.subject, of.version, &of.schema)
     }
 
+    /// The parsed schema of a version, if that needs no work.
+    pub fn already_parsed(&self, of: &SubjectVersion) -> Option<Arc<ParsedSchema>> {
+        self.cache().schemas.get(&(of.subject.clone(), of.version)).cloned()
+    }
+
+    /// Parses a version that may never be written, and so must stay out of the cache.
+    ///
+    /// # Errors
+    /// See [`Registry::parsed`].
+    pub fn parsed_anew(&self, of: &SubjectVersion) -> Result<ParsedSchema, RegistryError> {
+        self.parse(&of.subject, &of.schema.schema_type, &of.schema.text, &of.schema.references)
+    }
+
     pub(super) fn each_version<'a>(
         &'a self,
         subject: &'a Subject,
@@ -145,8 +199,15 @@ impl Registry {
 
 impl SubjectVersion {
     pub(super) fn new((subject, version): &VersionKey, entry: &VersionEntry) -> SubjectVersion {
-        let VersionEntry { id, is_deleted, schema } = entry.clone();
-        SubjectVersion { subject: subject.clone(), version: *version, id, is_deleted, schema }
+        let VersionEntry { id, is_deleted, schema, written_ms } = entry.clone();
+        SubjectVersion {
+            subject: subject.clone(),
+            version: *version,
+            id,
+            is_deleted,
+            schema,
+            written_ms,
+        }
     }
 }
 

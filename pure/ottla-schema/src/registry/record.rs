@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::contract::{ContractMetadata, ContractRules, or_default};
@@ -133,7 +135,7 @@ impl<'a> SchemaJson<'a> {
             subject: subject.as_str(),
             version,
             id,
-            md5: (schema.guid != schema.digest()).then(|| schema.guid.to_string()),
+            md5: (schema.guid != schema.digest()).then(|| BASE64_STANDARD.encode(schema.guid.0)),
             schema_type: (&*schema.schema_type != AVRO).then(|| Cow::from(&*schema.schema_type)),
             references: schema.references.clone(),
             metadata: schema.metadata.clone(),
@@ -147,7 +149,11 @@ impl<'a> SchemaJson<'a> {
         let kind = self.schema_type.as_deref().unwrap_or(AVRO);
         let schema =
             StoredSchema::new(kind, &self.schema, self.references, self.metadata, self.rule_set);
-        let guid = self.md5.as_deref().and_then(SchemaGuid::parse).unwrap_or(schema.guid);
+        let read = |text: &str| {
+            let in_base64 = || BASE64_STANDARD.decode(text).ok()?.try_into().ok().map(SchemaGuid);
+            in_base64().or_else(|| SchemaGuid::parse(text))
+        };
+        let guid = self.md5.as_deref().and_then(read).unwrap_or(schema.guid);
         StoredSchema { guid, ..schema }
     }
 }

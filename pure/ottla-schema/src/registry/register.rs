@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::contract::{ContractMetadata, ContractRules, or_default};
 use super::error::{RegistryCode, RegistryError};
+use super::matching::{SchemaCandidate, VERSION_PROPERTY};
 use super::parsing::{invalid, missing_reference};
 use super::queries::{SoftDeleted, SubjectVersion, VersionChoice};
 use super::record::{ContextJson, EntryKey, RegistryChange, SchemaJson, TENANT, json};
@@ -13,7 +14,8 @@ use super::settings::{RegistryMode, SubjectSettings};
 use super::state::Registry;
 use super::stored::{SchemaGuid, SchemaReference, StoredSchema};
 use super::subject::{DEFAULT_CONTEXT, Subject};
-use crate::{CompatibilityLevel, ParsedSchema};
+use super::vetting::{reserved_faults, type_advice};
+use crate::CompatibilityLevel;
 
 /// A schema as a client sends it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -33,19 +35,16 @@ pub struct SchemaDraft {
     pub id: Option<i32>,
     /// The version that the schema must get. With -1 it must be the latest, even if an earlier one has the same text.
     pub version: Option<i32>,
+    /// Its compatibility is not checked. The request says so beside its body.
+    #[serde(skip)]
+    pub is_forced: bool,
 }
 
-/// A parsed draft.
-struct SchemaCandidate {
-    parsed: ParsedSchema,
-    schema: StoredSchema,
-    is_normalized: bool,
-    /// The digest of the text.
-    form: SchemaGuid,
+impl SchemaDraft {
+    fn named_type(&self) -> Option<&str> {
+        self.schema_type.as_deref().filter(|kind| !kind.is_empty())
+    }
 }
-
-/// The property by which Confluent's clients tell versions of the same text apart.
-const VERSION_PROPERTY: &str = "confluent:version";
 
 impl Registry {
     /// Makes a schema the next version of a subject. If the subject has it already, there are no records.
@@ -64,7 +63,13 @@ impl Registry {
         }
         let settings = self.settings_in_force(subject);
         let is_import = self.mode_in_force(subject) == RegistryMode::Import;
-        let mut candidate = self.candidate(subject, draft, &settings, normalize)?;
+        let mut candidate = match self.candidate(subject, draft, &settings, (normalize, false)) {
+            Ok(candidate) => candidate,
+            Err(error) => {
+                let reply = self.verbatim(subject, draft, SoftDeleted::Hidden).ok_or(error)?;
+                return Ok(RegistryChange { records: Vec::new(), reply });
+            }
+        };
         // Clients of several languages send 0 for "no id" and "no version".
         let id = draft.id.filter(|id| *id > 0 || *id == 0 && is_import);
         let version = draft.version.filter(|version| *version > 0);
@@ -87,14 +92,15 @@ impl Registry {
         let version = self.next_version(subject, version, is_import)?;
         if !is_import {
             candidate.inherit(draft, &settings, latest.as_ref(), version);
-            let faults = self.faults(subject, &candidate, &settings, None)?;
+            let faults = self.objections(subject, (&candidate, draft), &settings, None)?;
             if !faults.is_empty() {
                 return Err(incompatible(subject, self.level(&settings), &faults));
             }
         }
         let (id, schema) = self.id_for(subject, candidate.schema, id)?;
         let subject = subject.clone();
-        Ok(self.added(SubjectVersion { subject, version, id, is_deleted: false, schema }))
+        let (is_deleted, written_ms) = (false, None);
+        Ok(self.added(SubjectVersion { subject, version, id, is_deleted, schema, written_ms }))
     }
 
     /// Finds the newest version of a subject that has this schema.
@@ -110,7 +116,10 @@ impl Registry {
     ) -> Result<SubjectVersion, RegistryError> {
         self.version(subject, VersionChoice::Latest, deleted)?;
         let settings = self.settings_in_force(subject);
-        let mut candidate = self.candidate(subject, draft, &settings, normalize)?;
+        let mut candidate = match self.candidate(subject, draft, &settings, (normalize, true)) {
+            Ok(candidate) => candidate,
+            Err(error) => return self.verbatim(subject, draft, deleted).ok_or(error),
+        };
         let found = self.matches(subject, &candidate, deleted).next();
         let found = found.or_else(|| {
             candidate.apply(&settings, None);
@@ -139,10 +148,10 @@ impl Registry {
             Some(Err(_)) | None => None,
         };
         let settings = self.settings_in_force(subject);
-        let mut candidate = self.candidate(subject, draft, &settings, normalize)?;
+        let mut candidate = self.candidate(subject, draft, &settings, (normalize, false))?;
         let latest = self.each_version(subject, SoftDeleted::Hidden).next_back();
         candidate.inherit(draft, &settings, latest.as_ref(), 0);
-        self.faults(subject, &candidate, &settings, only)
+        self.objections(subject, (&candidate, draft), &settings, only)
     }
 
     fn candidate(
@@ -150,14 +159,15 @@ impl Registry {
         subject: &Subject,
         draft: &SchemaDraft,
         settings: &SubjectSettings,
-        normalize: bool,
+        (normalize, is_look_up): (bool, bool),
     ) -> Result<SchemaCandidate, RegistryError> {
         let latest = self.each_version(subject, SoftDeleted::Hidden).next_back();
         let (kind, text, mut references) = match &latest {
-            _ if !draft.schema.trim().is_empty() => {
-                let kind = draft.schema_type.as_deref().filter(|kind| !kind.is_empty());
-                (kind.unwrap_or("AVRO"), draft.schema.as_str(), self.pinned(subject, draft)?)
-            }
+            _ if !draft.schema.trim().is_empty() => (
+                draft.named_type().unwrap_or("AVRO"),
+                draft.schema.as_str(),
+                self.pinned(subject, draft)?,
+            ),
             Some(SubjectVersion { schema, .. })
                 if draft.metadata.is_some() || draft.rule_set.is_some() =>
             {
@@ -165,7 +175,14 @@ impl Registry {
             }
             _ => return Err(invalid("the field \"schema\" is missing or empty")),
         };
-        let (parsed, _) = self.parse(subject, kind, text, &references)?;
+        let parsed = self.parse(subject, kind, text, &references).map_err(|error| {
+            match type_advice(text).filter(|_| draft.named_type().is_none()) {
+                Some(advice) => error.code.because(format!(
+                    "{error}. Without a schemaType it is read as Avro; {advice}."
+                )),
+                None => error,
+            }
+        })?;
         let is_normalized = normalize || settings.normalize == Some(true);
         let text = if is_normalized { parsed.normalized() } else { parsed.canonical().to_owned() };
         if is_normalized {
@@ -175,7 +192,11 @@ impl Registry {
         let (metadata, rules) =
             (draft.metadata.clone().map(Box::new), draft.rule_set.clone().map(Box::new));
         let schema = StoredSchema::new(parsed.format().name(), &text, references, metadata, rules);
-        Ok(SchemaCandidate { parsed, schema, is_normalized, form: SchemaGuid::of_text(&text) })
+        // If the short text has other message paths, a registration makes a version that has the right ones.
+        let short = parsed.with_short_maps().filter(|(_, keeps_paths)| *keeps_paths || is_look_up);
+        let (form, short_form) =
+            (SchemaGuid::of_text(&text), short.map(|(text, _)| SchemaGuid::of_text(&text)));
+        Ok(SchemaCandidate { parsed, schema, is_normalized, form, short_form })
     }
 
     /// The references of a draft, each with the number of a version that exists.
@@ -199,25 +220,46 @@ impl Registry {
         draft.references.iter().map(pin).collect()
     }
 
-    /// The versions with the candidate's schema, newest first. The stored text comes first: it needs no parsing.
-    fn matches<'a>(
-        &'a self,
-        subject: &'a Subject,
-        candidate: &'a SchemaCandidate,
+    /// The version with exactly the draft's text. It finds a schema of another registry that Ottla cannot parse.
+    fn verbatim(
+        &self,
+        subject: &Subject,
+        draft: &SchemaDraft,
         deleted: SoftDeleted,
-    ) -> impl Iterator<Item = SubjectVersion> {
-        let similar = move || {
-            let versions = self.each_version(subject, deleted).rev();
-            versions.filter(|known| candidate.has_surroundings_of(&known.schema))
-        };
-        let same_text = similar().filter(|known| known.schema.text == candidate.schema.text);
-        same_text.chain(similar().filter(|known| {
-            let forms = known.schema.forms.get_or_init(|| match self.parsed(known) {
-                Ok(parsed) => [parsed.canonical(), &parsed.normalized()].map(SchemaGuid::of_text),
-                Err(_) => Default::default(),
-            });
-            forms[usize::from(candidate.is_normalized)] == candidate.form
-        }))
+    ) -> Option<SubjectVersion> {
+        self.each_version(subject, deleted).rfind(
+            |SubjectVersion { schema, id, version, .. }| {
+                schema.text.trim() == draft.schema.trim()
+                    && schema.schema_type.eq_ignore_ascii_case(draft.named_type().unwrap_or("AVRO"))
+                    && schema.references == draft.references
+                    && (draft.metadata.is_none() && draft.rule_set.is_none())
+                    && draft.id.is_none_or(|wanted| wanted <= 0 || wanted == *id)
+                    && draft.version.is_none_or(|wanted| wanted == 0 || wanted == *version)
+            },
+        )
+    }
+
+    /// The reasons against a candidate as the next version.
+    fn objections(
+        &self,
+        subject: &Subject,
+        (candidate, draft): (&SchemaCandidate, &SchemaDraft),
+        settings: &SubjectSettings,
+        only: Option<i32>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let latest = self.each_version(subject, SoftDeleted::Hidden).next_back();
+        draft.rule_set.iter().try_for_each(ContractRules::check)?;
+        if settings.validate_new_schemas != Some(false) {
+            self.check_flaws(&candidate.parsed, latest.as_ref())?;
+        }
+        if draft.is_forced {
+            return Ok(Vec::new());
+        }
+        let mut faults = self.faults(subject, candidate, settings, only)?;
+        if settings.validate_fields == Some(true) {
+            faults.extend(reserved_faults((&candidate.parsed, &candidate.schema), latest.as_ref()));
+        }
+        Ok(faults)
     }
 
     fn faults(
@@ -242,7 +284,12 @@ impl Registry {
         let mut faults = Vec::new();
         // One at a time: a subject may have more versions than fit into memory when they are parsed.
         for known in earlier.take(reach) {
-            faults = level.check(&candidate.parsed, &[(known.version, &*self.parsed(&known)?)]);
+            let old = self.parsed(&known).map_err(|error| {
+                error
+                    .code
+                    .because(format!("{error}. Set the compatibility to NONE to go on without it."))
+            })?;
+            faults = level.check(&candidate.parsed, &[(known.version, &*old)]);
             if !faults.is_empty() {
                 break;
             }
@@ -259,13 +306,20 @@ impl Registry {
         let last = self.each_version(subject, SoftDeleted::Included).next_back();
         let next = last.map_or(Some(1), |last| last.version.checked_add(1));
         match (wanted, next) {
-            (Some(wanted), _) if is_import => match self.entry(&(subject.clone(), wanted)) {
-                None => Ok(wanted),
-                Some(_) => Err(RegistryCode::NotPermitted.because(format!(
-                    "Version {wanted} of subject '{subject}' exists already. Delete it \
-                     permanently before you import another schema in its place."
-                ))),
-            },
+            (Some(wanted), _) if is_import => {
+                let old =
+                    self.version(subject, VersionChoice::Number(wanted), SoftDeleted::Included);
+                let is_free = |old| {
+                    matches!(old, &SubjectVersion { is_deleted: true, .. })
+                        && self.referrers(old).count() == 0
+                };
+                old.iter().all(is_free).then_some(wanted).ok_or_else(|| {
+                    RegistryCode::NotPermitted.because(format!(
+                        "Version {wanted} of subject '{subject}' exists already. Delete it and the schemas \
+                         that refer to it before you import another schema in its place."
+                    ))
+                })
+            }
             (_, None) => Err(RegistryCode::NotPermitted
                 .because(format!("Subject '{subject}' has the highest possible version."))),
             (Some(wanted), Some(next)) if wanted != next => Err(invalid(format!(
@@ -316,6 +370,11 @@ impl Registry {
             let value = json(&ContextJson { tenant: TENANT, context });
             self.write(&mut records, &EntryKey::Context(context.to_owned()), Some(value));
         }
+        // An import may take the place of a soft-deleted version, whose id must stay used.
+        let old = self.version(&new.subject, VersionChoice::Number(new.version), SoftDeleted::Only);
+        old.into_iter()
+            .filter(|old| old.id != new.id)
+            .for_each(|old| self.erase(&mut records, &[old]));
         let value = json(&SchemaJson::new(&new.subject, new.version, new.id, &new.schema));
         self.write(&mut records, &EntryKey::Schema(new.subject.clone(), new.version), Some(value));
         // As in Confluent's registry, a schema that comes back replaces its soft-deleted version.
@@ -329,31 +388,6 @@ impl Registry {
 }
 
 impl SchemaCandidate {
-    /// Whether all but the text is the same. Serializers send no metadata and no rules: that matches any.
-    fn has_surroundings_of(&self, known: &StoredSchema) -> bool {
-        let own = &self.schema;
-        let unversioned = |metadata: &Option<Box<ContractMetadata>>| {
-            let mut metadata = metadata.as_deref().cloned().unwrap_or_default();
-            metadata.properties.remove(VERSION_PROPERTY);
-            metadata
-        };
-        let has_same_references = own.references == known.references
-            || self.is_normalized && {
-                let mut sorted = known.references.clone();
-                sorted.sort();
-                sorted.dedup();
-                sorted == own.references
-            };
-        own.schema_type == known.schema_type
-            && has_same_references
-            && (own.rules.is_none() || own.rules == known.rules)
-            && (own.metadata.is_none()
-                || unversioned(&own.metadata) == unversioned(&known.metadata))
-            && own.property(VERSION_PROPERTY).is_none_or(|version| {
-                version == "0" || known.property(VERSION_PROPERTY) == Some(version)
-            })
-    }
-
     /// Gives the schema the metadata and rules that it is stored with: its own, or else those of the latest version.
     fn inherit(
         &mut self,

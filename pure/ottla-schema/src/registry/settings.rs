@@ -11,13 +11,19 @@ pub struct SubjectSettings {
     /// Another subject that this name stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alias: Option<String>,
+    /// Stored for other registries; Ottla keeps no encryption keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias_for_deks: Option<String>,
     /// Whether every request is treated as if it had `normalize=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub normalize: Option<bool>,
-    /// Stored for other registries; without effect.
+    /// Whether the names of the property `confluent:reserved` are refused for fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub validate_fields: Option<bool>,
-    /// Stored for other registries; without effect.
+    /// With false, a new schema may have flaws such as a default of the wrong type.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub validate_new_schemas: Option<bool>,
+    /// Stored for other registries. Ottla always checks the form of rules, and never their expressions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub validate_rules: Option<bool>,
     /// Requests call it `compatibility`.
@@ -37,10 +43,22 @@ pub struct SubjectSettings {
 }
 
 impl SubjectSettings {
+    /// These settings without those that have one of the `names` in a request.
+    pub(super) fn without(self, names: &[&str]) -> SubjectSettings {
+        let mut fields = serde_json::to_value(&self).unwrap_or_default();
+        for name in names {
+            let name = if *name == "compatibility" { "compatibilityLevel" } else { name };
+            fields.as_object_mut().and_then(|fields| fields.remove(name));
+        }
+        serde_json::from_value(fields).unwrap_or(self)
+    }
+
     /// These settings, and those of `other` where these have none.
     pub(super) fn or(self, other: SubjectSettings) -> SubjectSettings {
         SubjectSettings {
             alias: self.alias.or(other.alias),
+            alias_for_deks: self.alias_for_deks.or(other.alias_for_deks),
+            validate_new_schemas: self.validate_new_schemas.or(other.validate_new_schemas),
             normalize: self.normalize.or(other.normalize),
             validate_fields: self.validate_fields.or(other.validate_fields),
             validate_rules: self.validate_rules.or(other.validate_rules),

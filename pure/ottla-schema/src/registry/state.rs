@@ -1,6 +1,6 @@
 //! The state of the registry, and the replay of its records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use super::record::{EntryKey, HighestIdsJson, IdJson, RegistryRecord, SchemaJson, SubjectJson};
@@ -38,6 +38,7 @@ pub(super) struct VersionEntry {
     pub(super) id: i32,
     pub(super) is_deleted: bool,
     pub(super) schema: Arc<StoredSchema>,
+    pub(super) written_ms: Option<i64>,
 }
 
 /// The ids of one context.
@@ -53,7 +54,9 @@ pub(super) struct ContextIds {
 #[derive(Default)]
 pub(super) struct ParsedCache {
     pub(super) schemas: BTreeMap<VersionKey, Arc<ParsedSchema>>,
-    pub(super) weight: usize,
+    /// Oldest first.
+    pub(super) order: VecDeque<VersionKey>,
+    pub(super) memory_bytes: usize,
 }
 
 impl Registry {
@@ -79,6 +82,19 @@ impl Registry {
     /// # Errors
     /// Why the record is skipped. Other registries skip such records too, so the replay goes on.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+        self.replay_at(key, value, None)
+    }
+
+    /// The same with the record's timestamp, which answers show.
+    ///
+    /// # Errors
+    /// See [`Registry::replay`].
+    pub fn replay_at(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        written_ms: Option<i64>,
+    ) -> Result<(), String> {
         let read = EntryKey::read(key).map_err(|error| format!("its key is not valid: {error}"))?;
         let Some(entry) = read else { return Ok(()) };
         if entry.bytes() != key {
@@ -92,7 +108,7 @@ impl Registry {
             }
         }
         match value {
-            Some(value) => self.put(entry, value),
+            Some(value) => self.put(entry, value, written_ms),
             None => {
                 self.remove(entry);
                 Ok(())
@@ -112,7 +128,12 @@ impl Registry {
         records.push(RegistryRecord { key: entry.bytes(), value });
     }
 
-    fn put(&mut self, entry: EntryKey, value: &[u8]) -> Result<(), String> {
+    fn put(
+        &mut self,
+        entry: EntryKey,
+        value: &[u8],
+        written_ms: Option<i64>,
+    ) -> Result<(), String> {
         let invalid = |error: serde_json::Error| format!("its value is not valid: {error}");
         let of_subject = || serde_json::from_slice::<SubjectJson<'_>>(value).map_err(invalid);
         match entry {
@@ -124,7 +145,7 @@ impl Registry {
                     }
                     invalid(error)
                 })?;
-                self.put_version((subject, version), read)?;
+                self.put_version((subject, version), read, written_ms)?;
             }
             EntryKey::Settings(subject) => {
                 self.settings.insert(subject, of_subject()?.settings);
@@ -176,7 +197,12 @@ impl Registry {
         }
     }
 
-    fn put_version(&mut self, key: VersionKey, read: SchemaJson<'_>) -> Result<(), String> {
+    fn put_version(
+        &mut self,
+        key: VersionKey,
+        read: SchemaJson<'_>,
+        written_ms: Option<i64>,
+    ) -> Result<(), String> {
         let (id, is_deleted) = (read.id, read.deleted);
         let mut schema = Arc::new(read.into_stored());
         let other = self.uses(key.0.context(), id).find(|(other, _)| **other != key);
@@ -191,12 +217,12 @@ impl Registry {
         self.remove_version(&key);
         let ids = self.note_id(key.0.context(), id);
         ids.uses.insert((id, key.clone()));
-        ids.by_guid.insert((schema.guid, id));
+        ids.by_guid.extend(schema.guids().map(|guid| (guid, id)));
         for reference in &schema.references {
             let target = (key.0.beside(&reference.subject), reference.version);
             self.referrers.insert((target, key.clone()));
         }
-        let entry = VersionEntry { id, is_deleted, schema };
+        let entry = VersionEntry { id, is_deleted, schema, written_ms };
         self.subjects.entry(key.0).or_default().insert(key.1, entry);
         Ok(())
     }
@@ -220,7 +246,7 @@ impl Registry {
         if let Some(ids) = self.contexts.get_mut(key.0.context()) {
             ids.uses.remove(&(entry.id, key.clone()));
             if ids.uses(entry.id).next().is_none() {
-                ids.by_guid.remove(&(entry.schema.guid, entry.id));
+                entry.schema.guids().for_each(|guid| _ = ids.by_guid.remove(&(guid, entry.id)));
             }
         }
         // The version may come back with another schema.

@@ -7,7 +7,6 @@ use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 
 use super::contract::{ContractMetadata, ContractRules};
-use super::naming::RecordNames;
 
 /// The content behind an id.
 #[derive(Debug)]
@@ -19,11 +18,18 @@ pub struct StoredSchema {
     pub metadata: Option<Box<ContractMetadata>>,
     pub rules: Option<Box<ContractRules>>,
     pub guid: SchemaGuid,
-    /// Digests of the canonical and the normalized text, from the first comparison on. Another registry prints
-    /// schemas in its own way, so the stored text cannot be compared.
-    pub(super) forms: OnceLock<[SchemaGuid; 2]>,
-    /// From the first record on that needs them.
-    pub(super) names: OnceLock<RecordNames>,
+    /// From the first comparison on.
+    pub(super) forms: OnceLock<TextForms>,
+    /// The name of an Avro or JSON schema, from the first record on that needs it.
+    pub(super) name: OnceLock<Option<String>>,
+}
+
+/// Digests of the canonical and the normalized text.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct TextForms {
+    pub(super) own: [SchemaGuid; 2],
+    /// As the schema comes from a generated class.
+    pub(super) generated: [SchemaGuid; 2],
 }
 
 /// A schema that another one imports.
@@ -48,14 +54,23 @@ impl StoredSchema {
         rules: Option<Box<ContractRules>>,
     ) -> StoredSchema {
         let (schema_type, text, guid) = (schema_type.into(), text.into(), SchemaGuid::default());
-        let (forms, names) = (OnceLock::new(), OnceLock::new());
+        let (forms, name) = (OnceLock::new(), OnceLock::new());
         let schema =
-            StoredSchema { schema_type, text, references, metadata, rules, guid, forms, names };
+            StoredSchema { schema_type, text, references, metadata, rules, guid, forms, name };
         StoredSchema { guid: schema.digest(), ..schema }
     }
 
     /// The guid that follows from the content.
     pub(super) fn digest(&self) -> SchemaGuid {
+        self.digest_with(false)
+    }
+
+    /// The guids by which records may name this schema. Ottla 0.3 gave another one to a schema with rules.
+    pub(super) fn guids(&self) -> impl Iterator<Item = SchemaGuid> {
+        std::iter::once(self.guid).chain(self.rules.iter().map(|_| self.digest_with(true)))
+    }
+
+    fn digest_with(&self, unset_flags: bool) -> SchemaGuid {
         let mut digest = Md5::new();
         digest.update(self.text.as_bytes());
         for reference in &self.references {
@@ -69,7 +84,7 @@ impl StoredSchema {
         }
         if let Some(rules) = &self.rules {
             digest.update([1]);
-            rules.hash_into(&mut digest);
+            rules.hash_into(&mut digest, unset_flags);
         }
         SchemaGuid(digest.finalize().into())
     }

@@ -66,6 +66,17 @@ impl Subject {
         name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).unwrap_or(name)
     }
 
+    /// Whether the name begins with `prefix`, in the context of the prefix. `:*:` stands for all contexts.
+    pub fn has_prefix(&self, prefix: &str) -> bool {
+        match prefix.strip_prefix(":*:") {
+            Some(prefix) => self.name().starts_with(prefix),
+            None => {
+                let start = Subject::new(prefix);
+                self.context() == start.context() && self.name().starts_with(start.name())
+            }
+        }
+    }
+
     /// Whether this is `other`, or the context of `other`.
     pub(super) fn covers(&self, other: &Subject) -> bool {
         self == other || self.name().is_empty() && self.context() == other.context()

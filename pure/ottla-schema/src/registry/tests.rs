@@ -6,6 +6,8 @@ use super::*;
 use crate::CompatibilityLevel;
 use crate::framing::frame;
 
+mod inherited;
+
 /// A registry and its topic.
 struct Site {
     registry: Registry,
@@ -392,8 +394,9 @@ fn the_payloads_of_a_batch_share_their_steps() {
         let strategy = SubjectStrategy::TopicName;
         let rule = SubjectRule { is_key: false, strategy, context: String::new(), decodes: true };
         let mut check = SchemaCheck::new(&site.registry, "t", &rule);
-        check.steps = 10;
         let framed = frame(1, crate::SchemaFormat::Avro, &[], payload);
+        assert_eq!(check.admit(None, &framed), Ok(()), "{kind}");
+        check.steps = 10;
         assert_eq!(check.admit(None, &framed), Ok(()), "{kind}");
         let second = check.admit(None, &framed);
         assert!(

@@ -256,3 +256,58 @@ fn a_long_chain_of_names_is_too_complex_to_compare() {
     let schema = ParsedSchema::parse(SchemaFormat::Avro, r#""T999""#, &references).unwrap();
     assert_eq!(schema.cannot_read(&schema)[0].rule(), "TOO_COMPLEX");
 }
+
+#[test]
+fn dates_and_times_are_text_in_the_plain_style() {
+    let of = |kind: &str, name: &str| {
+        avro(&format!(r#"["null",{{"type":"{kind}","logicalType":"{name}"}}]"#))
+    };
+    for (kind, name, number, text) in [
+        ("int", "date", 20_800_i64, r#""2026-12-13""#),
+        ("int", "date", -719_162, r#""0001-01-01""#),
+        ("int", "date", 3_000_000, "3000000"),
+        ("int", "time-millis", 36_000_500, r#""10:00:00.500""#),
+        ("long", "time-micros", 1, r#""00:00:00.000001""#),
+        ("long", "timestamp-millis", -1, r#""1969-12-31T23:59:59.999Z""#),
+        ("long", "timestamp-nanos", i64::MAX, r#""2262-04-11T23:47:16.854775807Z""#),
+        ("long", "local-timestamp-micros", 1_797_156_000_000_000, r#""2026-12-13T10:00:00""#),
+        ("long", "date", 5, "5"),
+    ] {
+        let schema = of(kind, name);
+        let payload = schema.from_json(&[], &number.to_string()).unwrap();
+        assert_eq!(schema.to_json_in(JsonStyle::Plain, &[], &payload).unwrap(), text);
+        assert_eq!(schema.from_json(&[], text).unwrap(), payload);
+        assert_eq!(schema.to_json(&[], &payload).unwrap(), format!(r#"{{"{kind}":{number}}}"#));
+    }
+    let instant = |text: &str| of("long", "timestamp-millis").from_json(&[], &format!("{text:?}"));
+    assert_eq!(instant("2026-12-13T12:30+02:30").unwrap(), instant("1797156000000").unwrap());
+    for wrong in
+        ["2026-12-13T10:00:00", "2026-12-13", "2026-02-30T10:00:00Z", "2026-12-13T10:00:00.0001Z"]
+    {
+        assert!(instant(wrong).unwrap_err().to_string().contains(wrong));
+    }
+}
+
+#[test]
+fn wrong_defaults_and_names_are_flaws() {
+    let record = |name: &str, field: &str| {
+        format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"f",{field}}}]}}"#)
+    };
+    for (name, field, flaw) in [
+        (
+            "R",
+            r#""type":"string","default":null"#,
+            "field R.f: the default null is not a valid string",
+        ),
+        ("R", r#""type":"int","default":"1""#, "is not a valid int"),
+        ("R", r#""type":{"type":"array","items":"int"},"default":[1.5]"#, "is not a valid array"),
+        ("R", r#""type":"R","default":{}"#, "is not a valid R"),
+        ("a-b.R", r#""type":"int""#, "the name \"a-b\" is invalid"),
+        ("a.R", r#""type":["string","null"],"default":null"#, ""),
+        ("R", r#""type":"double","default":"NaN""#, ""),
+    ] {
+        let found: String =
+            avro(&record(name, field)).flaws().iter().map(ToString::to_string).collect();
+        assert!(found.contains(flaw) && found.is_empty() == flaw.is_empty(), "{field}: {found}");
+    }
+}

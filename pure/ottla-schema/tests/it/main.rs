@@ -2,4 +2,5 @@
 
 mod avro;
 mod json;
+mod json_oracle;
 mod protobuf;

@@ -65,7 +65,8 @@ fn the_serialized_form_parses_to_the_same_schema() {
     );
     // A serializer that sends this form counts the map's entry.
     let registered = proto(&proto(ORDER).serialized().unwrap());
-    assert_eq!(registered.canonical(), ORDER);
+    assert_eq!(registered.path_of_message("Order.Line"), Some(vec![0, 1]));
+    assert_eq!(registered.normalized(), proto(ORDER).normalized());
     assert_eq!(registered.to_json(&[0, 1], &[8, 1]).unwrap(), r#"{"sizes":[-1]}"#);
     let shadowed = proto3(
         "package io.confluent; import \"confluent/meta.proto\"; option (.confluent.file_meta).doc = \"x\";",
@@ -117,10 +118,13 @@ fn invalid_schemas_are_refused_with_the_reason() {
         ("syntax = \"proto3\";\nmessage M { int32 a = }".to_owned(), "line 2"),
         (
             "syntax = \"proto3\";\n\nmessage M { Nope a = 1; }".to_owned(),
-            "line 3: name 'Nope' is not defined",
+            "line 3:13: name 'Nope' is not defined",
         ),
-        ("import \"other.proto\";".to_owned(), "add a reference with that name"),
-        ("edition = \"2023\"; message M {}".to_owned(), "editions are not supported"),
+        (
+            "import \"other.proto\"; message M { optional N n = 1; }".to_owned(),
+            "add a reference with that name",
+        ),
+        ("edition = \"2099\"; message M {}".to_owned(), "is not 2023 or 2024"),
         ("message M { option map_entry = true; }".to_owned(), "must have the fields 1 and 2"),
         ("message M {".repeat(10_000), "recursion limit"),
         ("message M { ".to_owned() + &"oneof o { group G = 1 {".repeat(10_000), "recursion limit"),
@@ -254,4 +258,100 @@ fn bad_payloads_are_refused_with_their_field() {
             "{reason}"
         );
     }
+}
+
+#[test]
+fn a_path_behind_a_map_gives_the_writers_message_or_a_refusal() {
+    let text = proto3(
+        "message E { map<string, string> tags = 1; message Paid { int64 cents = 1; } \
+         message Refunded { int64 refund = 1; } message Noted { string note = 1; } }",
+    );
+    let descriptor = proto(&text.serialized().unwrap());
+    assert_eq!(descriptor.to_json(&[0, 1], &[8, 5]).unwrap(), r#"{"cents":"5"}"#);
+    assert!(descriptor.cannot_read(&text).is_empty() && text.cannot_read(&descriptor).is_empty());
+    let refusal = text.to_json(&[0, 1], &[8, 5]).unwrap_err().to_string();
+    assert!(refusal.contains("can mean E.Refunded or E.Paid"), "{refusal}");
+    assert_eq!(text.validate(&[0, 1], &[8, 5]), Ok(()));
+    assert_eq!(text.to_json(&[0, 2], &[8, 5]).unwrap(), r#"{"refund":"5"}"#);
+    assert_eq!(text.to_json(&[0, 3], &[10, 1, b'a']).unwrap(), r#"{"note":"a"}"#);
+}
+
+#[test]
+fn a_value_without_a_json_form_shows_its_fields() {
+    let schema = proto3(
+        "import \"google/protobuf/any.proto\"; import \"google/protobuf/timestamp.proto\"; message M { \
+         google.protobuf.Any a = 1; google.protobuf.Timestamp t = 2; optional int32 n = 3; }",
+    );
+    let any = |url: &str, value: &[u8]| {
+        sized(10, &[sized(10, url.as_bytes()), sized(18, value)].concat())
+    };
+    for (payload, json) in [
+        (any("x/M", &[24, 1]), r#"{"a":{"@type":"x/M","n":1}}"#),
+        (any("x/shop.Other", &[8, 1]), r#"{"a":{"@type":"x/shop.Other","@bytes":"CAE="}}"#),
+        (any("x/M", &[24]), r#"{"a":{"@type":"x/M","@bytes":"GA=="}}"#),
+        (
+            any("x/google.protobuf.Duration", &[8, 1]),
+            r#"{"a":{"@type":"x/google.protobuf.Duration","value":"1s"}}"#,
+        ),
+        (
+            vec![18, 7, 8, 128, 128, 128, 128, 128, 32, 24, 7],
+            r#"{"t":{"seconds":"1099511627776","nanos":0},"n":7}"#,
+        ),
+    ] {
+        assert_eq!(schema.to_json(&[], &payload).unwrap(), json);
+    }
+}
+
+#[test]
+fn later_occurrences_replace_or_merge() {
+    let schema = proto3(
+        "message M { oneof o { M m = 1; int32 i = 2; } repeated int32 l = 3; map<bool, int32> k = 4; }",
+    );
+    for (payload, json) in [
+        (&[10, 2, 24, 1, 10, 3, 26, 1, 2][..], r#"{"m":{"l":[1,2],"k":{}},"l":[],"k":{}}"#),
+        (&[10, 2, 24, 1, 16, 5, 10, 0], r#"{"m":{"l":[],"k":{}},"l":[],"k":{}}"#),
+        (&[10, 0, 16, 5, 34, 2, 16, 1, 34, 0], r#"{"i":5,"l":[],"k":{"false":0}}"#),
+    ] {
+        assert_eq!(schema.to_json(&[], payload).unwrap(), json);
+    }
+}
+
+#[test]
+fn names_may_differ_in_an_underscore_alone() {
+    let schema = proto3(
+        "message M { string id = 1; string _id = 2; repeated int32 l = 3; optional bool b = 4; }",
+    );
+    let payload = schema.from_json(&[], r#"{"_id":"a","l":[1,2]}"#).unwrap();
+    assert_eq!(payload, [18, 1, b'a', 26, 2, 1, 2]);
+    for schema in [&schema, &proto(&schema.serialized().unwrap())] {
+        assert!(schema.canonical().starts_with("syntax = \"proto3\""));
+        assert_eq!(schema.to_json(&[], &payload).unwrap(), r#"{"id":"","Id":"a","l":[1,2]}"#);
+    }
+    let two = proto("message M { optional bool a_b = 1; optional bool aB = 2; }");
+    assert_eq!(two.to_json(&[], &[8, 1, 16, 0]).unwrap(), r#"{"a_b":true,"aB":false}"#);
+}
+
+#[test]
+fn an_edition_keeps_its_text_and_its_features() {
+    let text = "edition = \"2023\";\n\nmessage M {\n  reserved old;\n\n  int32 a = 1 [default = 7];\n  \
+        int32 b = 2 [features.field_presence = IMPLICIT];\n  M m = 3 [features.message_encoding = DELIMITED];\n  \
+        repeated int32 l = 4;\n}\nmessage N {\n  bool r = 1 [features.field_presence = LEGACY_REQUIRED];\n}\n";
+    let schema = proto(&format!("// default = 1\n{text}"));
+    assert_eq!(schema.canonical(), text);
+    let payload = schema.from_json(&[], r#"{"m":{"a":0},"l":[1,2]}"#).unwrap();
+    assert_eq!(payload, [27, 8, 0, 28, 34, 2, 1, 2]);
+    assert_eq!(
+        schema.to_json(&[], &payload).unwrap(),
+        r#"{"b":0,"m":{"a":0,"b":0,"l":[]},"l":[1,2]}"#
+    );
+    assert_eq!(schema.validate(&[1], &[]).unwrap_err().field(), "r");
+}
+
+#[test]
+fn an_import_needs_no_reference_of_its_name() {
+    let text = "syntax = \"proto3\"; import \"validate/validate.proto\"; import \"d.proto\"; \
+        message M { D d = 1 [(validate.rules).message.required = true]; }";
+    let references = [("other.proto", "syntax = \"proto3\"; message D { bool b = 1; }")];
+    let schema = ParsedSchema::parse(SchemaFormat::Protobuf, text, &references).unwrap();
+    assert_eq!(schema.to_json(&[], &[10, 2, 8, 1]).unwrap(), r#"{"d":{"b":true}}"#);
 }

@@ -3,9 +3,11 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use ottla_broker::callers::HttpCaller;
 use ottla_client::ConsumedRecord;
 
 use crate::error::HttpResult;
+use crate::records::finder::{SchemaAudience, SchemaOwners};
 use crate::records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use crate::records::schemas::RecordSchemas;
 use crate::started::StartedNode;
@@ -15,6 +17,8 @@ pub(super) type EventFormat = Option<PayloadFormat>;
 
 #[derive(Clone)]
 pub(super) struct RecordEvent {
+    /// If the text was decoded with schemas of other topics: their subjects, and the event without them.
+    pub(super) guarded: Option<Arc<(Vec<SchemaOwners>, RecordEvent)>>,
     pub(super) partition: i32,
     pub(super) offset: i64,
     /// Bytes of the record, for quotas.
@@ -29,11 +33,26 @@ impl RecordEvent {
         format: EventFormat,
         records: Vec<ConsumedRecord>,
     ) -> HttpResult<Vec<RecordEvent>> {
-        let (schemas, mut events) = (RecordSchemas::of(node)?, Vec::with_capacity(records.len()));
+        let (own, mut events) = (RecordSchemas::of(node)?, Vec::with_capacity(records.len()));
+        let all = RecordSchemas::of(node)?.for_audience(SchemaAudience::CheckedLater);
         for record in records {
-            events.push(RecordEvent::of(&schemas, format, &record).await?);
+            let mut event = RecordEvent::of(&all, format, &record).await?;
+            let owners = all.finder.take_used();
+            if !owners.is_empty() {
+                event.guarded =
+                    Some(Arc::new((owners, RecordEvent::of(&own, format, &record).await?)));
+            }
+            events.push(event);
         }
         Ok(events)
+    }
+
+    /// The event as one caller may see it.
+    pub(super) fn for_caller(&self, node: &StartedNode, caller: &HttpCaller) -> &RecordEvent {
+        match self.guarded.as_deref() {
+            Some((owners, bare)) if !owners.iter().all(|one| one.admit(node, caller)) => bare,
+            _ => self,
+        }
     }
 
     async fn of(
@@ -85,7 +104,7 @@ impl RecordEvent {
             text = text.replace(['\n', '\r'], " ");
         }
         text.push_str("]}\n\n");
-        Ok(RecordEvent { partition, offset, size, text: text.into() })
+        Ok(RecordEvent { guarded: None, partition, offset, size, text: text.into() })
     }
 }
 

@@ -133,6 +133,7 @@ impl EventStream {
         let (mut piece, mut bytes) = (String::new(), 0);
         for (at, event) in events.iter().enumerate() {
             if self.has(event.partition) && event.offset >= self.offset(event.partition) {
+                let event = event.for_caller(&self.node, &self.call.caller);
                 self.offsets.insert(event.partition, event.offset + 1);
                 position::write_id(&mut piece, &self.topic_id, &self.offsets);
                 bytes += event.size;

@@ -11,6 +11,7 @@ use ottla_client::ConsumedRecord;
 use ottla_schema::{SchemaFormat, framing};
 use serde_json::value::RawValue;
 
+use super::finder::SchemaName;
 use super::schemas::{RecordSchemas, WriterSchema};
 
 /// Takes base64 with or without its padding.
@@ -150,15 +151,16 @@ pub(crate) async fn decode(
     let name = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
     let header = record.headers.iter().rfind(|(own, _)| own == name);
     let in_header = header.and_then(|(_, value)| framing::header_guid(value.as_ref()?));
-    let (schema, rest) = match (in_header, framing::schema_id(bytes)) {
-        (Some((guid, rest)), _) => (schemas.by_guid(guid).await, rest),
-        (None, Some((id, rest))) => (schemas.by_id(id).await, rest),
+    let (name, rest) = match (in_header, framing::schema_id(bytes)) {
+        (Some((guid, rest)), _) => (SchemaName::Guid(guid), rest),
+        (None, Some((id, rest))) => (SchemaName::Id(id, part == RecordPart::Key), rest),
         (None, None) => {
             return Err(DecodeFault::Payload(
                 "it does not begin with the id of a schema".to_owned(),
             ));
         }
     };
+    let schema = schemas.finder.find(name, &record.topic).await;
     let schema = schema.map_err(|error| match error.status.is_server_error() {
         true => DecodeFault::Registry(error),
         false => DecodeFault::Payload(error.message),

@@ -4,41 +4,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::acl::{AclOperation, AclResourceType};
-use ottla_registry::SchemaRegistry;
-use ottla_schema::registry::{SchemaDraft, SchemaGuid, Subject, VersionChoice};
+use ottla_schema::registry::{SchemaDraft, Subject, VersionChoice};
 use ottla_schema::{ParsedSchema, SchemaFormat};
-use parking_lot::Mutex;
 use serde_json::json;
 
+use super::finder::{SchemaAudience, SchemaFinder, topic_context};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::started::StartedNode;
 
-/// Finds the schemas that the records of one read name. The right to read a record includes that to decode it.
+/// Finds the schemas that the records of one read name.
 pub(crate) struct RecordSchemas {
-    registry: Arc<SchemaRegistry>,
-    /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
-    /// records, so an id stays unknown for all records of a read.
-    unknown: Mutex<BTreeMap<i32, HttpError>>,
+    pub(crate) finder: SchemaFinder,
 }
 
 impl RecordSchemas {
+    /// It finds the schemas that every reader of a record's topic may see.
     pub(crate) fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
-        Ok(RecordSchemas { registry: Arc::clone(node.schemas()?), unknown: Mutex::default() })
+        Ok(RecordSchemas { finder: SchemaFinder::new(node)? })
     }
 
-    pub(crate) async fn by_id(&self, id: i32) -> HttpResult<Arc<ParsedSchema>> {
-        if let Some(error) = self.unknown.lock().get(&id) {
-            return Err(error.clone());
-        }
-        let found = self.registry.schema_by_id(id, &Subject::default(), |_| true).await;
-        found.map(|(_, parsed)| parsed).map_err(HttpError::from).inspect_err(|error| {
-            self.unknown.lock().insert(id, error.clone());
-        })
-    }
-
-    pub(crate) async fn by_guid(&self, guid: [u8; 16]) -> HttpResult<Arc<ParsedSchema>> {
-        Ok(self.registry.schema_by_guid(SchemaGuid(guid), |_| true).await?.1)
+    pub(crate) fn for_audience(mut self, reader: SchemaAudience) -> RecordSchemas {
+        self.finder.reader = reader;
+        self
     }
 }
 
@@ -80,8 +68,9 @@ impl<'a> WriterSchemas<'a> {
         if let Some(found) = self.found.get(&key) {
             return found.clone();
         }
+        let named = topic_context(self.call.node()?, self.call.parameter("topic")).beside(subject);
         let found =
-            Box::pin(self.ask(&Subject::new(subject), format, &key.2)).await.and_then(|schema| {
+            Box::pin(self.ask(&named, format, &key.2)).await.and_then(|schema| {
                 match format.filter(|wanted| *wanted != schema.parsed.format()) {
                     Some(wanted) => Err(HttpError::new(
                         42205,

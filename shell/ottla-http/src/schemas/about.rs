@@ -17,7 +17,9 @@ pub(super) async fn associations(_: SchemaCall) -> HttpResult<HttpResponse> {
 }
 
 pub(super) async fn contexts(call: SchemaCall) -> HttpResult<HttpResponse> {
-    show(&call.page(call.registry.read(|registry| Ok(registry.contexts())).await?)?)
+    let prefix = call.http.queries("contextPrefix").next().unwrap_or_default();
+    let all = call.registry.read(|registry| Ok(registry.contexts())).await?;
+    show(&call.page(all.into_iter().filter(|name| name.starts_with(&prefix)))?)
 }
 
 pub(super) async fn delete_context(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -27,7 +29,9 @@ pub(super) async fn delete_context(call: SchemaCall) -> HttpResult<HttpResponse>
 }
 
 pub(super) async fn identity(call: SchemaCall) -> HttpResult<HttpResponse> {
-    call.registry.catch_up().await?;
+    if call.registry.cluster_id().is_none() {
+        call.registry.catch_up().await?;
+    }
     let (cluster, group) = (call.registry.cluster_id(), call.registry.options().group.as_str());
     let clusters = json!({"kafka-cluster": cluster.as_deref(), "schema-registry-cluster": group});
     show(&json!({"scope": {"path": [], "clusters": clusters}, "id": ""}))

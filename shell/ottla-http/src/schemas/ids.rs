@@ -1,13 +1,15 @@
 //! `/schemas`: schemas by id and by guid.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::acl::{AclOperation, AclResourceType};
-use ottla_schema::registry::{Registry, RegistryCode, RegistryError, SchemaGuid, SubjectVersion};
+use ottla_schema::registry::{
+    Registry, RegistryCode, RegistryError, SchemaGuid, SoftDeleted, SubjectVersion,
+};
 use serde_json::json;
 
 use super::request::SchemaCall;
-use super::shown::{ShownSchema, show};
+use super::shown::{ShownSchema, ShownScope, show};
 use crate::answer::HttpResponse;
 use crate::error::{HttpError, HttpResult};
 
@@ -15,7 +17,7 @@ use crate::error::{HttpError, HttpResult};
 const LISTED_BYTES_MAX: usize = 32 << 20;
 
 pub(super) async fn schema(call: SchemaCall) -> HttpResult<HttpResponse> {
-    show(&first(&call).await?.without_version())
+    show(&first(&call).await?)
 }
 
 pub(super) async fn text(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -45,14 +47,30 @@ pub(super) async fn of_guid(call: SchemaCall) -> HttpResult<HttpResponse> {
 }
 
 pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
-    let (prefix, deleted, is_latest) = (call.prefix(), call.deleted(), call.flag("latestOnly"));
+    let (prefix, deleted, is_latest) = (call.prefix(""), call.deleted(), call.flag("latestOnly"));
+    let rule = call.http.queries("ruleType").next().filter(|name| !name.is_empty());
+    let has_rule = |one: &SubjectVersion| {
+        rule.as_ref()
+            .is_none_or(|name| one.schema.rules.as_ref().is_some_and(|all| all.has_type(name)))
+    };
     let found = call.registry.read(|registry| {
+        let mut subjects: BTreeMap<_, Vec<_>> =
+            registry.subjects(&prefix, deleted).into_iter().map(|one| (one, Vec::new())).collect();
+        let aliases =
+            registry.aliases().filter(|(alias, _)| call.flag("aliases") && call.may_see(alias));
+        for (alias, target) in aliases {
+            if alias.has_prefix(&prefix) || subjects.contains_key(&target) {
+                subjects.entry(target).or_default().push(alias.to_string());
+            }
+        }
         let mut shown = Vec::new();
-        for subject in registry.subjects(&prefix, deleted).iter().filter(|one| call.may_see(one)) {
-            let versions = registry.versions(subject, deleted)?;
-            let skipped = if is_latest { versions.len() - 1 } else { 0 };
-            for version in versions.into_iter().skip(skipped) {
-                shown.push(ShownSchema::new(registry, version, false)?);
+        for (subject, aliases) in subjects.iter().filter(|(one, _)| call.may_see(one)) {
+            let versions = registry.versions(subject, deleted).unwrap_or_default();
+            let skipped = if is_latest { versions.len().saturating_sub(1) } else { 0 };
+            for version in versions.into_iter().skip(skipped).filter(has_rule) {
+                let mut one = ShownSchema::new(version);
+                one.aliases.clone_from(aliases);
+                shown.push(one);
             }
         }
         Ok(shown)
@@ -68,11 +86,24 @@ pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
 }
 
 async fn first(call: &SchemaCall) -> HttpResult<ShownSchema> {
-    let found = call.registry.read_known(|registry| {
-        let first = visible(call, registry, 1)?.pop();
-        first.map(|version| call.shown(registry, version)).transpose()
-    });
-    found.await?.ok_or_else(|| denied(call))
+    let question = |registry: &Registry| {
+        visible(call, registry, 1)?.pop().map(|version| call.shown(registry, version)).transpose()
+    };
+    let found = match call.format() {
+        None => call.registry.read_known(question).await?,
+        Some(_) => {
+            call.registry.read_known(|registry| visible(call, registry, 1)).await?;
+            call.registry.work(question)?
+        }
+    };
+    let mut shown = found.ok_or_else(|| denied(call))?;
+    shown.scope =
+        if call.http.parameter("id").is_empty() { ShownScope::Guid } else { ShownScope::Id };
+    if call.flag("fetchMaxId") {
+        shown.max_id =
+            Some(call.registry.read(|registry| Ok(registry.highest_id(&shown.of.subject))).await?);
+    }
+    Ok(shown)
 }
 
 async fn every(call: &SchemaCall) -> HttpResult<Vec<SubjectVersion>> {
@@ -94,7 +125,18 @@ fn visible(
     if found.peek().is_none() {
         return Err(RegistryCode::NoSchema.because(format!("Schema {id}{guid} not found")));
     }
-    Ok(found.filter(|version| call.may_see(&version.subject)).take(most).collect())
+    let found = found.filter(|version| call.may_see(&version.subject));
+    // The answer about an id names one version: the hint's, if that has the id.
+    let versions =
+        (most == 1).then(|| registry.versions(&hint, SoftDeleted::Included).ok()).flatten();
+    let mut found = found.peekable();
+    let is_same = |own: &SubjectVersion, other: &SubjectVersion| {
+        (own.id, own.subject.context()) == (other.id, other.subject.context())
+    };
+    let own = versions.into_iter().flatten().rfind(|own| {
+        found.peek().is_some_and(|first| is_same(own, first)) && call.may_see(&own.subject)
+    });
+    Ok(own.into_iter().chain(found).take(most).collect())
 }
 
 /// Names no subject: the caller may not know it.

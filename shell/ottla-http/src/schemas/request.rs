@@ -2,23 +2,34 @@
 
 use std::sync::Arc;
 
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, WARNING};
 use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use ottla_registry::SchemaRegistry;
+use ottla_schema::ParsedSchema;
 use ottla_schema::registry::{
     Registry, RegistryChange, RegistryCode, RegistryError, SchemaDraft, SoftDeleted, Subject,
     SubjectVersion,
 };
+use parking_lot::Mutex;
 
-use super::shown::ShownSchema;
+use super::extras::{self, BodyMembers};
+use super::shown::{MEDIA_TYPE, ShownSchema};
+use crate::answer::{HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::HttpResult;
+use crate::records::finder::topic_context;
 
 pub(super) struct SchemaCall {
     pub(super) http: HttpCall,
     pub(super) registry: Arc<SchemaRegistry>,
     /// The process is only a registry, and has no ACLs.
     is_lone: bool,
+    /// The fields and parameters that have no effect.
+    ignored: Arc<Mutex<Vec<String>>>,
 }
+
+const DRAFT_FIELDS: [&str; 7] =
+    ["schema", "schemaType", "references", "metadata", "ruleSet", "id", "version"];
 
 impl SchemaCall {
     pub(super) fn new(http: HttpCall, lone: Option<&Arc<SchemaRegistry>>) -> HttpResult<Self> {
@@ -26,7 +37,56 @@ impl SchemaCall {
             Some(registry) => Arc::clone(registry),
             None => Arc::clone(http.node()?.schemas()?),
         };
-        Ok(SchemaCall { http, registry, is_lone: lone.is_some() })
+        Ok(SchemaCall { http, registry, is_lone: lone.is_some(), ignored: Arc::default() })
+    }
+
+    /// Checks the query against the route's `rows`, runs the handler, and completes its answer.
+    pub(super) async fn answer<F>(
+        self,
+        rows: &[(&str, &str, &str)],
+        handler: fn(SchemaCall) -> F,
+    ) -> HttpResult<HttpResponse>
+    where
+        F: Future<Output = HttpResult<HttpResponse>>,
+    {
+        let ignored = Arc::clone(&self.ignored);
+        *ignored.lock() = extras::check_query(&self.http, rows)?;
+        let accepted = self.http.header(ACCEPT).unwrap_or_default();
+        let wants_json = accepted.contains(JSON) && !accepted.contains(MEDIA_TYPE);
+        let parses = self.http.head.method == hyper::Method::POST || self.format().is_some();
+        let _place = match parses {
+            true => Some(self.registry.place_of(format!("{:?}", self.http.caller)).await?),
+            false => None,
+        };
+        let mut response = handler(self).await?;
+        let headers = response.headers_mut();
+        if wants_json && headers.get(CONTENT_TYPE).is_some_and(|own| own == MEDIA_TYPE) {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+        }
+        let names = ignored.lock().join(", ");
+        if !names.is_empty() {
+            let names = names
+                .replace(|one: char| !one.is_ascii_alphanumeric() && !"_-., ".contains(one), "?");
+            let text = format!("299 ottla \"these have no effect and were ignored: {names}\"");
+            headers.extend(HeaderValue::from_str(&text).map(|text| (WARNING, text)));
+        }
+        Ok(response)
+    }
+
+    /// The members of the body, which may have the fields `known`.
+    pub(super) fn members(&self, known: &[&str]) -> HttpResult<BodyMembers<'_>> {
+        let members = self.http.json()?;
+        self.ignored.lock().extend(extras::check_body(&members, known)?);
+        Ok(members)
+    }
+
+    pub(super) fn note_ignored(&self, name: &str) {
+        self.ignored.lock().push(name.to_owned());
+    }
+
+    /// The parameter `format`, unless it asks for the stored text.
+    pub(super) fn format(&self) -> Option<String> {
+        self.http.queries("format").next().filter(|name| !matches!(name.trim(), "" | "default"))
     }
 
     /// The subject of the path. Without one, the context of the path.
@@ -35,14 +95,22 @@ impl SchemaCall {
     }
 
     pub(super) fn in_context(&self, name: &str) -> Subject {
-        Subject::in_context(self.http.parameter("context"), "").beside(name)
+        let context = self.http.parameter("context");
+        let of_topic = self.http.queries("topic").next().filter(|_| context.is_empty());
+        match of_topic
+            .zip(self.http.started.as_ref())
+            .filter(|_| self.http.head.method == hyper::Method::GET)
+        {
+            Some((topic, node)) => topic_context(node, &topic).beside(name),
+            None => Subject::in_context(context, "").beside(name),
+        }
     }
 
-    /// The parameter `subjectPrefix`. Outside a context it stands for all contexts by default.
-    pub(super) fn prefix(&self) -> String {
+    /// The parameter `subjectPrefix`. Outside a context it is `default` if it is missing.
+    pub(super) fn prefix(&self, default: &str) -> String {
         let prefix = self.http.queries("subjectPrefix").next();
         if self.http.parameter("context").is_empty() {
-            return prefix.unwrap_or_else(|| ":*:".to_owned());
+            return prefix.unwrap_or_else(|| default.to_owned());
         }
         self.in_context(prefix.as_deref().unwrap_or_default()).to_string()
     }
@@ -75,12 +143,34 @@ impl SchemaCall {
         registry: &Registry,
         version: SubjectVersion,
     ) -> Result<ShownSchema, RegistryError> {
-        let is_serialized = self.http.queries("format").any(|format| format == "serialized");
-        ShownSchema::new(registry, version, is_serialized)
+        self.shown_by(version, |version| registry.parsed(version))
+    }
+
+    /// A format for another type of schema gives the stored text, as clients ask before they know the type.
+    pub(super) fn shown_by(
+        &self,
+        version: SubjectVersion,
+        parse: impl FnOnce(&SubjectVersion) -> Result<Arc<ParsedSchema>, RegistryError>,
+    ) -> Result<ShownSchema, RegistryError> {
+        let text = match (self.format().as_deref(), &*version.schema.schema_type) {
+            (Some("serialized"), "PROTOBUF") => parse(&version)?.serialized(),
+            (Some("resolved"), "AVRO") => parse(&version)?.resolved(),
+            (None | Some("serialized" | "resolved"), _)
+            | (Some("ignore_extensions"), "AVRO" | "JSON") => None,
+            (Some(other), _) => {
+                let message = format!(
+                    "The format {other:?} is not supported. Use serialized or resolved, or none."
+                );
+                return Err(RegistryCode::Malformed.because(message));
+            }
+        };
+        let is_qualified = self.http.queries("referenceFormat").any(|name| name == "qualified");
+        Ok(ShownSchema::new(version).in_form(text, is_qualified))
     }
 
     /// The schema of the body. Its references need a right, because messages about it may quote them.
     pub(super) fn draft(&self, subject: &Subject) -> HttpResult<SchemaDraft> {
+        self.members(&DRAFT_FIELDS)?;
         let draft: SchemaDraft = self.http.json()?;
         for reference in &draft.references {
             self.require(AclOperation::Describe, &subject.beside(&reference.subject))?;

@@ -10,6 +10,23 @@ use super::shown::show;
 use crate::answer::HttpResponse;
 use crate::error::HttpResult;
 
+const SETTING_FIELDS: [&str; 14] = [
+    "compatibility",
+    "compatibilityLevel",
+    "compatibilityPolicy",
+    "compatibilityGroup",
+    "alias",
+    "aliasForDeks",
+    "normalize",
+    "validateFields",
+    "validateNewSchemas",
+    "validateRules",
+    "defaultMetadata",
+    "overrideMetadata",
+    "defaultRuleSet",
+    "overrideRuleSet",
+];
+
 pub(super) async fn get(call: SchemaCall) -> HttpResult<HttpResponse> {
     let (subject, inherits) = (to_read(&call)?, inherits(&call));
     show(&call.registry.read(|registry| registry.settings(&subject, inherits)).await?)
@@ -22,6 +39,9 @@ pub(super) async fn put(call: SchemaCall) -> HttpResult<HttpResponse> {
         compatibility_policy: Option<String>,
     }
     let subject = to_change(&call)?;
+    let members = call.members(&SETTING_FIELDS)?;
+    let cleared = members.iter().filter(|(_, value)| value.get() == "null");
+    let cleared: Vec<_> = cleared.map(|(name, _)| name.as_str()).collect();
     let (update, unsupported): (SubjectSettings, UnsupportedSettings) =
         (call.http.json()?, call.http.json()?);
     if unsupported.compatibility_policy.is_some_and(|name| !name.eq_ignore_ascii_case("STRICT")) {
@@ -29,7 +49,11 @@ pub(super) async fn put(call: SchemaCall) -> HttpResult<HttpResponse> {
                        \"additionalProperties\": false, or set the compatibility to NONE.";
         return Err(RegistryCode::InvalidLevel.because(message).into());
     }
-    let mut update = call.write(|registry| registry.configure(&subject, &update)).await?;
+    if update.validate_rules == Some(true) {
+        call.note_ignored("validateRules");
+    }
+    let mut update =
+        call.write(|registry| registry.reconfigure(&subject, &update, &cleared)).await?;
     // The answer repeats the request, which has another name for the level.
     let level = update.compatibility_level.take();
     let mut answer = json!(update);
@@ -57,6 +81,7 @@ pub(super) async fn put_mode(call: SchemaCall) -> HttpResult<HttpResponse> {
         mode: Option<String>,
     }
     let subject = to_change(&call)?;
+    call.members(&["mode"])?;
     let name = call.http.json::<ModeUpdate>()?.mode;
     let mode = name.as_deref().and_then(RegistryMode::from_name).ok_or_else(|| {
         RegistryCode::InvalidMode.because(
@@ -72,7 +97,11 @@ pub(super) async fn put_mode(call: SchemaCall) -> HttpResult<HttpResponse> {
 
 pub(super) async fn delete_mode(call: SchemaCall) -> HttpResult<HttpResponse> {
     let subject = to_change(&call)?;
-    show_mode(call.write(|registry| registry.unset_mode(&subject)).await?)
+    let writing = call.write(|registry| match call.flag("recursive") {
+        true => registry.unset_modes_within(&subject),
+        false => registry.unset_mode(&subject),
+    });
+    show_mode(writing.await?)
 }
 
 fn show_mode(mode: RegistryMode) -> HttpResult<HttpResponse> {

@@ -1,7 +1,7 @@
 //! Schemas as the answers show them.
 
 use ottla_schema::registry::{
-    ContractMetadata, ContractRules, Registry, RegistryError, SchemaReference, SubjectVersion,
+    ContractMetadata, ContractRules, RegistryError, SchemaReference, SubjectVersion,
 };
 use serde::{Serialize, Serializer};
 
@@ -13,28 +13,35 @@ pub(super) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// A version, with its text in the form that the request asks for.
 pub(super) struct ShownSchema {
     pub(super) of: SubjectVersion,
-    serialized: Option<String>,
-    /// False in an answer about an id, which may belong to several subjects.
-    names_version: bool,
+    text: Option<String>,
+    /// The references name their context.
+    is_qualified: bool,
+    pub(super) scope: ShownScope,
+    pub(super) max_id: Option<i32>,
+    pub(super) aliases: Vec<String>,
+}
+
+/// The thing that a request has named.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShownScope {
+    Version,
+    /// The answer names one of the versions that have it.
+    Id,
+    Guid,
 }
 
 impl ShownSchema {
-    pub(super) fn new(
-        registry: &Registry,
-        of: SubjectVersion,
-        is_serialized: bool,
-    ) -> Result<Self, RegistryError> {
-        let is_serialized = is_serialized && &*of.schema.schema_type == "PROTOBUF";
-        let serialized = if is_serialized { registry.parsed(&of)?.serialized() } else { None };
-        Ok(ShownSchema { of, serialized, names_version: true })
+    pub(super) fn new(of: SubjectVersion) -> Self {
+        let (scope, aliases) = (ShownScope::Version, Vec::new());
+        ShownSchema { of, text: None, is_qualified: false, scope, max_id: None, aliases }
     }
 
-    pub(super) fn without_version(self) -> Self {
-        ShownSchema { names_version: false, ..self }
+    pub(super) fn in_form(self, text: Option<String>, is_qualified: bool) -> Self {
+        ShownSchema { text, is_qualified, ..self }
     }
 
     pub(super) fn text(&self) -> &str {
-        self.serialized.as_deref().unwrap_or(&self.of.schema.text)
+        self.text.as_deref().unwrap_or(&self.of.schema.text)
     }
 
     pub(super) fn text_alone(&self) -> HttpResponse {
@@ -53,30 +60,44 @@ struct ShownFields<'a> {
     id: Option<i32>,
     guid: String,
     schema_type: &'a str,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    references: &'a [SchemaReference],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    references: Vec<SchemaReference>,
     #[serde(skip_serializing_if = "Option::is_none")]
     metadata: Option<&'a ContractMetadata>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rule_set: Option<&'a ContractRules>,
     schema: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    max_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ts: Option<i64>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    aliases: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
 }
 
 impl Serialize for ShownSchema {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let (version, schema) = (self.names_version.then_some(&self.of), &self.of.schema);
+        let (version, schema) =
+            ((self.scope != ShownScope::Guid).then_some(&self.of), &self.of.schema);
+        let mut references = schema.references.clone();
+        for reference in references.iter_mut().filter(|_| self.is_qualified) {
+            reference.subject = self.of.subject.beside(&reference.subject).to_string();
+        }
         let fields = ShownFields {
             subject: version.map(|one| one.subject.as_str()),
             version: version.map(|one| one.version),
-            id: version.map(|one| one.id),
+            id: (self.scope == ShownScope::Version).then_some(self.of.id),
             guid: schema.guid.to_string(),
             schema_type: &schema.schema_type,
-            references: &schema.references,
+            references,
             metadata: schema.metadata.as_deref(),
             rule_set: schema.rules.as_deref(),
             schema: self.text(),
+            max_id: self.max_id,
+            ts: version.and_then(|one| one.written_ms),
+            aliases: &self.aliases,
             deleted: version.and_then(|one| one.is_deleted.then_some(true)),
         };
         fields.serialize(to)

@@ -1,9 +1,12 @@
 //! `/subjects` and `/compatibility`: the versions of subjects, and their changes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ottla_protocol::acl::AclOperation;
-use ottla_schema::registry::{RegistryChange, RegistryCode, SoftDeleted, Subject, VersionChoice};
+use ottla_schema::registry::{
+    RegistryChange, RegistryCode, SchemaDraft, SoftDeleted, Subject, VersionChoice,
+};
 use serde_json::json;
 
 use super::request::SchemaCall;
@@ -12,7 +15,7 @@ use crate::answer::HttpResponse;
 use crate::error::HttpResult;
 
 pub(super) async fn names(call: SchemaCall) -> HttpResult<HttpResponse> {
-    let (prefix, deleted) = (call.prefix(), call.deleted());
+    let (prefix, deleted) = (call.prefix(":*:"), call.deleted());
     let all = call.registry.read(|registry| Ok(registry.subjects(&prefix, deleted))).await?;
     show(&call.page(all.iter().filter(|one| call.may_see(one)).map(Subject::as_str))?)
 }
@@ -35,8 +38,8 @@ pub(super) async fn referrers(call: SchemaCall) -> HttpResult<HttpResponse> {
     let choice = choice(&call)?;
     let ids = call.read(|registry, subject| {
         let target = registry.version(subject, choice, SoftDeleted::Included)?;
-        let live = registry.referrers(&target).filter(|one| !one.is_deleted);
-        Ok(live.map(|one| one.id).collect::<BTreeSet<_>>())
+        let shown = registry.referrers(&target).filter(|one| call.deleted().shows(one.is_deleted));
+        Ok(shown.map(|one| one.id).collect::<BTreeSet<_>>())
     });
     show(&call.page(ids.await?)?)
 }
@@ -62,7 +65,12 @@ pub(super) async fn look_up(call: SchemaCall) -> HttpResult<HttpResponse> {
     let found = call.read(|registry, subject| {
         call.shown(
             registry,
-            registry.look_up(subject, &draft, call.flag("normalize"), call.deleted())?,
+            registry.look_up(
+                &registry.in_any_context(subject),
+                &draft,
+                call.flag("normalize"),
+                call.deleted(),
+            )?,
         )
     });
     show(&found.await?)
@@ -86,15 +94,20 @@ pub(super) async fn check(call: SchemaCall) -> HttpResult<HttpResponse> {
 pub(super) async fn register(call: SchemaCall) -> HttpResult<HttpResponse> {
     let named = call.subject();
     call.require(AclOperation::Write, &named)?;
-    let draft = call.draft(&named)?;
+    let draft = SchemaDraft { is_forced: call.flag("force"), ..call.draft(&named)? };
+    if draft.is_forced {
+        call.require(AclOperation::AlterConfigs, &named)?;
+    }
     let writing = call.write(|registry| {
+        if draft.is_forced {
+            call.resolved(registry, AclOperation::AlterConfigs, &named)?;
+        }
         let subject = call.resolved(registry, AclOperation::Write, &named)?;
         let RegistryChange { records, reply } =
             registry.register(&subject, &draft, call.flag("normalize"))?;
-        // A version that may never be written must stay out of the cache of parsed schemas.
         let reply = match records.is_empty() {
             true => call.shown(registry, reply)?,
-            false => ShownSchema::new(registry, reply, false)?,
+            false => call.shown_by(reply, |new| registry.parsed_anew(new).map(Arc::new))?,
         };
         Ok(RegistryChange { records, reply })
     });
@@ -117,7 +130,10 @@ pub(super) async fn delete_version(call: SchemaCall) -> HttpResult<HttpResponse>
 async fn named_version(call: &SchemaCall) -> HttpResult<ShownSchema> {
     let choice = choice(call)?;
     call.read(|registry, subject| {
-        call.shown(registry, registry.version(subject, choice, call.deleted())?)
+        call.shown(
+            registry,
+            registry.version(&registry.in_any_context(subject), choice, call.deleted())?,
+        )
     })
     .await
 }

@@ -24,10 +24,10 @@ impl SchemaRegistry {
         hint: &Subject,
         is_visible: impl Fn(&Subject) -> bool,
     ) -> Result<ParsedVersion, RegistryError> {
-        self.read_known(|registry| {
-            parsed(registry, registry.with_id(id, hint).find(|one| is_visible(&one.subject)), &id)
-        })
-        .await
+        let choose = |registry: &Registry| {
+            existing(registry.with_id(id, hint).find(|one| is_visible(&one.subject)), &id)
+        };
+        Ok(self.parsed_version(choose).await?.0)
     }
 
     /// The schema with a guid, in the first subject that `is_visible`.
@@ -39,10 +39,31 @@ impl SchemaRegistry {
         guid: SchemaGuid,
         is_visible: impl Fn(&Subject) -> bool,
     ) -> Result<ParsedVersion, RegistryError> {
-        self.read_known(|registry| {
-            parsed(registry, registry.with_guid(guid).find(|one| is_visible(&one.subject)), &guid)
+        let choose = |registry: &Registry| {
+            existing(registry.with_guid(guid).find(|one| is_visible(&one.subject)), &guid)
+        };
+        Ok(self.parsed_version(choose).await?.0)
+    }
+
+    /// The version that `choose` finds, with its schema. Parsing never runs on a network thread.
+    ///
+    /// # Errors
+    /// As for [`Self::read_known`], or if the schema cannot be parsed.
+    pub async fn parsed_version<T>(
+        &self,
+        choose: impl Fn(&Registry) -> Result<(SubjectVersion, T), RegistryError>,
+    ) -> Result<(ParsedVersion, T), RegistryError> {
+        let known = self.read_known(|registry| {
+            let (version, more) = choose(registry)?;
+            Ok(registry.already_parsed(&version).map(|parsed| ((version, parsed), more)))
+        });
+        if let Some(known) = known.await? {
+            return Ok(known);
+        }
+        self.work(|registry| {
+            let (version, more) = choose(registry)?;
+            registry.parsed(&version).map(|parsed| ((version, parsed), more))
         })
-        .await
     }
 
     /// A version of a subject, such as the latest.
@@ -62,12 +83,10 @@ impl SchemaRegistry {
     }
 }
 
-fn parsed(
-    registry: &Registry,
+fn existing(
     found: Option<SubjectVersion>,
     name: &dyn std::fmt::Display,
-) -> Result<ParsedVersion, RegistryError> {
-    let version =
-        found.ok_or_else(|| RegistryCode::NoSchema.because(format!("Schema {name} not found")))?;
-    registry.parsed(&version).map(|parsed| (version, parsed))
+) -> Result<(SubjectVersion, ()), RegistryError> {
+    let missing = || RegistryCode::NoSchema.because(format!("Schema {name} not found"));
+    found.map(|version| (version, ())).ok_or_else(missing)
 }

@@ -175,9 +175,9 @@ impl SchemaRegistry {
 impl Replayed {
     fn replay(&mut self, fetched: &FetchedSchemas) {
         let mut skipped = 0;
-        for Record { offset, key, value, .. } in &fetched.records {
+        for Record { offset, key, value, timestamp, .. } in &fetched.records {
             let key = key.as_deref().unwrap_or_default();
-            if let Err(reason) = self.registry.replay(key, value.as_deref()) {
+            if let Err(reason) = self.registry.replay_at(key, value.as_deref(), Some(*timestamp)) {
                 skipped += 1;
                 if skipped <= WARNINGS_MAX {
                     tracing::warn!(

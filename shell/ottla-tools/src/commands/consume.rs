@@ -97,7 +97,7 @@ pub fn run(flags: Consume) -> Exit {
 
 async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let mut signals = shutdown_signal()?;
-    let decoder = decoder(client.env(), flags)?;
+    let decoder = decoder(&client, flags)?;
     let topics: Vec<Str> = flags.topics.iter().map(Str::from).collect();
     client.topics(&topics, false).await?;
     let isolation = match flags.isolation {
@@ -132,7 +132,7 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
 }
 
 /// A script gets the bytes of records unless it asks for more.
-fn decoder(env: &OsEnv, flags: &Consume) -> CommandResult<Option<RecordDecoder>> {
+fn decoder(client: &Client<OsEnv>, flags: &Consume) -> CommandResult<Option<RecordDecoder>> {
     let for_person = *output::IS_TERMINAL
         && !flags.raw
         && flags.format.is_none()
@@ -140,8 +140,10 @@ fn decoder(env: &OsEnv, flags: &Consume) -> CommandResult<Option<RecordDecoder>>
     if !flags.decode && !for_person {
         return Ok(None);
     }
-    match RegistryClient::new(env.clone(), &flags.registry, &flags.connection) {
-        Ok(registry) => Ok(Some(RecordDecoder::new(registry, flags.json_style, flags.decode))),
+    match RegistryClient::new(client.env().clone(), &flags.registry, &flags.connection) {
+        Ok(registry) => {
+            Ok(Some(RecordDecoder::new(registry, client.clone(), flags.json_style, flags.decode)))
+        }
         Err(failure) if flags.decode => Err(failure),
         Err(failure) => {
             output::complain(&format!("warning: records stay as they are: {}", failure.text()));

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
-use ottla_client::ConsumedRecord;
+use ottla_client::{Client, ConsumedRecord};
+use ottla_env::os::OsEnv;
+use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, PayloadError, framing};
 
-use super::registry::{FetchedSchema, RegistryClient};
+use super::registry::{FetchedSchema, RegistryClient, escaped};
 use super::{CommandResult, Failure};
 use crate::output;
 
@@ -48,10 +50,13 @@ pub(super) enum SchemaMark {
 pub(super) struct RecordDecoder {
     /// None after a registry that nobody asked for has failed.
     registry: Option<RegistryClient>,
+    /// Knows where the registry is. It is asked before the first schema is needed.
+    client: Client<OsEnv>,
     style: JsonStyle,
     is_asked_for: bool,
-    /// None stands for a mark that names no usable schema.
-    schemas: BTreeMap<SchemaMark, Option<ParsedSchema>>,
+    /// By the route that gives them. None stands for a mark that names no usable schema.
+    schemas: BTreeMap<String, Option<ParsedSchema>>,
+    schema_bytes: usize,
     warnings: usize,
 }
 
@@ -63,12 +68,19 @@ const UNASKED_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl RecordDecoder {
     /// If decoding `is_asked_for`, a registry that fails ends the command. Otherwise records go on as they are.
-    pub(super) fn new(mut registry: RegistryClient, look: JsonLook, is_asked_for: bool) -> Self {
+    pub(super) fn new(
+        mut registry: RegistryClient,
+        client: Client<OsEnv>,
+        look: JsonLook,
+        is_asked_for: bool,
+    ) -> Self {
         if !is_asked_for {
             registry.timeout = registry.timeout.min(UNASKED_WAIT_MAX);
         }
         Self {
             registry: Some(registry),
+            client,
+            schema_bytes: 0,
             style: look.into(),
             is_asked_for,
             schemas: BTreeMap::new(),
@@ -105,8 +117,16 @@ impl RecordDecoder {
             (None, Some((id @ 1.., rest))) => (SchemaMark::Id(id), rest),
             _ => return Ok(None),
         };
-        self.fetch(&mark).await?;
-        let Some(Some(schema)) = self.schemas.get(&mark) else { return Ok(None) };
+        let route = match &mark {
+            // Each context has its own ids, and the topic tells which one is meant.
+            SchemaMark::Id(id) => {
+                let topic = escaped(&record.topic);
+                format!("/schemas/ids/{id}?subject={topic}-{name}&topic={topic}")
+            }
+            SchemaMark::Guid(guid) => format!("/schemas/guids/{guid}"),
+        };
+        self.fetch(&route).await?;
+        let Some(Some(schema)) = self.schemas.get(&route) else { return Ok(None) };
         let json: Result<_, PayloadError> =
             framing::message_path(schema.format(), rest).and_then(|(path, payload)| {
                 schema.to_json_in(self.style, &path, if header.is_some() { bytes } else { payload })
@@ -120,20 +140,19 @@ impl RecordDecoder {
         Ok(json.ok().map(|json| DecodedPart { schema: mark, json }))
     }
 
-    async fn fetch(&mut self, mark: &SchemaMark) -> CommandResult<()> {
-        let Some(registry) = self.registry.as_ref().filter(|_| !self.schemas.contains_key(mark))
-        else {
+    async fn fetch(&mut self, route: &str) -> CommandResult<()> {
+        let Some(registry) = self.registry.take_if(|_| !self.schemas.contains_key(route)) else {
             return Ok(());
         };
-        let path = match mark {
-            SchemaMark::Id(id) => format!("/schemas/ids/{id}"),
-            SchemaMark::Guid(guid) => format!("/schemas/guids/{guid}"),
+        let parsed = async {
+            let registry = self.registry.insert(registry.located_by(&self.client).await?);
+            registry.parsed(&registry.get::<FetchedSchema>(route).await?).await
         };
-        let parsed =
-            async { registry.parsed(&registry.get::<FetchedSchema>(&path).await?).await }.await;
+        let parsed = parsed.await;
         let schema = match parsed {
             Ok(schema) => Some(schema),
             Err(Failure::NotFound(_)) => {
+                let path = route.split('?').next().unwrap_or_default();
                 self.warn(&format!(
                     "the registry has nothing at {path}, so such records stay as they are"
                 ));
@@ -149,10 +168,11 @@ impl RecordDecoder {
                 None
             }
         };
-        if self.schemas.len() == SCHEMAS_MAX {
-            self.schemas.clear();
+        if self.schemas.len() == SCHEMAS_MAX || self.schema_bytes > 4 * MAX_CACHED_SCHEMA_BYTES {
+            (self.schemas, self.schema_bytes) = Default::default();
         }
-        self.schemas.insert(mark.clone(), schema);
+        self.schema_bytes += schema.as_ref().map_or(0, ParsedSchema::memory_bytes);
+        self.schemas.insert(route.to_owned(), schema);
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use super::{ClusterFlags, CommandResult};
 use crate::exit::Exit;
 use crate::output;
 
+mod documents;
 mod encoding;
 mod input;
 mod transactions;

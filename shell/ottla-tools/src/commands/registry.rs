@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use hyper::Method;
 use ottla_schema::limits::MAX_REFERENCES;
+use ottla_schema::registry::Subject;
 use ottla_schema::{ParsedSchema, SchemaFormat};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,7 @@ use super::{CommandResult, Failure};
 
 mod access;
 mod exchange;
+mod locate;
 
 pub(super) use access::{RegistryClient, checked_url};
 
@@ -21,7 +23,7 @@ pub(super) use access::{RegistryClient, checked_url};
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct RegistryFlags {
     /// URL of the schema registry; several are separated by commas. By default OTTLA_REGISTRY, that of the profile,
-    /// schema.registry.url of --command-config, or port 9404 of the first broker.
+    /// schema.registry.url of --command-config, or the one that the brokers name.
     #[arg(long, value_name = "URL")]
     pub(super) registry: Option<String>,
 }
@@ -54,6 +56,13 @@ impl FetchedSchema {
     /// The registry leaves the type out for Avro.
     pub(super) fn type_name(&self) -> &str {
         self.schema_type.as_deref().unwrap_or("AVRO")
+    }
+
+    /// A reference is in the context of the schema, unless it names another.
+    fn qualified_references(&self) -> impl DoubleEndedIterator<Item = NamedVersion> {
+        let own = Subject::new(self.subject.as_deref().unwrap_or_default());
+        let each = self.references.iter().cloned();
+        each.map(move |one| NamedVersion { subject: own.beside(&one.subject).to_string(), ..one })
     }
 }
 
@@ -114,10 +123,10 @@ impl RegistryClient {
             .rsplit_once('@')
             .and_then(|(subject, number)| Some((subject, Some(number.parse().ok()?))));
         let (subject, number) = numbered.unwrap_or((name, None));
-        Ok(FetchedSchema {
-            subject: Some(subject.to_owned()),
-            ..self.version(subject, number).await?
-        })
+        let mut found = self.version(subject, number).await?;
+        // The registry's name for it has the context.
+        found.subject.get_or_insert_with(|| subject.to_owned());
+        Ok(found)
     }
 
     /// Fetches all that a schema refers to, and parses it.
@@ -125,7 +134,7 @@ impl RegistryClient {
         let mut texts = Vec::new();
         // A reference comes up twice: to be fetched, and with its text after all that it needs itself.
         let mut pending: Vec<_> =
-            schema.references.iter().rev().map(|one| (one.clone(), None)).collect();
+            schema.qualified_references().rev().map(|one| (one, None)).collect();
         let mut fetched = BTreeSet::new();
         while let Some((reference, text)) = pending.pop() {
             if let Some(text) = text {
@@ -142,8 +151,11 @@ impl RegistryClient {
                     reference.version
                 );
                 let found: FetchedSchema = self.get(&path).await?;
+                let found = FetchedSchema { subject: Some(reference.subject.clone()), ..found };
+                let further: Vec<_> =
+                    found.qualified_references().rev().map(|one| (one, None)).collect();
                 pending.push((reference, Some(found.schema)));
-                pending.extend(found.references.into_iter().rev().map(|one| (one, None)));
+                pending.extend(further);
             }
         }
         let unknown =

@@ -101,8 +101,17 @@ pub struct SchemaFlags {
 
 impl SchemaFlags {
     fn run(&self, work: impl AsyncFnOnce(&RegistryClient) -> CommandResult) -> Exit {
+        self.run_changing(false, work)
+    }
+
+    fn run_changing(
+        &self,
+        changes: bool,
+        work: impl AsyncFnOnce(&RegistryClient) -> CommandResult,
+    ) -> Exit {
         ClusterFlags::run_unconnected(|env| async move {
-            work(&RegistryClient::new(env, &self.registry, &self.connection)?).await
+            let registry = RegistryClient::new(env, &self.registry, &self.connection)?;
+            work(&registry.located(&self.connection, changes).await?).await
         })
     }
 
@@ -142,7 +151,7 @@ pub fn run(command: &SchemaCommand) -> Exit {
             Ok(common.print(&text, &described(&found)))
         }),
         SchemaCommand::Add { subject, file, normalize, source, common } => {
-            common.run(async |registry| {
+            common.run_changing(true, async |registry| {
                 let added =
                     add(registry, subject, &source.for_registry(file, registry).await?, *normalize)
                         .await?;
@@ -158,15 +167,17 @@ pub fn run(command: &SchemaCommand) -> Exit {
         }
         SchemaCommand::Check(flags) => check::run(flags),
         SchemaCommand::Diff(flags) => diff::run(flags),
-        SchemaCommand::Level { subject, level, common } => common.run(async |registry| {
-            let level = subject_level(registry, subject, *level).await?;
-            Ok(common.print(
-                &format!("{}\n", level.as_str().unwrap_or("-")),
-                &json!({ "subject": subject, "level": level }),
-            ))
-        }),
+        SchemaCommand::Level { subject, level, common } => {
+            common.run_changing(level.is_some(), async |registry| {
+                let level = subject_level(registry, subject, *level).await?;
+                Ok(common.print(
+                    &format!("{}\n", level.as_str().unwrap_or("-")),
+                    &json!({ "subject": subject, "level": level }),
+                ))
+            })
+        }
         SchemaCommand::Delete { subject, number, permanent, common } => {
-            common.run(async |registry| {
+            common.run_changing(true, async |registry| {
                 let versions = delete(registry, subject, *number, *permanent).await?;
                 let what = number
                     .map_or(subject.clone(), |number| format!("version {number} of {subject}"));

@@ -296,3 +296,50 @@ fn tls_and_the_login_come_from_the_clients_file() {
     desk.expect(&format!("schema list --registry {url}/"), 3, "certificate");
     desk.out(&format!("schema list --profile other --registry {url}/"));
 }
+
+#[test]
+fn values_may_be_indented_or_stand_in_an_array() {
+    let desk = Desk::new();
+    desk.folder.file("list.avsc", r#"{"type":"array","items":"string"}"#);
+    desk.out("schema add t-value first.avsc");
+    desk.out("schema add l-value list.avsc");
+    let order = |id| format!("{{\n  \"id\": {id},\n  \"price\": 1\n}}");
+    let input =
+        format!("{}\n  \n[]\n[{},\n{}]\n[{},\n{{}}]", order(1), order(2), order(3), order(4));
+    let (code, error) = desk.produce("t --schema", &input);
+    assert!(code == Some(2) && error.contains("line 19, item 2 of the array"), "{error}");
+    let sent: String = (1..=4).map(|id| format!("{{\"id\":{id},\"price\":\"1.00\"}}\n")).collect();
+    assert_eq!(desk.out("consume t --exit --decode"), sent);
+    assert!(desk.produce("t --schema", "{\n\"id\": 1,\n").1.contains("lines 1 to 2"));
+    assert_eq!(desk.produce("l --schema", "[\n\"]\\\"\",\n\"b\"\n]"), SENT);
+    assert_eq!(desk.out("consume l --exit --decode"), "[\"]\\\"\",\"b\"]\n");
+}
+
+#[test]
+fn a_topic_uses_the_schemas_of_its_context() {
+    let desk = Desk::new();
+    desk.folder.file("text.avsc", "\"string\"");
+    desk.folder.file("list.avsc", r#"{"type":"array","items":"Order"}"#);
+    desk.out("topic create t -c confluent.schema.validation.context.name=.staging");
+    desk.out("schema add order text.avsc");
+    desk.out("schema add t-value first.avsc");
+    desk.out("schema add :.staging:order first.avsc");
+    desk.expect("schema add :.staging:t-value list.avsc -r Order=:.staging:order", 0, "id 2");
+    assert_eq!(desk.produce("t --schema", &format!("[{ORDER}]")), SENT);
+    assert_eq!(desk.out("consume t --exit --decode"), format!("[{ORDER}]\n"));
+}
+
+#[test]
+fn no_change_reaches_the_registry_of_another_cluster() {
+    let (first, second) = (Desk::new(), Desk::new());
+    let profiles = first.out("profile list");
+    let url = profiles.split_whitespace().find(|word| word.starts_with("http://")).unwrap();
+    let add = |desk: &Desk| {
+        format!("schema add s first.avsc -b {}", desk.node.as_ref().unwrap().0.address)
+    };
+    first.expect(&format!("{} --registry {url}", add(&second)), 1, "nothing was changed");
+    // A node on a port of the system's choice has no address to name.
+    first.expect(&add(&second), 3, "name no registry");
+    assert_eq!(first.out("schema list"), "SUBJECT\n");
+    first.out(&format!("{} --registry {url}", add(&first)));
+}

@@ -16,6 +16,7 @@ use ottla_protocol::acl::AclResourceType::Topic;
 use super::list::{self, ListStep, REPORT_EVERY};
 use super::query::{self, RecordQuery};
 use super::scan::{NO_LEADER, RecordScan};
+use super::stored::KnownSchemas;
 use super::window::KEPT_MAX;
 use crate::answer::{HttpResponse, PieceSender};
 use crate::call::HttpCall;
@@ -91,6 +92,7 @@ impl LiveTail {
             (ranges, true),
             self.query.search.clone(),
         )?;
+        scan.schemas = Arc::new(KnownSchemas::new(&self.query.call)?);
         let silent = partitions.iter().filter(|index| !bounds.contains_key(index));
         scan.faults.extend(silent.map(|index| (*index, NO_LEADER.to_owned())));
         let (passed, mut records) = (scan.left(), RecordLines::default());

@@ -42,7 +42,7 @@ pub(super) async fn of_path(call: &HttpCall) -> HttpResult<StoredRecord> {
 
 pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     let (record, mut schemas, topic) =
-        (of_path(&call).await?, KnownSchemas::default(), call.parameter("topic").to_owned());
+        (of_path(&call).await?, KnownSchemas::new(&call)?, call.parameter("topic").to_owned());
     schemas.look_up_for(call.node()?, &record).await;
     let mut resend = None;
     if frame::may_change(&call, Write, Topic, &topic)

@@ -141,6 +141,7 @@ impl RecordQuery {
             (ranges, self.is_backward()),
             self.search.clone(),
         )?;
+        scan.schemas = Arc::new(KnownSchemas::new(&self.call)?);
         scan.faults.extend(silent.into_iter().map(|index| (index, NO_LEADER.to_owned())));
         Ok(scan)
     }

@@ -8,10 +8,14 @@ use ottla_console::pages::records::TransactionMark;
 use ottla_console::payload::SchemaReading;
 use ottla_env::Env;
 use ottla_protocol::records::RecordRef;
+use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, framing};
 
+use crate::call::HttpCall;
 use crate::error::HttpResult;
 use crate::memory::{HeldMemory, HttpMemory};
+use crate::records::finder::SchemaAudience;
+pub(super) use crate::records::finder::SchemaName;
 use crate::records::payload::RecordPart;
 use crate::records::schemas::RecordSchemas;
 use crate::started::StartedNode;
@@ -100,12 +104,6 @@ pub(super) fn size_of_parts<'a>(
     size(key) + size(value) + headers.map(|(name, value)| name.len() + size(value)).sum::<usize>()
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SchemaName {
-    Guid([u8; 16]),
-    Id(i32),
-}
-
 /// A key or value that seems to name a schema.
 pub(super) struct FramedPayload<'a> {
     pub(super) name: SchemaName,
@@ -127,38 +125,50 @@ impl<'a> FramedPayload<'a> {
             Some((guid, rest)) => (SchemaName::Guid(guid), rest),
             None => framing::schema_id(whole)
                 .filter(|(id, _)| *id > 0)
-                .map(|(id, rest)| (SchemaName::Id(id), rest))?,
+                .map(|(id, rest)| (SchemaName::Id(id, part == RecordPart::Key), rest))?,
         };
         Some(FramedPayload { name, rest, whole })
     }
 }
 
-/// The schemas that have been looked up. The right to read a record includes that to decode it.
+/// The schemas that have been looked up.
 #[derive(Clone, Default)]
 pub(super) struct KnownSchemas {
     found: BTreeMap<SchemaName, Option<Arc<ParsedSchema>>>,
     unknown: usize,
+    /// The topic of the records, and their reader. Without them nothing is found.
+    scope: Option<(String, SchemaAudience)>,
+    /// The memory of the schemas in `found`.
+    held_bytes: usize,
 }
 
 impl KnownSchemas {
+    pub(super) fn new(call: &HttpCall) -> HttpResult<KnownSchemas> {
+        let audience = SchemaAudience::Caller(Arc::clone(call.node()?), call.caller.clone());
+        let scope = Some((call.parameter("topic").to_owned(), audience));
+        Ok(KnownSchemas { scope, ..KnownSchemas::default() })
+    }
+
     /// Whether [`Self::look_up`] would ask for this name.
     pub(super) fn lacks(&self, name: SchemaName) -> bool {
-        let is_likely = self.unknown < UNKNOWN_MAX || name <= SchemaName::Id(LIKELY_ID_MAX);
-        is_likely && self.found.len() < NAMES_MAX && !self.found.contains_key(&name)
+        let is_likely = self.unknown < UNKNOWN_MAX || name <= SchemaName::Id(LIKELY_ID_MAX, true);
+        let has_room = self.found.len() < NAMES_MAX && self.held_bytes < MAX_CACHED_SCHEMA_BYTES;
+        is_likely && has_room && !self.found.contains_key(&name)
     }
 
     /// A schema that the registry does not give in time counts as unknown, and its records are shown as bytes.
     pub(super) async fn look_up(&mut self, node: &StartedNode, names: BTreeSet<SchemaName>) {
-        let (registry, deadline) = (RecordSchemas::of(node).ok(), node.env.now() + LOOK_UP_MAX);
+        let reading = RecordSchemas::of(node).ok().zip(self.scope.clone());
+        let reading =
+            reading.map(|(schemas, (topic, audience))| (schemas.for_audience(audience), topic));
+        let deadline = node.env.now() + LOOK_UP_MAX;
         for name in names {
             if !self.lacks(name) {
                 continue;
             }
             let asking = async {
-                match name {
-                    SchemaName::Id(id) => registry.as_ref()?.by_id(id).await.ok(),
-                    SchemaName::Guid(guid) => registry.as_ref()?.by_guid(guid).await.ok(),
-                }
+                let (schemas, topic) = reading.as_ref()?;
+                schemas.finder.find(name, topic).await.ok()
             };
             let schema = node
                 .env
@@ -167,6 +177,7 @@ impl KnownSchemas {
                 .ok()
                 .flatten();
             self.unknown += usize::from(schema.is_none());
+            self.held_bytes += schema.as_ref().map_or(0, |schema| schema.memory_bytes());
             self.found.insert(name, schema);
         }
     }
@@ -183,7 +194,7 @@ impl KnownSchemas {
         let schema = self.found.get(&framed.name)?.as_ref()?;
         let (path, payload) = framing::message_path(schema.format(), framed.rest).ok()?;
         let (id, payload) = match framed.name {
-            SchemaName::Id(id) => (Some(id), payload),
+            SchemaName::Id(id, _) => (Some(id), payload),
             SchemaName::Guid(_) => (None, framed.whole),
         };
         let json = ottla_env::contained(|| schema.to_json_in(JsonStyle::Plain, &path, payload))

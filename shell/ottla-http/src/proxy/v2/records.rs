@@ -15,6 +15,7 @@ use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::proxy::state::ProxyState;
+use crate::records::finder::SchemaAudience;
 use crate::records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use crate::records::schemas::RecordSchemas;
 
@@ -45,7 +46,9 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     }
     call.peer.is_watched.store(true, Relaxed);
     let (node, mut turn) = (call.node()?, instance.turn().await?);
-    let (schemas, mut memory) = (RecordSchemas::of(node)?, node.memory.hold(0)?);
+    let audience = SchemaAudience::Caller(Arc::clone(node), call.caller.clone());
+    let (schemas, mut memory) =
+        (RecordSchemas::of(node)?.for_audience(audience), node.memory.hold(0)?);
     let records = turn.poll(wait).await?;
     if let Err(error) = check_receiver(&call, &records) {
         turn.put_back(&records);

@@ -7,13 +7,13 @@ use ottla_env::os::OsEnv;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
 
 use crate::commands::decoding::JsonLook;
-use crate::commands::registry::{RegistryClient, RegistryFlags};
+use crate::commands::registry::{RegistryClient, RegistryFlags, escaped};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
 
 /// The schemas of the records to send.
 #[derive(Debug, Args)]
 pub(super) struct EncodingFlags {
-    /// Take each value as JSON, and send it with the latest schema of a subject, by default TOPIC-value.
+    /// Take each value as JSON, in one line, indented, or as an item of an array, and send it with the latest schema of a subject, by default TOPIC-value.
     #[arg(long, value_name = "SUBJECT[@VERSION]", num_args = 0..=1, require_equals = true, alias = "value-schema")]
     pub(super) schema: Option<Option<String>>,
     /// The same for keys, by default with TOPIC-key.
@@ -56,9 +56,18 @@ impl RecordEncoder {
         let wanted = [(&flags.key_schema, &flags.key_message), (&flags.schema, &flags.message)];
         for ((slot, (part, _)), (subject, message)) in encoder.0.iter_mut().zip(PARTS).zip(wanted) {
             let Some(subject) = subject else { continue };
-            let subject = subject.clone().unwrap_or_else(|| format!("{topic}-{part}"));
             let registry = RegistryClient::new(env.clone(), &flags.registry, cluster)?;
-            let found = registry.named_version(&subject).await?;
+            let registry = registry.located(cluster, false).await?;
+            let (topic, named) = (escaped(topic), subject);
+            let subject = named.clone().unwrap_or_else(|| format!("{topic}-{part}"));
+            let found = match named {
+                Some(name) => registry.named_version(name).await?,
+                None => {
+                    registry
+                        .get(&format!("/subjects/{subject}/versions/latest?topic={topic}"))
+                        .await?
+                }
+            };
             let schema = registry.parsed(&found).await?;
             let path = match message {
                 Some(name) => schema
@@ -72,6 +81,11 @@ impl RecordEncoder {
             *slot = Some(PartEncoder { id, schema, path, style: flags.json_style.into() });
         }
         Ok(encoder)
+    }
+
+    /// Whether the schema of the values says that each is an array.
+    pub(super) fn takes_lists(&self) -> bool {
+        self.0[1].as_ref().is_some_and(|values| values.schema.is_list())
     }
 
     /// A tombstone stays one.

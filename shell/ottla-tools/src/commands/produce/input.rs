@@ -9,6 +9,7 @@ use ottla_env::os::OsEnv;
 use ottla_env::{Env, Stopped};
 use ottla_protocol::Str;
 
+use super::documents::{self, OpenDocument};
 use super::encoding::RecordEncoder;
 use super::{Input, Produce};
 use crate::commands::record_json::{self, KeptFields};
@@ -29,8 +30,13 @@ pub(super) struct InputRecords<'a> {
     /// The bytes between key and value; empty if lines have no key.
     separator: Vec<u8>,
     /// Number of lines that were taken.
-    pub(super) number: u64,
+    number: u64,
     lines: VecDeque<Vec<u8>>,
+    /// With a schema, a value may span lines. It begins in the line `first_number`.
+    document: OpenDocument,
+    first_number: u64,
+    /// The items of an array that are not taken yet: the line, the position and the text of each.
+    items: VecDeque<(u64, usize, Vec<u8>)>,
     /// Kept if [`InputRecords::read`] is cancelled, so that no input is lost.
     read: Option<InputRead<'a>>,
     has_ended: bool,
@@ -51,6 +57,9 @@ impl<'a> InputRecords<'a> {
             separator: flags.key_separator.as_deref().map(separator).unwrap_or_default(),
             number: 0,
             lines: VecDeque::new(),
+            document: OpenDocument::default(),
+            first_number: 0,
+            items: VecDeque::new(),
             read: None,
             has_ended: false,
         })
@@ -81,27 +90,93 @@ impl<'a> InputRecords<'a> {
     /// Takes the record of the next line that was read.
     pub(super) fn next(&mut self) -> Option<CommandResult<ProducerRecord>> {
         loop {
-            let line = self.lines.pop_front()?;
-            self.number += 1;
-            let is_blank = match self.flags.input {
-                Input::Jsonl => line.trim_ascii().is_empty(),
-                Input::Text => {
-                    line.is_empty()
-                        && (!self.separator.is_empty()
-                            || self.flags.encoding.schema.is_some() && !self.flags.null)
-                }
-            };
-            if is_blank {
+            if let Some((number, position, item)) = self.items.pop_front() {
+                let refusal =
+                    |problem| format!("line {number}, item {position} of the array: {problem}");
+                return Some(self.record(&item).map_err(refusal).map_err(Failure::Input));
+            }
+            let text = self.next_text()?;
+            let first = self.first_number;
+            let items = (self.joins_lines()
+                && !self.encoder.takes_lists()
+                && text.trim_ascii_start().starts_with(b"["))
+            .then(|| documents::items(&text))
+            .flatten();
+            if let Some(items) = items {
+                self.items = items
+                    .into_iter()
+                    .zip(1..)
+                    .map(|((lines, item), position)| (first + lines, position, item))
+                    .collect();
                 continue;
             }
-            let number = self.number;
-            let record = record(&line, &self.separator, self.topic, self.flags)
-                .and_then(|record| self.encoder.encode(record))
-                .and_then(fitting);
+            let lines = if first == self.number {
+                format!("line {first}")
+            } else {
+                format!("lines {first} to {}", self.number)
+            };
             return Some(
-                record.map_err(|problem| Failure::Input(format!("line {number}: {problem}"))),
+                self.record(&text).map_err(|problem| Failure::Input(format!("{lines}: {problem}"))),
             );
         }
+    }
+
+    /// The number of lines whose records were all taken.
+    pub(super) fn finished_lines(&self) -> u64 {
+        if self.document.is_open() || self.is_inside_array() {
+            self.first_number - 1
+        } else {
+            self.number
+        }
+    }
+
+    pub(super) fn is_inside_array(&self) -> bool {
+        !self.items.is_empty()
+    }
+
+    /// The next line that is not blank, or all lines of a JSON value.
+    fn next_text(&mut self) -> Option<Vec<u8>> {
+        loop {
+            let Some(line) = self.lines.pop_front() else {
+                return (self.has_ended && self.document.is_open()).then(|| self.document.take());
+            };
+            self.number += 1;
+            if !self.document.is_open() {
+                if self.is_blank(&line) {
+                    continue;
+                }
+                self.first_number = self.number;
+            }
+            match self.joins_lines() {
+                true => match self.document.add(line, RECORD_BYTES_MAX) {
+                    Some(text) => return Some(text),
+                    None => continue,
+                },
+                false => return Some(line),
+            }
+        }
+    }
+
+    fn joins_lines(&self) -> bool {
+        self.flags.input == Input::Text
+            && self.separator.is_empty()
+            && self.flags.encoding.schema.is_some()
+    }
+
+    fn is_blank(&self, line: &[u8]) -> bool {
+        let has_schema = self.flags.encoding.schema.is_some();
+        match self.flags.input {
+            Input::Text if line.is_empty() => {
+                !self.separator.is_empty() || has_schema && !self.flags.null
+            }
+            Input::Text => self.joins_lines() && line.trim_ascii().is_empty(),
+            Input::Jsonl => line.trim_ascii().is_empty(),
+        }
+    }
+
+    fn record(&self, text: &[u8]) -> Result<ProducerRecord, String> {
+        let record = record(text, &self.separator, self.topic, self.flags)?;
+        self.encoder.encode(record).and_then(fitting)
     }
 }
 

@@ -82,9 +82,9 @@ pub(super) async fn produce(
             }
         };
         if let Err(error) = transaction.commit().await {
-            resolve(&mut writer, error, committed, input.number).await?;
+            resolve(&mut writer, error, committed, input.finished_lines()).await?;
         }
-        committed = input.number;
+        committed = input.finished_lines();
         settle(&mut deliveries, flags.verbose).await?;
         if filled == Filled::AtEnd {
             writer.close().await?;
@@ -114,6 +114,8 @@ async fn fill(
             }
             count += 1;
             match flags.commit_every {
+                // Messages count in lines, so an array is committed as a whole.
+                _ if input.is_inside_array() => {}
                 Some(CommitEvery::Records(limit)) if count >= limit => return Ok(Filled::Enough),
                 Some(CommitEvery::Time(limit)) => {
                     let deadline = *deadline.get_or_insert_with(|| env.now() + limit);

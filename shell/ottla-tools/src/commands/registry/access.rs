@@ -22,6 +22,10 @@ pub(in crate::commands) struct RegistryClient {
     pub(super) tls: Option<ClientTls>,
     pub(super) login: RegistryLogin,
     pub(in crate::commands) timeout: Duration,
+    /// Nobody has named the registry, and no broker was asked for it yet.
+    pub(super) is_guessed: bool,
+    pub(super) bootstrap: String,
+    settings: BTreeMap<String, String>,
 }
 
 #[cfg_attr(test, derive(Debug, PartialEq))]
@@ -45,10 +49,10 @@ pub(super) struct RegistryAddress {
 }
 
 /// The default of ottla.http.listen.
-const NODE_PORT: u16 = 9404;
+pub(super) const NODE_PORT: u16 = 9404;
 
 impl RegistryClient {
-    /// Does not connect yet.
+    /// Does not connect yet. Call [`Self::located`] or [`Self::located_by`] before the first request.
     pub(in crate::commands) fn new(
         env: OsEnv,
         flags: &RegistryFlags,
@@ -76,7 +80,26 @@ impl RegistryClient {
             .or(variable)
             .or(profile.registry)
             .or_else(|| setting(&settings, "url"));
-        let urls = urls.unwrap_or_else(|| beside_broker(&profile.bootstrap));
+        let named = Self {
+            env,
+            addresses: Vec::new(),
+            tls: None,
+            login: RegistryLogin::None,
+            timeout: cluster.patience(),
+            is_guessed: false,
+            bootstrap: profile.bootstrap,
+            settings,
+        };
+        let is_guessed = urls.is_none();
+        Ok(Self {
+            is_guessed,
+            ..named.at(&urls.unwrap_or_else(|| beside_broker(&named.bootstrap)))?
+        })
+    }
+
+    /// A client with the same settings for other addresses.
+    pub(super) fn at(&self, urls: &str) -> CommandResult<Self> {
+        let settings = self.settings.clone();
         let addresses: Vec<_> =
             urls.split(',').map(RegistryAddress::parse).collect::<CommandResult<_>>()?;
         let wants_tls = addresses.iter().any(|address| address.is_secure);
@@ -94,7 +117,8 @@ impl RegistryClient {
             .and_then(|security| security.tls);
         let login =
             RegistryLogin::read(&settings, addresses.iter().all(RegistryAddress::is_private))?;
-        Ok(Self { env, addresses, tls, login, timeout: cluster.patience() })
+        let (env, timeout, bootstrap) = (self.env.clone(), self.timeout, self.bootstrap.clone());
+        Ok(Self { env, addresses, tls, login, timeout, is_guessed: false, bootstrap, settings })
     }
 
     pub(super) fn login_advice(&self) -> &'static str {
@@ -176,13 +200,14 @@ fn setting(settings: &BTreeMap<String, String>, key: &str) -> Option<String> {
 }
 
 fn beside_broker(bootstrap: &str) -> String {
+    format!("http://{}:{NODE_PORT}", bootstrap_host(bootstrap))
+}
+
+/// The host of the first address, with brackets if it has them.
+pub(super) fn bootstrap_host(bootstrap: &str) -> &str {
     let first =
         bootstrap.split(',').next().unwrap_or_default().trim().trim_start_matches("PLAINTEXT://");
-    let host = first
-        .rsplit_once(':')
-        .filter(|(_, port)| !port.ends_with(']'))
-        .map_or(first, |(host, _)| host);
-    format!("http://{host}:{NODE_PORT}")
+    first.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(first, |(host, _)| host)
 }
 
 impl RegistryLogin {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use hyper::Method;
-use ottla_schema::CompatibilityLevel;
+use ottla_schema::{CompatibilityLevel, ParsedSchema};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -66,7 +66,7 @@ impl SchemaFileCheck {
                 output::complain(&format!(
                     "note: {subject} has no version yet, so the file only has to be valid"
                 ));
-                return registry.parsed(&schema).await.map(|_| Vec::new());
+                return registry.parsed(&schema).await.map(|parsed| flaws(&parsed, None));
             }
             latest => latest?,
         };
@@ -98,10 +98,11 @@ impl SchemaFileCheck {
         let newest_first: Vec<_> =
             earlier.iter().rev().map(|(version, schema)| (*version, schema)).collect();
         Ok(match self.source.parsed(&self.file, &imports)? {
-            Ok(new) => self
-                .level
-                .unwrap_or(CompatibilityLevel::BackwardTransitive)
-                .check(&new, &newest_first),
+            Ok(new) => {
+                let level = self.level.unwrap_or(CompatibilityLevel::BackwardTransitive);
+                let latest = newest_first.first().map(|(_, schema)| *schema);
+                [flaws(&new, latest), level.check(&new, &newest_first)].concat()
+            }
             Err(error) => vec![format!("invalid schema: {error}")],
         })
     }
@@ -122,4 +123,11 @@ impl SchemaFileCheck {
         );
         if reasons.is_empty() { Exit::Done } else { Exit::Failed }
     }
+}
+
+/// As in the registry, a flaw that the latest version has too is allowed.
+fn flaws(new: &ParsedSchema, latest: Option<&ParsedSchema>) -> Vec<String> {
+    let old = latest.map(ParsedSchema::flaws).unwrap_or_default();
+    let own = new.flaws().into_iter().filter(|flaw| !old.contains(flaw));
+    own.map(|flaw| format!("invalid schema: {flaw}")).collect()
 }

@@ -111,10 +111,19 @@ fn guessed_format(path: &Path, text: &str) -> Option<SchemaFormat> {
         _ => {}
     }
     let Ok(json) = serde_json::from_str::<Value>(text) else {
-        return text
-            .lines()
-            .any(|line| line.trim_start().starts_with("syntax"))
-            .then_some(SchemaFormat::Protobuf);
+        // The parser of the likely type names the fault, with its line and column.
+        let begins = |word| text.lines().any(|line| line.trim_start().starts_with(word));
+        return match () {
+            () if ["syntax", "edition", "message "].into_iter().any(begins) => {
+                Some(SchemaFormat::Protobuf)
+            }
+            () if ["fields", "symbols"].iter().any(|key| text.contains(key))
+                && !text.contains("$schema") =>
+            {
+                Some(SchemaFormat::Avro)
+            }
+            () => text.contains(['{', '[']).then_some(SchemaFormat::Json),
+        };
     };
     let has = |keywords: &[&str]| keywords.iter().any(|keyword| json.get(keyword).is_some());
     if json.is_array()

@@ -1,0 +1,252 @@
+//! Writes a checked payload by Protobuf's JSON mapping. It builds no message, so it needs little more than the text's memory.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use super::compile::ProtobufSchema;
+use super::wire::{SIZED, WireField, split_fields, take_packed};
+use crate::error::PayloadError;
+use crate::format::JsonStyle;
+use crate::json_text::Quoted;
+use crate::limits::{MAX_CHECK_STEPS, MAX_JSON_VALUES, MAX_PAYLOAD_DEPTH, json_bytes};
+
+pub(super) struct ProtobufDecoder<'a> {
+    schema: &'a ProtobufSchema,
+    style: JsonStyle,
+    json: String,
+    json_bytes_max: usize,
+    steps: usize,
+    /// The fields that the payload may still have. Each takes 24 bytes while its message is written.
+    fields_left: usize,
+    depth: usize,
+}
+
+pub(super) type Decoded<T = ()> = Result<T, PayloadError>;
+
+impl<'a> ProtobufDecoder<'a> {
+    pub(super) fn whole(
+        schema: &'a ProtobufSchema,
+        style: JsonStyle,
+        of: &MessageDescriptor,
+        payload: &[u8],
+    ) -> Decoded<String> {
+        let mut decoder = Self {
+            schema,
+            style,
+            json: String::new(),
+            json_bytes_max: json_bytes(payload.len()),
+            steps: MAX_CHECK_STEPS,
+            fields_left: MAX_JSON_VALUES,
+            depth: 0,
+        };
+        decoder.message(of, &[WireField::sized(payload)], None).map(|()| decoder.json)
+    }
+
+    /// A message that occurs several times is merged. Inside an `Any`, it has the `url` of its type.
+    pub(super) fn message(
+        &mut self,
+        of: &MessageDescriptor,
+        parts: &[WireField<'_>],
+        url: Option<&str>,
+    ) -> Decoded {
+        if self.depth >= MAX_PAYLOAD_DEPTH {
+            return Err(PayloadError::new(format_args!(
+                "messages nest deeper than {MAX_PAYLOAD_DEPTH} levels"
+            )));
+        }
+        self.depth += 1;
+        let found = self.fields_of(of, parts)?;
+        if !self.well_known(of, &found, url)? {
+            self.object(of, &found, url)?;
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    /// The fields that count, in the order of their numbers and then of the payload.
+    fn fields_of<'p>(
+        &mut self,
+        of: &MessageDescriptor,
+        parts: &[WireField<'p>],
+    ) -> Decoded<Vec<WireField<'p>>> {
+        let mut found = Vec::new();
+        for part in parts {
+            split_fields(part.bytes, &mut found, &mut self.fields_left)?;
+        }
+        let steps = self.steps.checked_sub(1 + of.fields().len());
+        self.steps = steps.ok_or_else(|| {
+            PayloadError::new(format_args!("the decoding takes over {MAX_CHECK_STEPS} steps"))
+        })?;
+        if of.oneofs().len() > 0 {
+            // A field of a oneof clears the others, so only the last run of one number counts.
+            let mut last_numbers = BTreeMap::new();
+            found.reverse();
+            found.retain(|one| {
+                let field = of.get_field(one.number);
+                let oneof = field.and_then(|field| field.field_descriptor_proto().oneof_index);
+                oneof.is_none_or(|oneof| {
+                    let last = last_numbers.entry(oneof).or_insert(Some(one.number));
+                    last.take_if(|last| *last != one.number);
+                    last.is_some()
+                })
+            });
+            found.reverse();
+        }
+        found.sort_by_key(|one| one.number);
+        Ok(found)
+    }
+
+    fn object(
+        &mut self,
+        of: &MessageDescriptor,
+        found: &[WireField<'_>],
+        url: Option<&str>,
+    ) -> Decoded {
+        self.put('{')?;
+        url.map_or(Ok(()), |url| self.put(format_args!("\"@type\":{}", Quoted(url))))?;
+        for field in of.fields() {
+            let own = numbered(found, field.number());
+            if own.is_empty() && self.schema.has_presence(&field) {
+                continue;
+            }
+            self.key(if self.style == JsonStyle::Plain {
+                field.name()
+            } else {
+                field.json_name()
+            })?;
+            self.field(&field, own).map_err(|error| error.in_field(field.name()))?;
+        }
+        let others = found.chunk_by(|a, b| a.number == b.number);
+        for own in others.filter(|own| of.get_field(own[0].number).is_none()) {
+            self.steps = self.steps.saturating_sub(of.extensions().len());
+            let Some(extension) = of.get_extension(own[0].number) else { continue };
+            self.key(extension.json_name())?;
+            let kind = extension.kind();
+            let written =
+                if extension.is_list() { self.list(&kind, own) } else { self.single(&kind, own) };
+            written.map_err(|error| error.in_field(extension.full_name()))?;
+        }
+        self.put('}')
+    }
+
+    pub(super) fn field(&mut self, field: &FieldDescriptor, own: &[WireField<'_>]) -> Decoded {
+        match field.kind() {
+            Kind::Message(entry) if field.is_map() => self.map(&entry, own),
+            kind if field.is_list() => self.list(&kind, own),
+            kind => self.single(&kind, own),
+        }
+    }
+
+    fn list(&mut self, kind: &Kind, own: &[WireField<'_>]) -> Decoded {
+        self.put('[')?;
+        let wire_type = kind.wire_type() as u64;
+        for one in own {
+            if one.wire_type() == SIZED && wire_type != SIZED {
+                let mut packed = one.bytes;
+                while !packed.is_empty() {
+                    self.comma()?;
+                    self.single(kind, &[take_packed(wire_type, &mut packed)?])?;
+                }
+            } else {
+                self.comma()?;
+                self.single(kind, std::slice::from_ref(one))?;
+            }
+        }
+        self.put(']')
+    }
+
+    /// The entries are sorted, so that equal maps give the same text. Of two with one key, the last counts.
+    fn map(&mut self, entry: &MessageDescriptor, own: &[WireField<'_>]) -> Decoded {
+        let (key, value) =
+            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let mut entries = BTreeMap::new();
+        for one in own {
+            let mut found = self.fields_of(entry, std::slice::from_ref(one))?;
+            let last = numbered(&found, 1).last().copied().unwrap_or_default();
+            let name = match key {
+                Kind::String => String::from_utf8_lossy(last.bytes).into_owned(),
+                Kind::Bool => (last.bits() != 0).to_string(),
+                _ => integer(&key, last.bits()).to_string(),
+            };
+            found.retain(|one| one.number == 2);
+            entries.insert(name, found.into_boxed_slice());
+        }
+        self.put('{')?;
+        for (name, found) in &entries {
+            self.key(name)?;
+            self.single(&value, found).map_err(|error| error.in_item(Quoted(name)))?;
+        }
+        self.put('}')
+    }
+
+    /// Without an occurrence, the value is the zero of its type.
+    fn single(&mut self, kind: &Kind, own: &[WireField<'_>]) -> Decoded {
+        let last = own.last().copied().unwrap_or_default();
+        match kind {
+            Kind::Message(of) => self.message(of, own, None),
+            Kind::String => self.put(Quoted(&String::from_utf8_lossy(last.bytes))),
+            Kind::Bytes => self.put(Quoted(&BASE64_STANDARD.encode(last.bytes))),
+            Kind::Bool => self.put(last.bits() != 0),
+            Kind::Float => self.real(f32::from_bits(last.bits() as u32)),
+            Kind::Double => self.real(f64::from_bits(last.bits())),
+            Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" => self.put("null"),
+            Kind::Enum(of) => match of.get_value(last.bits() as i32) {
+                Some(value) => self.put(Quoted(value.name())),
+                None => self.put(last.bits() as i32),
+            },
+            Kind::Int64 | Kind::Uint64 | Kind::Sint64 | Kind::Fixed64 | Kind::Sfixed64 => {
+                self.put(format_args!("\"{}\"", integer(kind, last.bits())))
+            }
+            _ => self.put(integer(kind, last.bits())),
+        }
+    }
+
+    fn real(&mut self, number: impl Into<f64> + serde::Serialize + Copy) -> Decoded {
+        match number.into() {
+            wide if wide.is_finite() => {
+                self.put(serde_json::to_string(&number).unwrap_or_default())
+            }
+            wide if wide.is_nan() => self.put("\"NaN\""),
+            wide => self.put(if wide > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }),
+        }
+    }
+
+    fn key(&mut self, name: &str) -> Decoded {
+        self.comma()?;
+        self.put(format_args!("{}:", Quoted(name)))
+    }
+
+    fn comma(&mut self) -> Decoded {
+        if self.json.ends_with(['{', '[']) { Ok(()) } else { self.put(',') }
+    }
+
+    pub(super) fn put(&mut self, text: impl fmt::Display) -> Decoded {
+        let _infallible = write!(self.json, "{text}");
+        match self.json_bytes_max {
+            most if self.json.len() <= most => Ok(()),
+            most => Err(PayloadError::new(format_args!("the JSON is longer than {most} bytes"))),
+        }
+    }
+}
+
+/// The occurrences of one field.
+pub(super) fn numbered<'a, 'p>(found: &'a [WireField<'p>], number: u32) -> &'a [WireField<'p>] {
+    let rest = &found[found.partition_point(|one| one.number < number)..];
+    &rest[..rest.partition_point(|one| one.number == number)]
+}
+
+fn integer(kind: &Kind, bits: u64) -> i128 {
+    let unfolded = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
+    match kind {
+        Kind::Int32 | Kind::Sfixed32 => (bits as i32).into(),
+        Kind::Uint32 | Kind::Fixed32 => (bits as u32).into(),
+        Kind::Sint32 => unfolded(u64::from(bits as u32)).into(),
+        Kind::Int64 | Kind::Sfixed64 => (bits as i64).into(),
+        Kind::Sint64 => unfolded(bits).into(),
+        _ => bits.into(),
+    }
+}

@@ -1,0 +1,96 @@
+//! The types of Google that have a JSON form of their own. A value that this form cannot express shows its fields instead.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::{MessageDescriptor, ReflectMessage};
+
+use super::decode::{Decoded, ProtobufDecoder, numbered};
+use super::spelling::camel_case;
+use super::wire::{WireField, check_outline};
+use crate::calendar::{TimeKind, fraction_text};
+use crate::json_text::Quoted;
+
+/// Ten thousand years.
+const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
+const NANOS_PER_SECOND: u32 = 1_000_000_000;
+
+impl ProtobufDecoder<'_> {
+    /// Writes the message and returns true, if it has such a form. Inside an `Any`, it has the `url` of its type.
+    pub(super) fn well_known(
+        &mut self,
+        of: &MessageDescriptor,
+        found: &[WireField<'_>],
+        url: Option<&str>,
+    ) -> Decoded<bool> {
+        let Some(name) = of.full_name().strip_prefix("google.protobuf.") else { return Ok(false) };
+        let last = |number| numbered(found, number).last().copied().unwrap_or_default();
+        let (seconds, nanos) = (last(1).bits() as i64, last(2).bits() as i32);
+        let text = match name {
+            "Timestamp" => timestamp_text(seconds, nanos),
+            "Duration" => duration_text(seconds, nanos),
+            "FieldMask" => mask_text(numbered(found, 1)),
+            _ => None,
+        };
+        let inner = match name {
+            "Value" => found.iter().find_map(|one| of.get_field(one.number)).or(of.get_field(1)),
+            "Struct" | "ListValue" | "BoolValue" | "BytesValue" | "DoubleValue" | "FloatValue"
+            | "Int32Value" | "Int64Value" | "StringValue" | "UInt32Value" | "UInt64Value" => {
+                of.get_field(1)
+            }
+            _ => None,
+        };
+        if text.is_none() && inner.is_none() && name != "Any" {
+            return Ok(false);
+        }
+        url.map_or(Ok(()), |url| self.put(format_args!("{{\"@type\":{},\"value\":", Quoted(url))))?;
+        match (text, inner) {
+            (Some(text), _) => self.put(Quoted(&text))?,
+            (_, Some(inner)) => self.field(&inner, numbered(found, inner.number()))?,
+            _ => self.any(of, &String::from_utf8_lossy(last(1).bytes), last(2).bytes)?,
+        }
+        url.map_or(Ok(()), |_| self.put('}')).map(|()| true)
+    }
+
+    /// A schema seldom imports the types that its `Any` holds. Their bytes are then shown in base64.
+    fn any(&mut self, any: &MessageDescriptor, url: &str, bytes: &[u8]) -> Decoded {
+        let name = url.rsplit('/').next().unwrap_or_default();
+        let built_in = || ().descriptor().parent_pool().get_message_by_name(name);
+        let known = any.parent_pool().get_message_by_name(name).or_else(built_in);
+        match known.filter(|of| check_outline(of, bytes).is_ok()) {
+            Some(of) => self.message(&of, &[WireField::sized(bytes)], Some(url)),
+            None if url.is_empty() && bytes.is_empty() => self.put("{}"),
+            None => self.put(format_args!(
+                "{{\"@type\":{},\"@bytes\":\"{}\"}}",
+                Quoted(url),
+                BASE64_STANDARD.encode(bytes)
+            )),
+        }
+    }
+}
+
+fn timestamp_text(seconds: i64, nanos: i32) -> Option<String> {
+    let nanos = u32::try_from(nanos).ok().filter(|nanos| *nanos < NANOS_PER_SECOND)?;
+    TimeKind::Instant.text(i128::from(seconds) * i128::from(NANOS_PER_SECOND) + i128::from(nanos))
+}
+
+fn duration_text(seconds: i64, nanos: i32) -> Option<String> {
+    let (whole, fraction) = (seconds.unsigned_abs(), nanos.unsigned_abs());
+    let has_one_sign = seconds.signum() * i64::from(nanos.signum()) >= 0;
+    let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
+    (has_one_sign && whole <= DURATION_SECONDS_MAX && fraction < NANOS_PER_SECOND)
+        .then(|| format!("{sign}{whole}{}s", fraction_text(fraction)))
+}
+
+/// `None` if a path would not come back from its camel case.
+fn mask_text(paths: &[WireField<'_>]) -> Option<String> {
+    let each = paths.iter().map(|path| {
+        let path = std::str::from_utf8(path.bytes).ok()?;
+        let comes_back = !path.contains(|one: char| one.is_ascii_uppercase() || one == ',')
+            && path
+                .split('_')
+                .skip(1)
+                .all(|word| word.starts_with(|c: char| c.is_ascii_lowercase()));
+        comes_back.then(|| camel_case(path, false))
+    });
+    Some(each.collect::<Option<Vec<_>>>()?.join(","))
+}

@@ -1,0 +1,54 @@
+//! Joins the lines of indented JSON into one value, and cuts an array into its items.
+
+use serde_json::value::RawValue;
+
+/// An object or an array whose end has not come yet.
+#[derive(Default)]
+pub(super) struct OpenDocument {
+    text: Vec<u8>,
+    depth: usize,
+}
+
+impl OpenDocument {
+    pub(super) fn is_open(&self) -> bool {
+        self.depth > 0
+    }
+
+    /// Adds a line. Returns the text once all its brackets are closed, or once it has over `bytes_max`.
+    pub(super) fn add(&mut self, line: Vec<u8>, bytes_max: usize) -> Option<Vec<u8>> {
+        let (mut in_string, mut is_escaped) = (false, false);
+        for byte in &line {
+            match byte {
+                _ if std::mem::take(&mut is_escaped) => {}
+                b'\\' => is_escaped = in_string,
+                b'"' => in_string = !in_string,
+                b'{' | b'[' if !in_string => self.depth += 1,
+                b'}' | b']' if !in_string => self.depth = self.depth.saturating_sub(1),
+                _ => {}
+            }
+        }
+        match self.text.is_empty() {
+            true => self.text = line,
+            false => self.text.extend([b'\n'].into_iter().chain(line)),
+        }
+        // A string cannot go on in the next line, so the parser may as well refuse the text at once.
+        (!self.is_open() || in_string || self.text.len() > bytes_max).then(|| self.take())
+    }
+
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        std::mem::take(self).text
+    }
+}
+
+/// The items of a JSON array, each with the number of lines before it.
+pub(super) fn items(text: &[u8]) -> Option<Vec<(u64, Vec<u8>)>> {
+    let items: Vec<&RawValue> = serde_json::from_slice(text).ok()?;
+    let (mut counted, mut lines) = (0, 0);
+    let each = items.into_iter().map(|item| {
+        let start = item.get().as_ptr().addr() - text.as_ptr().addr();
+        lines += text[counted..start].iter().filter(|byte| **byte == b'\n').count() as u64;
+        counted = start;
+        (lines, item.get().into())
+    });
+    Some(each.collect())
+}

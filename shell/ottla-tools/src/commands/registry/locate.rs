@@ -1,0 +1,150 @@
+//! Finds the registry of a cluster, and makes sure that a registry is that cluster's. Two clusters may run on one host.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ottla_client::admin::Resource;
+use ottla_client::cluster::Broker;
+use ottla_client::{Admin, Client};
+use ottla_config::http_addresses;
+use ottla_env::os::OsEnv;
+use serde_json::Value;
+
+use super::access::{NODE_PORT, RegistryClient, bootstrap_host};
+use crate::commands::{ClusterFlags, CommandResult, Failure};
+use crate::output;
+
+/// A command that needs only the registry waits this long for the brokers.
+const BROKER_WAIT_MAX: Duration = Duration::from_secs(3);
+/// Most brokers that are asked for their HTTP address.
+const BROKERS_MAX: usize = 5;
+
+impl RegistryClient {
+    /// For a command that has no connection to the brokers. A command that `changes` schemas needs more certainty.
+    pub(in crate::commands) async fn located(
+        self,
+        flags: &ClusterFlags,
+        changes: bool,
+    ) -> CommandResult<Self> {
+        // A URL from a variable or a file may belong to another cluster than the one of the flag.
+        let needs_brokers = self.is_guessed || changes && flags.bootstrap.is_some();
+        if !needs_brokers {
+            return Ok(self);
+        }
+        let brief = ClusterFlags { timeout: flags.timeout.min(BROKER_WAIT_MAX), ..flags.clone() };
+        let bootstrap = flags.chosen()?.bootstrap;
+        match brief.connect(self.env.clone()).await {
+            Ok(client) if self.is_guessed => self.located_by(&client).await,
+            Ok(client) => match self.check_cluster(&client).await {
+                // Not every registry names its cluster.
+                Ok(Some(other)) => Err(Failure::Other(format!(
+                    "{other}; nothing was changed. Name the right registry, or leave out -b"
+                ))),
+                _ => Ok(self),
+            },
+            Err(_)
+                if !self.is_guessed
+                    || flags.bootstrap.is_none() && bootstrap == DEFAULT_BOOTSTRAP =>
+            {
+                Ok(self)
+            }
+            Err(failure) if changes => Err(Failure::Unreachable(format!(
+                "cannot ask {bootstrap} for its registry: {}; --registry URL says where it is",
+                failure.text()
+            ))),
+            Err(_) => {
+                output::complain(&format!(
+                    "warning: {bootstrap} does not answer, so {self} may be another cluster's"
+                ));
+                Ok(self)
+            }
+        }
+    }
+
+    /// Replaces a guessed address by one that the brokers name.
+    pub(in crate::commands) async fn located_by(
+        self,
+        client: &Client<OsEnv>,
+    ) -> CommandResult<Self> {
+        if !self.is_guessed {
+            return Ok(self);
+        }
+        let (cluster, bootstrap) = (client.cluster(), &self.bootstrap);
+        let is_named = |broker: &Broker| {
+            cluster.brokers.len() == 1 || bootstrap.split(',').next() == Some(&broker.address())
+        };
+        let mut brokers: Vec<_> = cluster.brokers.values().collect();
+        brokers.sort_by_key(|broker| !is_named(broker));
+        let (mut tried, mut failure) = (Vec::new(), None);
+        for broker in brokers.into_iter().take(BROKERS_MAX) {
+            let host = match is_named(broker) {
+                true => bootstrap_host(bootstrap).to_owned(),
+                false => bootstrap_host(&broker.address()).to_owned(),
+            };
+            for url in urls_of(client, broker.id, &host).await {
+                if tried.contains(&url) {
+                    continue;
+                }
+                let found = self.at(&url)?;
+                tried.push(url);
+                match found.check_cluster(client).await {
+                    Ok(None) => return Ok(found),
+                    Ok(Some(other)) => {
+                        failure = failure.or(Some(Failure::Unreachable(format!(
+                            "{other}; --registry URL says where the right one is"
+                        ))))
+                    }
+                    Err(denied @ Failure::Denied(_)) => return Err(denied),
+                    Err(other) => failure = failure.or(Some(other)),
+                }
+            }
+        }
+        Err(failure.unwrap_or_else(|| {
+            let advice = "set ottla.http.listen to an address with a port, or give --registry URL";
+            Failure::Unreachable(format!("the brokers at {bootstrap} name no registry: {advice}"))
+        }))
+    }
+
+    /// The complaint, if the registry keeps its schemas in another cluster.
+    async fn check_cluster(&self, client: &Client<OsEnv>) -> CommandResult<Option<String>> {
+        let (identity, cluster): (Value, _) =
+            (self.get("/v1/metadata/id").await?, client.cluster());
+        let ids = identity["scope"]["clusters"]["kafka-cluster"]
+            .as_str()
+            .zip(cluster.cluster_id.as_deref());
+        Ok(ids.filter(|(its, wanted)| its != wanted).map(|(its, wanted)| {
+            format!(
+                "{self} belongs to the cluster {its}, but {} is the cluster {wanted}",
+                self.bootstrap
+            )
+        }))
+    }
+}
+
+const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
+
+/// The URLs at which a broker may serve HTTP. A user who may not read its settings gets the default port.
+async fn urls_of(client: &Client<OsEnv>, broker: i32, host: &str) -> Vec<String> {
+    let settings =
+        Admin::new(client.clone()).describe_configs(&Resource::Broker(Some(broker))).await;
+    let settings = settings.unwrap_or_default();
+    let value = |key: &str| settings.iter().find(|entry| entry.name == key)?.value.as_deref();
+    let Some(listen) = value("ottla.http.listen").and_then(http_addresses) else {
+        return vec![format!("http://{host}:{NODE_PORT}")];
+    };
+    let own = listen.iter().filter(|address| address.port != 0).flat_map(|address| {
+        let scheme = if address.has_tls { "https" } else { "http" };
+        let ip = address.host.parse::<IpAddr>().ok();
+        // A loopback address means the broker's machine, which need not be this one.
+        let is_general = matches!(&*address.host, "" | "localhost")
+            || ip.is_some_and(|ip| ip.is_unspecified() || ip.is_loopback());
+        let bound = if ip.is_some_and(|ip| ip.is_ipv6()) {
+            format!("[{}]", address.host)
+        } else {
+            address.host.clone()
+        };
+        let hosts = [host.to_owned()].into_iter().chain((!is_general).then_some(bound));
+        hosts.map(move |host| format!("{scheme}://{host}:{}", address.port))
+    });
+    value("ottla.http.advertised.url").map(str::to_owned).into_iter().chain(own).collect()
+}
