@@ -23,7 +23,7 @@ from harness import (
 )
 
 check = checks.check
-__all__ = ["HERE", "LIMIT_SECONDS", "Node", "check", "checks", "free_addresses", "until", "voter_settings"]
+__all__ = ["HERE", "LIMIT_SECONDS", "Node", "check", "checks", "free_addresses", "ottla_binary", "until", "voter_settings"]
 
 
 class Registry:

@@ -174,7 +174,7 @@ pub(crate) const CLIENTS: [ConformanceClient; 21] = [
         name: "schemas",
         folder: "schemas",
         install: "./install",
-        run: ".venv/bin/python clients.py && .venv/bin/python broker.py && .venv/bin/python kills.py",
+        run: ".venv/bin/python clients.py && .venv/bin/python broker.py && .venv/bin/python decoder.py && .venv/bin/python kills.py",
         nodes: 1,
     },
     ConformanceClient {

@@ -1,0 +1,7 @@
+//! See `ottla_fuzz::target::schemas`.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_fuzz::target::schemas::PAYLOAD;
+
+fuzz_target!(init: PAYLOAD.begin(), |data: &[u8]| PAYLOAD.execute(data));
