@@ -142,6 +142,7 @@ def python(brokers: str, url: str) -> None:
         same(one.test_compatibility("a/b:c", Schema('"int"', "AVRO")), True)
         same(one.get_latest_version("a/b:c").version, 1)
         same(one.delete_subject("a/b:c"), [1])
+        same(one.get_subjects(deleted_only=True), ["a/b:c"])
         same(one.delete_subject("a/b:c", permanent=True), [1])
         assert "a/b:c" not in one.get_subjects(deleted=True)
 

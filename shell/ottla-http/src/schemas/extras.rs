@@ -40,7 +40,10 @@ pub(super) fn check_body(members: &BodyMembers<'_>, known: &[&str]) -> HttpResul
 pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpResult<Vec<String>> {
     let pairs =
         call.head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-    let given: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+    let given: Vec<_> = pairs
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+        .map(|(name, value)| (usual_name(name), value))
+        .collect();
     for (name, value) in &given {
         let is_flag = rows.iter().any(|(own, kind, _)| own == name && *kind == "boolean");
         // Python's clients write `True`, and `None` for no value.
@@ -51,29 +54,38 @@ pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpR
     judge(&given, &rows.iter().map(|(name, ..)| *name).collect::<Vec<_>>(), (400, "parameter"))
 }
 
+/// Confluent's client for Python spells two parameters in its own way.
+fn usual_name(name: &str) -> &str {
+    match name {
+        "deleted_only" => "deletedOnly",
+        "reference_format" => "referenceFormat",
+        other => other,
+    }
+}
+
 fn judge(
     given: &[(&str, &str)],
     known: &[&str],
     (code, kind): (u32, &str),
 ) -> HttpResult<Vec<String>> {
-    let absent = known.iter().filter(|own| given.iter().all(|(name, _)| name != *own));
-    let absent: Vec<_> = absent.map(|own| (letters(own), own)).collect();
     let mut ignored = Vec::new();
     for (name, value) in given.iter().filter(|(name, _)| !known.contains(name)) {
-        if matches!(*value, "" | "null" | "[]" | "{}")
-            || value.eq_ignore_ascii_case("false") && OF_TAGS.contains(name)
-        {
+        // Such a value asks for nothing, and clients send it for every option that they have.
+        if matches!(*value, "" | "null" | "[]" | "{}") || value.eq_ignore_ascii_case("false") {
             continue;
         }
         let name: String = name.chars().take(NAME_CHARS_MAX).collect();
         let spelled = letters(&name);
-        let meant = absent.iter().find(|(own, _)| *own == spelled).filter(|_| *value != "\"AVRO\"");
+        let is_absent = |own: &&&str| given.iter().all(|(name, _)| name != *own);
+        let meant = known.iter().find(|own| letters(own) == spelled).filter(is_absent);
+        // Avro is the type of a schema without one.
+        let meant = meant.filter(|_| *value != "\"AVRO\"");
         let advice = match meant {
             _ if OF_TAGS.contains(&&*name) => {
                 "write tags into the schema or its metadata".to_owned()
             }
-            Some((_, own)) => format!("write {own}, or leave it out"),
-            None if spelled == "dryrun" && !value.eq_ignore_ascii_case("false") => {
+            Some(own) => format!("write {own}, or leave it out"),
+            None if spelled == "dryrun" => {
                 "the change would be made; /compatibility checks a schema without storing it"
                     .to_owned()
             }

@@ -127,8 +127,9 @@ fn visible(
     }
     let found = found.filter(|version| call.may_see(&version.subject));
     // The answer about an id names one version: the hint's, if that has the id.
-    let versions =
-        (most == 1).then(|| registry.versions(&hint, SoftDeleted::Included).ok()).flatten();
+    let versions = (most == 1 && !hint.name().is_empty())
+        .then(|| registry.versions(&hint, SoftDeleted::Included).ok())
+        .flatten();
     let mut found = found.peekable();
     let is_same = |own: &SubjectVersion, other: &SubjectVersion| {
         (own.id, own.subject.context()) == (other.id, other.subject.context())

@@ -121,7 +121,7 @@ impl SchemaCall {
     }
 
     pub(super) fn deleted(&self) -> SoftDeleted {
-        match (self.flag("deletedOnly"), self.flag("deleted")) {
+        match (self.flag("deletedOnly") || self.flag("deleted_only"), self.flag("deleted")) {
             (true, _) => SoftDeleted::Only,
             (_, true) => SoftDeleted::Included,
             _ => SoftDeleted::Hidden,
@@ -164,7 +164,9 @@ impl SchemaCall {
                 return Err(RegistryCode::Malformed.because(message));
             }
         };
-        let is_qualified = self.http.queries("referenceFormat").any(|name| name == "qualified");
+        let asked = self.http.queries("referenceFormat");
+        let is_qualified =
+            asked.chain(self.http.queries("reference_format")).any(|name| name == "qualified");
         Ok(ShownSchema::new(version).in_form(text, is_qualified))
     }
 

@@ -6,7 +6,6 @@ use ottla_console::pages::records::RecordPage;
 use ottla_console::payload::{self, PayloadView, SchemaReading, ShownPayload};
 use ottla_protocol::acl::AclOperation::{Describe, Write};
 use ottla_protocol::acl::AclResourceType::Topic;
-use ottla_schema::registry::Subject;
 
 use super::scan::RecordScan;
 use super::stored::{KnownSchemas, StoredRecord};
@@ -15,6 +14,7 @@ use crate::call::HttpCall;
 use crate::console::frame;
 use crate::console::leaders::TopicLeaders;
 use crate::error::{HttpError, HttpResult};
+use crate::records::finder::topic_context;
 use crate::records::payload::RecordPart;
 use crate::records::topics;
 
@@ -137,10 +137,8 @@ async fn subject_of(
 ) -> Option<String> {
     let is_first_message =
         reading.kind != "Protobuf" || record.framed(part)?.rest.first() == Some(&0);
-    let (id, usual) = (
-        reading.id.filter(|_| is_first_message)?,
-        Subject::new(&format!("{}-{}", call.parameter("topic"), part.name())),
-    );
+    let (id, topic) = (reading.id.filter(|_| is_first_message)?, call.parameter("topic"));
+    let usual = topic_context(call.node().ok()?, topic).beside(&format!("{topic}-{}", part.name()));
     let found = call.node().ok()?.schemas().ok()?.read_known(|registry| {
         let versions = registry
             .with_id(id, &usual)
