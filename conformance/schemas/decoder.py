@@ -19,7 +19,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from confluent_kafka import Producer
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+)
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
@@ -45,8 +49,8 @@ SIGNED, WIDE = [0, 1, -1, 2**31 - 1, -(2**31)], [0, -7, 2**63 - 1, -(2**63)]
 SCALARS: dict[Any, list[Any]] = {
     **dict.fromkeys([FIELD.TYPE_INT32, FIELD.TYPE_SINT32, FIELD.TYPE_SFIXED32], SIGNED),
     **dict.fromkeys([FIELD.TYPE_INT64, FIELD.TYPE_SINT64, FIELD.TYPE_SFIXED64], WIDE),
-    **dict.fromkeys([FIELD.TYPE_UINT32, FIELD.TYPE_FIXED32], [0, 2**32 - 1]),
-    **dict.fromkeys([FIELD.TYPE_UINT64, FIELD.TYPE_FIXED64], [0, 2**64 - 1]),
+    **{kind: [0, 2**32 - 1] for kind in [FIELD.TYPE_UINT32, FIELD.TYPE_FIXED32]},
+    **{kind: [0, 2**64 - 1] for kind in [FIELD.TYPE_UINT64, FIELD.TYPE_FIXED64]},
     FIELD.TYPE_BOOL: [False, True],
     FIELD.TYPE_STRING: TEXTS,
     FIELD.TYPE_BYTES: [b"", b"\xff\x00a"],

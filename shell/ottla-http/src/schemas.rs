@@ -12,6 +12,8 @@ use crate::route::{BodySchema, HttpRoute, RouteRight};
 
 mod shown;
 
+pub(crate) mod context;
+
 mod extras;
 
 mod request;

@@ -18,9 +18,9 @@ use ottla_schema::registry::{
 use parking_lot::Mutex;
 
 use crate::error::{HttpError, HttpResult};
+use crate::schemas::context::context_in;
 use crate::started::StartedNode;
 
-const CONTEXT_KEY: &str = "confluent.schema.validation.context.name";
 /// Most subjects of one schema that an event remembers.
 const SUBJECTS_MAX: usize = 256;
 /// Most schemas that a finder keeps parsed, beside the registry's cache.
@@ -162,17 +162,6 @@ impl SchemaOwners {
     pub(crate) fn admit(&self, node: &StartedNode, caller: &HttpCaller) -> bool {
         self.0.iter().any(|subject| may_see(node, caller, subject))
     }
-}
-
-/// The context that the settings of a topic name for its subjects.
-pub(crate) fn topic_context(node: &StartedNode, topic: &str) -> Subject {
-    context_in(&node.gateway.image(), &node.gateway.config(), topic)
-}
-
-fn context_in(image: &MetadataImage, config: &BrokerConfig, topic: &str) -> Subject {
-    let own = image.configs.topic(topic).get(CONTEXT_KEY);
-    let context = own.unwrap_or(&config.topic_defaults.schema_context).trim();
-    Subject::in_context(if context == "default" { "" } else { context }, "")
 }
 
 fn may_see(node: &StartedNode, caller: &HttpCaller, subject: &Subject) -> bool {

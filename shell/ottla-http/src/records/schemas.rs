@@ -8,9 +8,10 @@ use ottla_schema::registry::{SchemaDraft, Subject, VersionChoice};
 use ottla_schema::{ParsedSchema, SchemaFormat};
 use serde_json::json;
 
-use super::finder::{SchemaAudience, SchemaFinder, topic_context};
+use super::finder::{SchemaAudience, SchemaFinder};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::schemas::context::topic_context;
 use crate::started::StartedNode;
 
 /// Finds the schemas that the records of one read name.

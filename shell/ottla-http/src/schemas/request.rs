@@ -12,12 +12,12 @@ use ottla_schema::registry::{
 };
 use parking_lot::Mutex;
 
+use super::context::topic_context;
 use super::extras::{self, BodyMembers};
 use super::shown::{MEDIA_TYPE, ShownSchema};
 use crate::answer::{HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::HttpResult;
-use crate::records::finder::topic_context;
 
 pub(super) struct SchemaCall {
     pub(super) http: HttpCall,

@@ -14,9 +14,9 @@ use crate::call::HttpCall;
 use crate::console::frame;
 use crate::console::leaders::TopicLeaders;
 use crate::error::{HttpError, HttpResult};
-use crate::records::finder::topic_context;
 use crate::records::payload::RecordPart;
 use crate::records::topics;
+use crate::schemas::context::topic_context;
 
 const HEADERS_MAX: usize = 200;
 /// A browser cannot edit a larger record with ease.
