@@ -19,7 +19,10 @@ impl Dice {
     fn value(&mut self, depth: usize) -> Value {
         let count = self.below(4);
         match self.below(if depth == 0 { 1 } else { 3 }) {
-            0 => self.pick(r#"null true 0 1 1.0 2 -3 0.3 4.5 "" "a" "äb" "abc""#).parse().unwrap(),
+            0 => self
+                .pick(r#"null true 0 1 1.0 2 -3 0.3 4.5 "" "a" "äb" "abc""#)
+                .parse()
+                .expect("JSON"),
             1 => (0..count).map(|_| self.value(depth - 1)).collect(),
             _ => (0..count).map(|_| (self.pick("a b ab"), self.value(depth - 1))).collect(),
         }
@@ -44,7 +47,7 @@ impl Dice {
                 self.below(3).into(),
             ),
             3 => (self.pick(COUNTS), self.below(3).into()),
-            4 => ("multipleOf", self.pick("2 0.1 1.5").parse().unwrap()),
+            4 => ("multipleOf", self.pick("2 0.1 1.5").parse().expect("JSON")),
             5 => ("pattern", self.pick("^a b$ ^.{2}$").into()),
             6 => ("required", json!([self.pick("a b")])),
             7 => [("uniqueItems", json!(true)), ("dependentRequired", json!({"a": ["b"]}))]

@@ -89,6 +89,31 @@ fn without_an_authorizer_only_the_user_of_the_brokers_can_name_a_caller() {
 }
 
 #[test]
+fn a_record_shows_only_the_schemas_that_its_reader_may_see() {
+    let node = start(None);
+    let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
+    node.create_topic(&admin, "t", 1);
+    allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
+    for (subject, field) in [("wages-value", "salary"), ("t-value", "own")] {
+        let text = format!("syntax = \"proto3\"; message M {{ bool {field} = 1; }}");
+        let body = json!({"schema": text, "schemaType": "PROTOBUF"}).to_string();
+        admin.send("POST", &format!("/subjects/{subject}/versions"), &body).expect(200);
+    }
+    // Empty messages with the ids 1 and 2.
+    let records = r#"{"records":[{"value":"AAAAAAEA"},{"value":"AAAAAAIA"}]}"#;
+    let binary = "Content-Type: application/vnd.kafka.binary.v2+json";
+    admin.with(binary).send("POST", "/topics/t", records).expect(200);
+    for (reader, first) in [(&admin, json!({"salary": false})), (&nobody, json!("AAAAAAEA"))] {
+        let mut events = super::events::EventReader::open(reader, "/topics/t/events?from=earliest");
+        let values = [(); 2].map(|()| events.next().1["value"].take());
+        assert_eq!(values, [first.clone(), json!({"own": false})]);
+        for page in ["/console/topics/t", "/console/topics/t/records/0/0"] {
+            assert_eq!(reader.get(page).text().contains("salary"), first.is_object(), "{page}");
+        }
+    }
+}
+
+#[test]
 fn an_instance_gives_no_records_that_the_caller_may_not_read_now() {
     let node = start(None);
     let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
@@ -121,31 +146,6 @@ fn a_stream_ends_when_its_caller_loses_the_right() {
     let (kind, data) = events.next();
     assert_eq!((kind.as_str(), &data["error_code"]), ("failure", &json!(40301)));
     node.file_with("audit", "GET /topics/{topic}/events");
-}
-
-#[test]
-fn a_record_shows_only_the_schemas_that_its_reader_may_see() {
-    let node = start(None);
-    let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
-    node.create_topic(&admin, "t", 1);
-    allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
-    for (subject, field) in [("wages-value", "salary"), ("t-value", "own")] {
-        let text = format!("syntax = \"proto3\"; message M {{ bool {field} = 1; }}");
-        let body = json!({"schema": text, "schemaType": "PROTOBUF"}).to_string();
-        admin.send("POST", &format!("/subjects/{subject}/versions"), &body).expect(200);
-    }
-    // Empty messages with the ids 1 and 2.
-    let records = r#"{"records":[{"value":"AAAAAAEA"},{"value":"AAAAAAIA"}]}"#;
-    let binary = "Content-Type: application/vnd.kafka.binary.v2+json";
-    admin.with(binary).send("POST", "/topics/t", records).expect(200);
-    for (reader, first) in [(&admin, json!({"salary": false})), (&nobody, json!("AAAAAAEA"))] {
-        let mut events = super::events::EventReader::open(reader, "/topics/t/events?from=earliest");
-        let values = [(); 2].map(|()| events.next().1["value"].take());
-        assert_eq!(values, [first.clone(), json!({"own": false})]);
-        for page in ["/console/topics/t", "/console/topics/t/records/0/0"] {
-            assert_eq!(reader.get(page).text().contains("salary"), first.is_object(), "{page}");
-        }
-    }
 }
 
 fn start(join: Option<&WebNode>) -> WebNode {
