@@ -55,12 +55,14 @@ pub enum AsideReason {
     UnknownFolder,
     /// The log's folder had these records behind the log's end, or where no segment fits.
     UnknownSegments,
+    /// A copy of a damaged segment. The log has kept its whole batches.
+    Damaged,
     /// Apache Kafka or a person gave the folder its name. The node never removes it.
     Unexplained,
 }
 
 impl AsideReason {
-    const ALL: [AsideReason; 8] = [
+    const ALL: [AsideReason; 9] = [
         Self::NotInMetadata,
         Self::NotAssigned,
         Self::NameTaken,
@@ -68,6 +70,7 @@ impl AsideReason {
         Self::Truncated,
         Self::UnknownFolder,
         Self::UnknownSegments,
+        Self::Damaged,
         Self::Unexplained,
     ];
 
@@ -81,6 +84,7 @@ impl AsideReason {
             Self::Truncated => "truncated",
             Self::UnknownFolder => "unknown_folder",
             Self::UnknownSegments => "unknown_segments",
+            Self::Damaged => "damaged",
             Self::Unexplained => "unexplained",
         }
     }
@@ -96,6 +100,7 @@ impl fmt::Display for AsideReason {
             Self::Truncated => "the replica cut off these committed records to follow its leader",
             Self::UnknownFolder => "its folder belongs to no log of the directory",
             Self::UnknownSegments => "the log's folder had segments that do not fit into the log",
+            Self::Damaged => "the segment is damaged, and the log goes on with its whole batches",
             Self::Unexplained => "Apache Kafka or a person marked it as stray",
         })
     }

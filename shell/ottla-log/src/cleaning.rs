@@ -24,7 +24,7 @@ use crate::index::{AbortedTransaction, FileView};
 use crate::open_file::OpenOf;
 use crate::partition::{PartitionLog, Replacement, RoundStart};
 use crate::producers::end_marker;
-use crate::segment::BatchWalk;
+use crate::segment::{BatchWalk, CheckedWalk, SegmentPart};
 use crate::segment_writer::SegmentWriter;
 
 /// Bytes that a step reads at least, unless the round ends before.
@@ -123,8 +123,25 @@ struct SegmentReader<E: Env> {
     record: SegmentRecord,
     file: OpenOf<E>,
     walk: BatchWalk,
+    /// The end of the last whole batch.
+    position: u64,
     /// The offsets that the remaining batches may have.
     offsets: Range<i64>,
+}
+
+impl<E: Env> SegmentReader<E> {
+    /// Goes on behind damage that has only deleted records: nobody repairs those. Returns whether it has.
+    fn skip_deleted(&mut self, log_start: i64) -> bool {
+        let source = FileView { file: &**self.file, size: self.record.size };
+        match CheckedWalk::new(self.position, self.offsets.clone(), Vec::new()).next_part(&source) {
+            Ok(Some(SegmentPart::Damaged(part))) if part.offsets.end <= log_start => {
+                (self.position, self.offsets.start) = (part.bytes.end, part.offsets.end);
+                self.walk = BatchWalk::new(self.position);
+                true
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The segment that replaces a group.
@@ -399,7 +416,7 @@ impl<E: Env> Cleaning<E> {
                 let after = self.bases.partition_point(|base| *base <= record.base_offset);
                 let end = self.bases.get(after).copied().unwrap_or(self.range.end);
                 let (walk, offsets) = (BatchWalk::new(0), record.base_offset..end);
-                self.reader = Some(SegmentReader { record, file, walk, offsets });
+                self.reader = Some(SegmentReader { record, file, walk, position: 0, offsets });
             }
             let Some(reader) = &mut self.reader else { continue };
             let source = FileView { file: &**reader.file, size: reader.record.size };
@@ -413,9 +430,11 @@ impl<E: Env> Cleaning<E> {
                         return Err(self.damaged(&Corruption::new(position, what)));
                     }
                     reader.offsets.start = header.next_offset();
+                    reader.position = position + batch.len() as u64;
                     return Ok(Some((header, batch)));
                 }
                 Ok(None) => self.reader = None,
+                Err(_) if reader.skip_deleted(self.log.offsets().log_start) => {}
                 Err(damage) => return Err(self.damaged(&damage)),
             }
         }

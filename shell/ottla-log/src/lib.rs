@@ -74,7 +74,8 @@ pub use options::{
 pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
-    PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch, SegmentScrub, Sendable,
+    PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
+    SegmentScrub, Sendable,
 };
 pub use rewrite::SegmentRewrite;
 pub use validate::BatchOrigin;

@@ -67,6 +67,7 @@ pub(crate) use folder::{mark_deleted, remove_if_empty, set_unknown_aside};
 pub use hold::CleaningHold;
 pub use moving::FormerRole;
 pub(crate) use moving::moved_at;
+pub use outdated::PURGED_AND_DAMAGED;
 pub use patch::SegmentPatch;
 pub(crate) use replay::EntryError;
 pub use role::LogDoubt;

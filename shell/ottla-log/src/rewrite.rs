@@ -147,11 +147,13 @@ impl<E: Env> SegmentRewrite<E> {
         let (writer, mut markers) = (self.writer()?, BTreeSet::new());
         let given_up = log.copy_without_damage(base_offset, |batch| {
             let header = BatchHeader::parse(batch).expect("the walk gives whole batches");
-            markers.extend(header.is_control().then_some(header.base_offset));
+            let is_abort =
+                end_marker(&header, batch).is_ok_and(|one| one.is_some_and(|one| !one.commit));
+            markers.extend(is_abort.then_some((header.base_offset, header.producer_id)));
             writer.push(batch)
         })?;
         // A reader would wait in vain for the marker of a transaction that is lost as a whole.
-        self.aborted.retain(|one| markers.contains(&one.last_offset));
+        self.aborted.retain(|one| markers.contains(&(one.last_offset, one.producer_id)));
         if let (Some(first), Some(last)) = (given_up.first(), given_up.last()) {
             log.keep_damaged(base_offset, first.start..last.end);
         }

@@ -5,7 +5,7 @@ use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
 
 use crate::drivers::coordinators::Coordinators;
-use crate::log::{AsideLog, AsideReason, DataDir, Loss};
+use crate::log::{AsideLog, AsideReason, Loss};
 use crate::node::Node;
 
 /// Limit for the findings of one kind in an answer.
@@ -68,20 +68,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     findings
 }
 
-/// The set-aside copies of files whose loss the operator has accepted, and the logs that may be the only copy of their records.
+/// The set-aside copies of damaged segments, and the logs that may be the only copy of their records.
 fn aside_logs<E: Env>(node: &Node<E>) -> (Vec<String>, Vec<String>) {
-    let accepted: Vec<Loss> = node.data_dirs.iter().flat_map(DataDir::accepted_losses).collect();
-    let is_accepted = |log: &AsideLog| {
-        accepted.iter().any(|Loss { id, offsets, .. }| {
-            let is_at_loss =
-                offsets.contains(&log.offsets.start) || offsets.contains(&(log.offsets.end - 1));
-            (id.topic_id, id.partition) == (log.topic_id, log.partition) && is_at_loss
-        })
-    };
     // Such a folder was no log of this node, or has been a stray of Kafka's all along.
     let aside =
         node.data_dirs.aside().into_iter().filter(|log| log.reason != AsideReason::Unexplained);
-    let (leftovers, others): (Vec<_>, Vec<_>) = aside.partition(is_accepted);
+    let (leftovers, others): (Vec<_>, Vec<_>) =
+        aside.partition(|log| log.reason == AsideReason::Damaged);
     let names = |logs: Vec<AsideLog>| {
         logs.iter()
             .map(|log| format!("{}-{} ({})", log.topic, log.partition, log.reason.name()))

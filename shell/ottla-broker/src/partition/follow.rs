@@ -282,7 +282,10 @@ impl<E: Env> HostedPartition<E> {
                 if self.is_outdated(records, *high_watermark, own)
                     && purged_end.is_none_or(|end| end > own.log_end) =>
             {
-                LeaderResponse::Outdated { log_start: *log_start }
+                match *purged_end == Some(ottla_log::PURGED_AND_DAMAGED) {
+                    true => LeaderResponse::Refused,
+                    false => LeaderResponse::Outdated { log_start: *log_start },
+                }
             }
             PartitionFetchResponse::Records { records, high_watermark, log_start, .. } => {
                 LeaderResponse::Records {

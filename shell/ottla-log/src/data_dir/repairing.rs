@@ -12,7 +12,6 @@ use crate::checkpoint::Checkpoint;
 use crate::damage::{Damage, RepairCounts, ScrubPlace};
 use crate::error::DiskError;
 use crate::ledger::RemovalReason;
-use crate::loss::{Loss, LossStage};
 use crate::partition::PartitionLog;
 use crate::removal::remove_aside;
 use crate::wal::EpochFile;
@@ -36,11 +35,6 @@ impl<E: Env> DataDir<E> {
     /// The marked records. Reads no file.
     pub fn damage(&self) -> Vec<Damage> {
         self.damaged_logs().iter().flat_map(|log| log.damage()).collect()
-    }
-
-    /// The records that the operator has given up. Reads no file.
-    pub fn accepted_losses(&self) -> Vec<Loss> {
-        self.inner.volume.losses.matching(|loss| loss.stage == LossStage::Accepted)
     }
 
     /// Completes when a mark was added or accepted since the last call. Only one task may wait.

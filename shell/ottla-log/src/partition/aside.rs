@@ -224,11 +224,12 @@ impl<E: Env> PartitionLog<E> {
         Ok(())
     }
 
-    /// Sets a copy of a segment aside, before a follower cuts off the `offsets` behind its damaged header.
+    /// Sets a copy of a segment aside, before its damaged `offsets` go, or those behind a damaged header.
     pub(super) fn save_damaged(
         &self,
         base_offset: i64,
         offsets: Range<i64>,
+        reason: AsideReason,
     ) -> Result<(), LogError> {
         if self.id.topic_id == Uuid::ONE {
             return Ok(());
@@ -236,7 +237,7 @@ impl<E: Env> PartitionLog<E> {
         let disk = self.volume.env.disk();
         let saved = self.in_new_folder(|folder| {
             let bytes = aside::keep_damaged(disk, &self.log_path(base_offset), folder)?;
-            let log = self.aside_log(AsideReason::Truncated, offsets, bytes);
+            let log = self.aside_log(reason, offsets, bytes);
             let note = AsideNote { log, ended: None, unfinished: None };
             aside::shelve(disk, folder, &note)?;
             self.sync_root().map(|()| note.log)

@@ -57,6 +57,25 @@ impl<E: Env> PartitionLog<E> {
         self.volume.damage.of(self.number).iter().any(is_in_last)
     }
 
+    /// Marks the last segment if somebody has removed its file. Returns whether a new segment then takes the next batches.
+    pub(super) fn mark_last_if_gone(&self) -> bool {
+        let last = {
+            let state = self.state.lock();
+            let last = state.segments.list.last().filter(|last| last.size > 0);
+            last.and_then(|last| super::cold::view_in(&state, last.base_offset))
+        };
+        let (Some(view), disk) = (last, self.volume.env.disk()) else { return false };
+        let SegmentRecord { base_offset, size, .. } = view.record;
+        let exists = |path: std::path::PathBuf| disk.try_exists(&path).ok();
+        if (exists(self.log_path(base_offset)), exists(self.folder())) != (Some(false), Some(true))
+        {
+            return false;
+        }
+        let part = DamagedPart { bytes: 0..size, offsets: base_offset..view.end, mended: None };
+        self.mark(&view, &part, Some("the file is gone"));
+        self.is_last_damaged(&self.state.lock())
+    }
+
     /// Marks a part of a segment, unless the log has changed since `view`.
     pub(super) fn mark(&self, view: &SegmentView, part: &DamagedPart, failure: Option<&str>) {
         let state = self.state.lock();

@@ -178,11 +178,15 @@ impl<E: Env> PartitionLog<E> {
         let mut bytes = 0;
         while let Some(chunk) = self.next_chunk(end, written)? {
             let is_last = chunk.next_offset >= end;
-            bytes += self.write_chunk(chunk, written).inspect_err(|_| {
+            let outcome = self.write_chunk(chunk, written).inspect_err(|_| {
                 // The indexes in memory already have these batches, and the file may hold a part of them.
                 let mut state = self.state.lock();
                 (state.segments.active, state.file_work.must_cut) = (None, true);
-            })?;
+            });
+            match outcome {
+                Err(_) if self.mark_last_if_gone() => continue,
+                outcome => bytes += outcome?,
+            }
             if is_last {
                 break;
             }

@@ -120,7 +120,10 @@ impl<E: Env> PartitionLog<E> {
         if last.size == 0 && !there.map_err(DiskError::at("look at", &path))? {
             return Ok(());
         }
-        self.cut_to(&last, written)?;
+        match self.cut_to(&last, written) {
+            Err(_) if self.mark_last_if_gone() => {}
+            cut => cut?,
+        }
         self.state.lock().file_work.must_cut = false;
         Ok(())
     }

@@ -5,12 +5,16 @@ use ottla_env::Env;
 
 use super::PartitionLog;
 
+/// The [`PartitionLog::purged_end`] of a log with marks. An outdated follower must keep its log: it may have the only good copy.
+pub const PURGED_AND_DAMAGED: i64 = i64::MAX;
+
 impl<E: Env> PartitionLog<E> {
     /// The offset from which a compacted log has dropped no tombstone and no marker. A follower that has come so far lacks none,
     /// however long it was away. `None` for other logs.
     pub fn purged_end(&self) -> Option<i64> {
-        let state = self.state.lock();
-        state.config.cleanup_policy.compact.then_some(state.role.purged_end)
+        let (is_damaged, state) = (self.is_damaged(), self.state.lock());
+        let end = if is_damaged { PURGED_AND_DAMAGED } else { state.role.purged_end };
+        state.config.cleanup_policy.compact.then_some(end)
     }
 
     /// Notes that the cleaner drops tombstones or markers below `offset`.

@@ -72,7 +72,9 @@ impl<E: Env> PartitionLog<E> {
 
     /// Sets a copy of a segment aside before its damaged bytes go. A full disk or a bad sector must not stop the cure.
     pub(crate) fn keep_damaged(&self, base_offset: i64, offsets: std::ops::Range<i64>) {
-        if let Err(error) = self.save_damaged(base_offset, offsets) {
+        if let Err(error) =
+            self.save_damaged(base_offset, offsets, crate::aside::AsideReason::Damaged)
+        {
             tracing::warn!(partition = %self.id, %error, "the damaged bytes go without a copy");
         }
     }

@@ -152,8 +152,10 @@ impl<E: Env> PartitionLog<E> {
             let mut bases = state.segments.list.iter().map(|one| one.base_offset);
             has_only_copies && !bases.any(|base| last.0 < base && base < *start)
         };
-        let end = gap.filter(is_cut).map_or(last.0, |start| start + 1);
-        let log = self.aside_log(AsideReason::UnknownSegments, first.0..end, bytes);
+        let log = match gap.filter(is_cut) {
+            Some(start) => self.aside_log(AsideReason::Damaged, first.0..start + 1, bytes),
+            None => self.aside_log(AsideReason::UnknownSegments, first.0..last.0, bytes),
+        };
         let note = AsideNote { log, ended: None, unfinished: None };
         aside::shelve(disk, folder, &note).map(|()| Some(note))
     }

@@ -86,7 +86,11 @@ impl<E: Env> PartitionLog<E> {
             if epoch.is_none() {
                 return Err(unreadable(damage));
             }
-            self.save_damaged(cut.base_offset, prefix.offset..offset)?;
+            self.save_damaged(
+                cut.base_offset,
+                prefix.offset..offset,
+                crate::aside::AsideReason::Truncated,
+            )?;
         }
         let mut state = self.state.lock();
         state.role.source.check_truncation(epoch)?;

@@ -355,6 +355,37 @@ fn a_file_that_vanishes_gives_an_error_and_a_mark() {
     assert_eq!((marked.len(), marked.first()), (1, Some(&(3..6))));
 }
 
+#[test]
+fn a_last_segment_that_vanishes_does_not_stop_appends() {
+    let node = Node::start(&SimDisk::new(1));
+    node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
+    node.write(0..4);
+    let node = Node::start(&node.stop(Stop::InOrder));
+    node.disk.remove_file(&segment(3)).unwrap();
+    node.write(4..6);
+    node.sim.advance(Duration::from_secs(3));
+    assert!(node.dirs.main().failed().is_none());
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!((numbers(&node.log()), node.lost()), (vec![0, 1, 2, 4, 5], vec![(3, 4)]));
+}
+
+#[test]
+fn the_cleaner_passes_damage_in_deleted_records() {
+    let node = Node::start(&SimDisk::new(1));
+    let log = node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
+    for key in 0..10 {
+        let records = keyed(BatchOptions::default(), &[(key, Some(&[0; 200]))]);
+        let appended = log.append(records, &AppendOptions::client(0, 1)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    }
+    log.delete_records_before(1).unwrap();
+    node.sim.advance(Duration::from_secs(3));
+    node.disk.flip_bit(&segment(0), 100, 0).unwrap();
+    clean(&log, &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
+    node.sim.advance(Duration::from_secs(3));
+    assert_eq!(crate::cleaner::consume(&log).0.len(), 9);
+}
+
 /// Goal: the checkpoint lists a cleaned segment of a log that was deleted since. A newer log of the same topic has the
 /// folder, with segments in the range of the cleaned one.
 #[test]

@@ -46,7 +46,7 @@ impl<E: Env> DirRepairs<E> {
 
     /// The leader of a set-aside log's partition, if no replica is known to lack anything.
     fn witness_for(&self, aside: &AsideLog) -> Option<i32> {
-        use AsideReason::{NotAssigned, Truncated, UnknownSegments};
+        use AsideReason::{Damaged, NotAssigned, Truncated, UnknownSegments};
         let image = self.metadata.image();
         let state = image.topics.partition(aside.topic_id, aside.partition)?;
         let own = self.handles.data_dirs.partition(aside.topic_id, aside.partition);
@@ -54,7 +54,7 @@ impl<E: Env> DirRepairs<E> {
             !own.awaits_records()
                 && own.gaps().iter().all(|gap| gap.offsets.end <= aside.offsets.start)
         });
-        let is_copy = matches!(aside.reason, NotAssigned | Truncated | UnknownSegments);
+        let is_copy = matches!(aside.reason, Damaged | NotAssigned | Truncated | UnknownSegments);
         (is_copy && is_whole && state.has_leader() && state.isr.len() == state.replicas.len())
             .then_some(state.leader)
     }

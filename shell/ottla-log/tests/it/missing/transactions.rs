@@ -8,6 +8,8 @@ use super::put_back::{adopt, export_without_checkpoints, move_by_copy, move_by_h
 use super::*;
 use crate::cleaner::consume;
 
+mod accepted;
+
 /// A log with the transactions of three producers, all ended.
 struct History {
     disk: SimDisk,

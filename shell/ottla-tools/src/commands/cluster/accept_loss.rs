@@ -15,12 +15,16 @@ pub struct AcceptLoss {
     /// Partitions, as TOPIC or TOPIC:PARTITION.
     #[arg(required = true)]
     partitions: Vec<String>,
+    /// Go on although a replica's node is down, which may have these records.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     pub(super) connection: ClusterFlags,
 }
 
 pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandResult {
     let (mut count, mut exit) = (0, Exit::Done);
+    let cluster = admin.describe_cluster().await?;
     for word in &flags.partitions {
         let partitions = partitions_of(admin, word).await?;
         let Some(first) = partitions.first() else { continue };
@@ -35,6 +39,15 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
             };
             // The followers copy the gaps of their leader, so it comes first.
             let mut replicas = known.replicas.clone();
+            let is_up = |id: &i32| cluster.brokers.contains_key(id) && !known.offline.contains(id);
+            if let Some(away) = replicas.iter().find(|id| !is_up(id)).filter(|_| !flags.force) {
+                output::complain(&format!(
+                    "the replica of {partition} on node {away} is down, and may have the records; start it, or add --force"
+                ));
+                exit = Exit::Failed;
+                continue;
+            }
+            replicas.retain(is_up);
             replicas.sort_by_key(|id| *id != known.leader);
             for broker in replicas {
                 match accept_on(admin, broker, partition).await {

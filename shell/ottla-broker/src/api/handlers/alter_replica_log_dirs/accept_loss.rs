@@ -22,7 +22,7 @@ pub(super) async fn accept<E: Env>(
     index: i32,
 ) -> Result<RawTaggedField, ErrorCode> {
     let log = Arc::clone(&NamedTopic::Name(topic).partition(node, index)?.log);
-    let own = Arc::clone(&log);
+    let (own, repairs) = (Arc::clone(&log), log.repairs_in_directory());
     let accepted = node
         .env
         .run_blocking(move || own.accept_losses())
@@ -37,13 +37,16 @@ pub(super) async fn accept<E: Env>(
         node.env.sleep(LOOK_PAUSE).await;
     }
     let (damage, gaps) = (log.damage(), log.gaps());
+    let has_repaired = log.repairs_in_directory() > repairs && !log.is_deleted();
     let outcome = |offsets: std::ops::Range<i64>| {
         let overlaps =
             |other: &std::ops::Range<i64>| other.start < offsets.end && offsets.start < other.end;
         let outcome = match () {
             () if damage.iter().any(|one| overlaps(&one.offsets)) => LossOutcome::Pending,
             () if gaps.iter().any(|gap| overlaps(&gap.offsets)) => LossOutcome::Lost,
-            () => LossOutcome::Repaired,
+            // A move or retention may have taken the log's note of the loss already.
+            () if has_repaired && offsets.start >= log.offsets().log_start => LossOutcome::Repaired,
+            () => LossOutcome::Lost,
         };
         AcceptedLoss::new(offsets, outcome)
     };
