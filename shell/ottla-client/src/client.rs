@@ -360,9 +360,7 @@ impl<E: Env> Client<E> {
         Error::check(found.error_code, doing, found.message.as_deref())?;
         if !self.cluster().brokers.contains_key(&found.broker.id) {
             let mut known = self.inner.cluster.lock();
-            let mut cluster = Cluster::clone(&known.cluster);
-            cluster.brokers.insert(found.broker.id, found.broker.clone());
-            known.cluster = Arc::new(cluster);
+            Arc::make_mut(&mut known.cluster).brokers.insert(found.broker.id, found.broker.clone());
         }
         Ok(found.broker.id)
     }
@@ -414,14 +412,14 @@ impl<E: Env> Client<E> {
         Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
         let now = self.inner.env.now();
         let mut known = self.inner.cluster.lock();
-        let mut cluster = Cluster::clone(&known.cluster);
+        // In place unless a caller holds the old state: a copy for each new topic would cost all known ones.
+        let cluster = Arc::make_mut(&mut known.cluster);
         if is_complete {
             cluster.topics.clear();
         }
         let refreshed: Vec<Str> = response.topics.iter().filter_map(|t| t.name.clone()).collect();
         cluster.update(response);
         known.refreshed.extend(refreshed.into_iter().map(|name| (name, now)));
-        known.cluster = Arc::new(cluster);
         Ok(known.cluster.clone())
     }
 

@@ -26,6 +26,7 @@ mod leaders;
 pub(crate) mod link;
 mod outcome;
 mod sender;
+mod sticky;
 mod transactions;
 
 pub use transactions::{CommitError, OpenTransaction, TransactionOptions, TransactionWriter};
@@ -89,7 +90,7 @@ impl Default for ProducerOptions {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
     pub topic: Str,
-    /// `None`: chosen by the key, or any partition if there is no key.
+    /// `None`: chosen by the key. Records without a key go to one partition after another.
     pub partition: Option<i32>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
@@ -281,7 +282,8 @@ impl<E: Env> Producer<E> {
             return Err(Error::Answer { code, doing, message: Some(message) });
         }
         let cluster = shared.client.topics(std::slice::from_ref(&record.topic), true).await?;
-        let partitions = cluster.topic(&record.topic).map_or(0, |topic| topic.partitions.len());
+        let topic = cluster.topic(&record.topic);
+        let partitions = topic.map_or(0, |topic| topic.partitions.len());
         let permits = u32::try_from(size.min(shared.options.buffer_bytes)).unwrap_or(u32::MAX);
         let memory = shared.memory.clone().acquire_many_owned(permits).await;
         let memory = memory.map_err(|_| Error::Closed)?;
@@ -290,11 +292,10 @@ impl<E: Env> Producer<E> {
         let timestamp = record.timestamp.unwrap_or_else(|| env.wall_ms());
         let chosen = self.explicit_partition(&record, partitions)?;
         let pending = PendingRecord { record, timestamp, result_sender, _memory: memory };
-        let wakes =
-            shared
-                .state
-                .lock()
-                .add(pending, size, chosen, partitions, env.now(), || env.random_u64())?;
+        let next = |last| {
+            topic.map_or(0, |topic| sticky::another_partition(topic, last, env.random_u64()))
+        };
+        let wakes = shared.state.lock().add(pending, size, chosen, partitions, env.now(), next)?;
         if wakes {
             shared.wake.notify_one();
         }

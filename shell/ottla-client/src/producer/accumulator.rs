@@ -16,7 +16,7 @@
 //!
 //! A batch that is too large for its topic is split in halves. They share its sequences, so later batches still follow.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use ottla_env::MonoTime;
 use ottla_protocol::records::{BatchBuilder, BatchOptions, NO_PRODUCER_ID};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use super::sticky::StickyPartitions;
 use super::{Delivered, PendingRecord, ProducerOptions};
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
@@ -78,8 +79,9 @@ struct PartitionQueue {
 /// All partitions of a producer.
 pub(super) struct Accumulator {
     queues: BTreeMap<TopicPartition, PartitionQueue>,
-    /// The partition for records without a key, by topic. Another one is chosen when its batch is full.
-    sticky: BTreeMap<Str, i32>,
+    /// Has every partition with a batch that is not in flight. The sending task looks at no other.
+    waiting: BTreeSet<TopicPartition>,
+    sticky: StickyPartitions,
     batch_bytes: usize,
     linger: Duration,
     delivery_timeout: Duration,
@@ -118,7 +120,8 @@ impl Accumulator {
     pub(super) fn new(options: &ProducerOptions) -> Accumulator {
         Accumulator {
             queues: BTreeMap::new(),
-            sticky: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            sticky: StickyPartitions::new(options.batch_bytes),
             batch_bytes: options.batch_bytes,
             linger: options.linger,
             delivery_timeout: options.delivery_timeout,
@@ -152,7 +155,7 @@ impl Accumulator {
         }
     }
 
-    /// Adds a record. Returns whether the sending task must be woken.
+    /// Adds a record. Returns whether the sending task must be woken. `next` is as in [`StickyPartitions::choose`].
     pub(super) fn add(
         &mut self,
         pending: PendingRecord,
@@ -160,30 +163,30 @@ impl Accumulator {
         chosen: Option<i32>,
         partitions: usize,
         now: MonoTime,
-        random: impl FnOnce() -> u64,
+        next: impl FnOnce(Option<i32>) -> i32,
     ) -> Result<bool> {
         if self.closed {
             return Err(Error::Closed);
         }
         let topic = &pending.record.topic;
-        let partition = match chosen.or_else(|| self.sticky.get(topic).copied()) {
-            Some(partition) => partition,
-            None => {
-                let any = random() % partitions.max(1) as u64;
-                let any = i32::try_from(any).expect("fewer than 2^31 partitions");
-                self.sticky.insert(topic.clone(), any);
-                any
-            }
+        let joins_batch = |partition| {
+            let queue = self.queues.get(&TopicPartition::new(topic, partition));
+            let open = queue.and_then(|queue| queue.gathering.as_ref());
+            open.is_some_and(|batch| batch.size + size <= self.batch_bytes)
         };
+        let partition = chosen
+            .unwrap_or_else(|| self.sticky.choose((topic, partitions), size, joins_batch, next));
         let key = TopicPartition { topic: topic.clone(), partition };
         let queue = self.queues.entry(key).or_default();
         let full = queue.gathering.as_ref().is_some_and(|b| b.size + size > self.batch_bytes);
         if full {
             queue.ready.extend(queue.gathering.take());
-            self.sticky.remove(&pending.record.topic);
         }
         let begins = queue.gathering.is_none();
-        self.unfinished += usize::from(begins);
+        if begins {
+            self.unfinished += 1;
+            self.waiting.insert(TopicPartition::new(topic, partition));
+        }
         queue.last_number += 1;
         let number = queue.last_number;
         let batch = queue.gathering.get_or_insert_with(|| ProducerBatch::new(now, number));
@@ -201,7 +204,8 @@ impl Accumulator {
         let mut due = DueBatches::default();
         let send_now = self.flushing > 0 || self.closed;
         let may_send = !self.needs_new_id && (!self.idempotent || self.producer.is_some());
-        for (partition, queue) in &mut self.queues {
+        self.waiting.retain(|partition| {
+            let Some(queue) = self.queues.get_mut(partition) else { return false };
             if let Some(failure) = &self.failure {
                 let dropped = queue
                     .take_all()
@@ -232,7 +236,8 @@ impl Accumulator {
                     }
                 },
             }
-        }
+            queue.gathering.is_some() || queue.has_closed_batches()
+        });
         for (partition, batch) in &mut due.expired {
             let timeout = || Error::Timeout {
                 doing: format!("send to {partition}"),
@@ -290,6 +295,7 @@ impl Accumulator {
         queue.not_before = not_before;
         let at = queue.retries.partition_point(|other| other.number < batch.number);
         queue.retries.insert(at, batch);
+        self.waiting.insert(partition.clone());
     }
 
     /// Queues both halves of a batch for a retry. It has several records, and the broker has found it too large.
@@ -323,6 +329,7 @@ impl Accumulator {
         queue.retrying = false;
         (batch.sequence, batch.producer, batch.bytes) = (None, None, None);
         queue.requeued.push_back(batch);
+        self.waiting.insert(partition.clone());
     }
 
     /// Whether a batch before this one has not been acknowledged yet, so that this one can still be appended. `false`
@@ -363,6 +370,10 @@ enum SenderWait {
 }
 
 impl PartitionQueue {
+    fn has_closed_batches(&self) -> bool {
+        !(self.retries.is_empty() && self.requeued.is_empty() && self.ready.is_empty())
+    }
+
     fn waits_until(
         &self,
         now: MonoTime,
@@ -373,8 +384,7 @@ impl PartitionQueue {
     ) -> SenderWait {
         let in_order = self.retries.is_empty() && !self.retrying && self.known;
         let blocked = self.in_flight >= if in_order { in_flight_max } else { 1 };
-        let waiting = [&self.retries, &self.requeued, &self.ready];
-        let lingers = match (&self.gathering, waiting.iter().all(|batches| batches.is_empty())) {
+        let lingers = match (&self.gathering, !self.has_closed_batches()) {
             (_, false) => now,
             (None, true) => return SenderWait::Idle,
             (Some(batch), true) if send_now || batch.size >= batch_bytes => now,
@@ -401,7 +411,7 @@ impl PartitionQueue {
     /// Splits the next new batch until it is within `split_above`. Returns the number of batches that this adds.
     fn shrink_next(&mut self) -> usize {
         let Some(limit) = self.split_above else { return 0 };
-        if self.retries.is_empty() && self.requeued.is_empty() && self.ready.is_empty() {
+        if !self.has_closed_batches() {
             self.ready.extend(self.gathering.take());
         }
         let before = self.ready.len();

@@ -145,7 +145,7 @@ proptest! {
         for (count, answer_arrives) in steps {
             for _ in 0..count {
                 let (pending, receiver) = pending(results.len(), &memory);
-                sender.accumulator.add(pending, 26, Some(0), 1, sender.now, || 0).unwrap();
+                sender.accumulator.add(pending, 26, Some(0), 1, sender.now, |_| 0).unwrap();
                 results.push(receiver);
             }
             sender.step(&mut transfers, answer_arrives);
@@ -173,7 +173,7 @@ fn an_expired_batch_is_returned() {
     let memory = Arc::new(Semaphore::new(10));
     let mut accumulator = Accumulator::new(&options);
     let (pending, _result) = pending(0, &memory);
-    accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), || 0).unwrap();
+    accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), |_| 0).unwrap();
     let due = accumulator.due(MonoTime::default() + Duration::from_secs(2), |_| None);
     assert_eq!(
         (due.expired.len(), accumulator.unfinished, accumulator.needs_new_id),
@@ -190,7 +190,7 @@ fn an_expired_batch_fails_its_transaction_at_once() {
     let mut accumulator = Accumulator::new(&options);
     accumulator.make_transactional();
     let (pending, _result) = pending(0, &memory);
-    accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), || 0).unwrap();
+    accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), |_| 0).unwrap();
     let due = accumulator.due(MonoTime::default() + Duration::from_secs(2), |_| None);
     assert_eq!(accumulator.unfinished, 0);
     assert!(matches!(accumulator.failure, Some(Error::Timeout { .. })));
@@ -213,7 +213,7 @@ fn nothing_overtakes_the_first_batch_of_a_producer_id() {
         accumulator.set_producer_id(id);
         for number in 0..3 {
             let (pending, _result) = pending(number, &memory);
-            accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), || 0).unwrap();
+            accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), |_| 0).unwrap();
         }
         let first = take_due(&mut accumulator).pop().unwrap();
         assert_eq!((first.sequence, take_due(&mut accumulator).len()), (Some(0), 0));
@@ -248,7 +248,7 @@ fn a_new_producer_id_duplicates_no_record() {
         let mut results = Vec::new();
         for (number, seconds) in [(0, 0), (1, 1), (2, 5)] {
             let (pending, receiver) = pending(number, &memory);
-            accumulator.add(pending, 26, Some(0), 1, at(seconds), || 0).unwrap();
+            accumulator.add(pending, 26, Some(0), 1, at(seconds), |_| 0).unwrap();
             results.push(receiver);
         }
         let first = take(&mut accumulator, 5).0.unwrap();
@@ -299,7 +299,7 @@ fn a_recreated_topic_gets_one_batch_at_first() {
     let mut results = Vec::new();
     for number in 0..6 {
         let (pending, receiver) = pending(number, &memory);
-        accumulator.add(pending, 26, Some(0), 1, now, || 0).unwrap();
+        accumulator.add(pending, 26, Some(0), 1, now, |_| 0).unwrap();
         results.push(receiver);
     }
     let take = |accumulator: &mut Accumulator, id: u8| {
@@ -336,7 +336,7 @@ fn an_overtaken_batch_is_not_sent_under_a_new_id() {
         let now = MonoTime::default();
         for number in 0..5 {
             let (pending, _result) = pending(number, &memory);
-            accumulator.add(pending, 26, Some(0), 1, now, || 0).unwrap();
+            accumulator.add(pending, 26, Some(0), 1, now, |_| 0).unwrap();
         }
         let mut failed = Vec::new();
         let mut take = |accumulator: &mut Accumulator| {
@@ -377,7 +377,7 @@ fn the_parts_of_a_batch_whose_answer_was_lost_are_in_doubt() {
         accumulator.producer = Some(PRODUCER);
         for number in 0..2 {
             let (pending, _result) = pending(number, &memory);
-            accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), || 0).unwrap();
+            accumulator.add(pending, 26, Some(0), 1, MonoTime::default(), |_| 0).unwrap();
         }
         let is_lost = last_error.is_some();
         let whole = take_due(&mut accumulator).pop().unwrap();
@@ -394,4 +394,21 @@ fn the_parts_of_a_batch_whose_answer_was_lost_are_in_doubt() {
 fn sequences_wrap_to_zero() {
     assert_eq!(wrap(i32::MAX, 1), 0);
     assert_eq!(wrap(i32::MAX - 1, 3), 1);
+}
+
+/// The cost of a round must not grow with all partitions that the producer has ever written.
+#[test]
+fn a_partition_without_waiting_batches_is_not_looked_at() {
+    let mut accumulator = Accumulator::new(&ProducerOptions::default());
+    accumulator.set_producer_id(PRODUCER);
+    accumulator.flushing = 1;
+    let (memory, now) = (Arc::new(Semaphore::new(100)), MonoTime::default());
+    for index in 0..100 {
+        accumulator.add(pending(0, &memory).0, 26, Some(index), 100, now, |_| 0).unwrap();
+        assert_eq!(accumulator.waiting.len(), 1);
+        let due = accumulator.due(now, |_| Some((1, Uuid::ZERO)));
+        let (partition, batch) = &due.by_leader[&1][0];
+        accumulator.end(partition, batch, true);
+    }
+    assert_eq!((accumulator.waiting.len(), accumulator.unfinished), (0, 0));
 }
