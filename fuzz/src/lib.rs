@@ -44,6 +44,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     target::logins::TOKEN_CLAIMS,
     target::config::CONFIG,
     target::connection::CONNECTION,
+    target::telemetry::TELEMETRY,
     target::tls::HANDSHAKE,
     target::tls::CERTIFICATE_NAME,
 ];

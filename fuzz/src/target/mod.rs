@@ -7,5 +7,6 @@ pub mod connection;
 pub mod disk;
 pub mod logins;
 pub mod logs;
+pub mod telemetry;
 pub mod tls;
 pub mod wire;

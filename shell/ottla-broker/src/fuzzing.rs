@@ -1,5 +1,4 @@
-//! Entry point of the fuzz target for connections. It receives arbitrary bytes in reads of any size. The broker does
-//! not use it.
+//! Entry points of the fuzz targets for connections and for client metrics. The broker does not use them.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,11 +17,27 @@ use crate::api::principal::Principal;
 use crate::net::budget::Budget;
 use crate::net::intake::Intake;
 use crate::net::pool::BufferPool;
+use crate::telemetry::{ClientReport, PushTerms, TelemetryClient};
 
 /// `socket.request.max.bytes` of the connections made here.
 const FRAME_MAX: usize = 1 << 20;
 /// Memory budget of all connections in bytes.
 const BUDGET: usize = 1 << 20;
+
+/// Reads a client's push of all its metrics (KIP-714). Returns the metric's name and the labels' names of each series.
+pub fn telemetry(payload: &[u8]) -> Option<Vec<(String, Vec<String>)>> {
+    let client = TelemetryClient {
+        instance_id: ottla_protocol::Uuid::ZERO,
+        client_id: "fuzz",
+        software: ["fuzz", "1"],
+        peer: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
+        user: "ANONYMOUS",
+    };
+    let terms = PushTerms { id: 0, prefixes: ["*".to_owned()].into(), interval_ms: 1 };
+    let series = ClientReport::parse(payload, &client, &terms)?.series.into_keys();
+    let names = |labels: Vec<(String, String)>| labels.into_iter().map(|(name, _)| name).collect();
+    Some(series.map(|(name, labels)| (name, names(labels))).collect())
+}
 
 /// Receives `bytes` in reads of at most `step` bytes and decodes all requests, until the connection would be closed.
 /// Returns the number of complete requests.

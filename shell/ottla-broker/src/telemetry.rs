@@ -17,8 +17,8 @@ mod report;
 mod subscriptions;
 
 pub(crate) use report::ClientReport;
-use subscriptions::{PushTerms, SubscriptionCache};
-pub(crate) use subscriptions::{TelemetryClient, selectors};
+use subscriptions::SubscriptionCache;
+pub(crate) use subscriptions::{PushTerms, TelemetryClient, selectors};
 
 /// Limits for the clients of one node, and for the memory of their reports.
 const CLIENTS_MAX: usize = 10_000;
