@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::Str;
 use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{
-    BatchError, Batches, RecordIter, TimestampType, batches, records, verify_crc,
+    BatchError, BatchHeader, Batches, RecordIter, TimestampType, batches, records, verify_crc,
 };
 
 use super::ConsumedRecord;
@@ -14,12 +14,25 @@ use super::ConsumedRecord;
 /// Most bytes that one batch may decompress to.
 const UNPACKED_BYTES_MAX: usize = 512 << 20;
 
+/// Unpacks a whole batch. `None` leaves it for a later call.
+pub(super) type BatchOpener<'a> =
+    &'a mut dyn FnMut(&BatchHeader, &Bytes) -> Result<Option<RecordIter>, BatchError>;
+
+pub(super) fn open_batch(
+    header: &BatchHeader,
+    batch: &Bytes,
+) -> Result<Option<RecordIter>, BatchError> {
+    records(header, batch, UNPACKED_BYTES_MAX).map(Some)
+}
+
 /// Fetched records of one partition that were not handed out yet.
 pub(crate) struct FetchedRecords {
     topic: Str,
     partition: i32,
     batches: Batches,
     current: Option<CurrentBatch>,
+    /// The next batch, if a [`BatchOpener`] has left it for later.
+    postponed: Option<(BatchHeader, Bytes)>,
     /// The offset after the last record that was handed out or skipped.
     pub(crate) position: i64,
     /// Aborted transactions that begin at a later offset: first offset and producer id.
@@ -51,6 +64,7 @@ impl FetchedRecords {
             partition,
             batches: batches(bytes),
             current: None,
+            postponed: None,
             position,
             aborted: aborted.into(),
             aborting: BTreeSet::new(),
@@ -59,11 +73,32 @@ impl FetchedRecords {
 
     /// Returns the next record; `None` at the end of the bytes.
     pub(crate) fn next_record(&mut self) -> Result<Option<ConsumedRecord>, BatchError> {
+        self.next_record_by(&mut open_batch)
+    }
+
+    /// Whether the last call ended at a batch that its opener left for later.
+    pub(super) fn is_postponed(&self) -> bool {
+        self.postponed.is_some()
+    }
+
+    /// `None` also if `open` leaves the next batch for later.
+    pub(super) fn next_record_by(
+        &mut self,
+        open: BatchOpener<'_>,
+    ) -> Result<Option<ConsumedRecord>, BatchError> {
         loop {
             let Some(current) = &mut self.current else {
-                if !self.next_batch()? {
+                let Some((header, bytes)) = self.next_batch()? else { return Ok(None) };
+                let Some(records) = open(&header, &bytes)? else {
+                    self.postponed = Some((header, bytes));
                     return Ok(None);
-                }
+                };
+                self.current = Some(CurrentBatch {
+                    records,
+                    next_offset: header.next_offset(),
+                    leader_epoch: header.partition_leader_epoch,
+                    timestamp_type: header.timestamp_type(),
+                });
                 continue;
             };
             match current.records.next() {
@@ -93,13 +128,16 @@ impl FetchedRecords {
         }
     }
 
-    /// Moves to the next batch with records to hand out. Returns `false` if there is none.
-    fn next_batch(&mut self) -> Result<bool, BatchError> {
+    /// The next batch with records to hand out.
+    fn next_batch(&mut self) -> Result<Option<(BatchHeader, Bytes)>, BatchError> {
+        if let Some(postponed) = self.postponed.take() {
+            return Ok(Some(postponed));
+        }
         loop {
             let (header, bytes) = match self.batches.next() {
-                None => return Ok(false),
+                None => return Ok(None),
                 // The last batch may be incomplete: brokers cut an answer at its size limit.
-                Some(Err(BatchError::Truncated { .. })) => return Ok(false),
+                Some(Err(BatchError::Truncated { .. })) => return Ok(None),
                 Some(batch) => batch?,
             };
             if header.last_offset() < self.position {
@@ -120,13 +158,7 @@ impl FetchedRecords {
                 self.position = self.position.max(header.next_offset());
                 continue;
             }
-            self.current = Some(CurrentBatch {
-                records: records(&header, &bytes, UNPACKED_BYTES_MAX)?,
-                next_offset: header.next_offset(),
-                leader_epoch: header.partition_leader_epoch,
-                timestamp_type: header.timestamp_type(),
-            });
-            return Ok(true);
+            return Ok(Some((header, bytes)));
         }
     }
 }

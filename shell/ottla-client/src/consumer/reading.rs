@@ -8,7 +8,7 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::coordinated::MemberEvent;
-use super::decode::FetchedRecords;
+use super::decode::{BatchOpener, FetchedRecords, open_batch};
 use super::group_protocol::GroupMembership;
 use super::membership::MembershipStep;
 use super::{ConsumedRecord, Consumer, fetch};
@@ -26,32 +26,64 @@ impl<E: Env> Consumer<E> {
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumedRecord>> {
         let deadline = self.client.env().now() + timeout;
         loop {
-            self.update_membership().await?;
-            self.commit_if_due().await;
-            self.find_positions().await?;
-            while let Ok(answer) = self.answers.try_recv() {
-                self.take_answer(answer)?;
-            }
-            self.refresh_leaders().await?;
+            self.prepare().await?;
             // The positions move here. Nothing may be awaited before the records are returned: if the caller dropped
             // this call, the next commit would cover records that nobody got.
-            let records = self.take_records();
-            self.start_fetches();
-            let records = records?;
+            let records = self.take_fetched(&mut open_batch)?;
             if !records.is_empty() || self.client.env().now() >= deadline {
                 return Ok(records);
             }
-            let until = self.wait_until(deadline);
-            tokio::select! {
-                biased;
-                answer = self.answers.recv() => {
-                    if let Some(answer) = answer {
-                        self.take_answer(answer)?;
-                    }
-                }
-                () = self.wake.notified() => {}
-                () = self.client.env().sleep_until(until) => {}
+            self.wait_for_news(deadline).await?;
+        }
+    }
+
+    /// The part of a poll that waits. Returns whether [`Consumer::take_fetched`] has batches to read.
+    ///
+    /// # Errors
+    /// Those of [`Consumer::poll`].
+    #[doc(hidden)]
+    pub async fn wait_for_batches(&mut self, deadline: MonoTime) -> Result<bool> {
+        loop {
+            self.prepare().await?;
+            if self.assigned.values().any(super::AssignedPartition::holds_records) {
+                return Ok(true);
             }
+            self.start_fetches();
+            if self.client.env().now() >= deadline {
+                return Ok(false);
+            }
+            self.wait_for_news(deadline).await?;
+        }
+    }
+
+    /// The part of a poll that unpacks. A node calls it where the work holds up nobody, and counts the memory in `open`.
+    ///
+    /// # Errors
+    /// If the next batch is damaged.
+    #[doc(hidden)]
+    pub fn take_fetched(&mut self, open: BatchOpener<'_>) -> Result<Vec<ConsumedRecord>> {
+        let records = self.take_records(open);
+        self.start_fetches();
+        records
+    }
+
+    async fn prepare(&mut self) -> Result<()> {
+        self.update_membership().await?;
+        self.commit_if_due().await;
+        self.find_positions().await?;
+        while let Ok(answer) = self.answers.try_recv() {
+            self.take_answer(answer)?;
+        }
+        self.refresh_leaders().await
+    }
+
+    async fn wait_for_news(&mut self, deadline: MonoTime) -> Result<()> {
+        let until = self.wait_until(deadline);
+        tokio::select! {
+            biased;
+            answer = self.answers.recv() => answer.map_or(Ok(()), |answer| self.take_answer(answer)),
+            () = self.wake.notified() => Ok(()),
+            () = self.client.env().sleep_until(until) => Ok(()),
         }
     }
 
@@ -333,8 +365,8 @@ impl<E: Env> Consumer<E> {
     }
 
     /// Takes records from the fetched batches, beginning after the partition at which the last poll stopped.
-    fn take_records(&mut self) -> Result<Vec<ConsumedRecord>> {
-        let mut records = Vec::new();
+    fn take_records(&mut self, open: BatchOpener<'_>) -> Result<Vec<ConsumedRecord>> {
+        let (mut records, mut postponed) = (Vec::new(), None);
         let keys: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
         let first =
             self.last_partition.as_ref().map_or(0, |last| keys.partition_point(|key| key <= last));
@@ -346,7 +378,7 @@ impl<E: Env> Consumer<E> {
                 continue;
             };
             while records.len() < limit {
-                let next = match fetched.next_record() {
+                let next = match fetched.next_record_by(open) {
                     Ok(next) => next,
                     // Records before the damaged batch are returned first.
                     Err(_) if !records.is_empty() => return Ok(records),
@@ -358,7 +390,10 @@ impl<E: Env> Consumer<E> {
                 };
                 state.position = Some(fetched.position);
                 let Some(record) = next else {
-                    state.fetched = None;
+                    match fetched.is_postponed() {
+                        true => postponed = postponed.or(Some(first + at)),
+                        false => state.fetched = None,
+                    }
                     break;
                 };
                 state.leader_epoch = record.leader_epoch;
@@ -368,6 +403,10 @@ impl<E: Env> Consumer<E> {
                 self.last_partition = Some(key.clone());
                 break;
             }
+        }
+        // The next poll begins there. Otherwise busy partitions would keep a large batch waiting for ever.
+        if let Some(at) = postponed {
+            self.last_partition = Some(keys[(at + keys.len() - 1) % keys.len()].clone());
         }
         Ok(records)
     }
