@@ -17,6 +17,11 @@ use serde::Deserialize;
 use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::started::StartedNode;
+use crate::work::{self, HttpWork, SHORT_BYTES_MAX, WorkOwner};
+use crate::{base_url, fields};
+
+/// Most warnings in a response.
+const WARNINGS_MAX: usize = 8;
 
 pub(crate) struct HttpCall {
     pub(crate) env: OsEnv,
@@ -47,6 +52,23 @@ impl HttpCall {
         Ok(self.node()?.client(&self.caller))
     }
 
+    /// Work for the caller. If it `is_long`, it runs in the caller's turns and not on a network thread.
+    pub(crate) fn work(&self, is_long: bool) -> HttpResult<HttpWork> {
+        Ok(self.node()?.workers.work(&WorkOwner::Caller(self.caller.clone()), is_long))
+    }
+
+    /// Tells the caller in a header `Warning`, and the operator in the log, that a part of the request had no effect.
+    pub(crate) fn warn(&self, text: String) {
+        if self.started.as_ref().is_some_and(|node| node.logs_warning()) {
+            let (method, route, peer) = (&self.head.method, self.pattern, self.peer.address);
+            tracing::warn!("{method} {route} from {peer}: {}", text.escape_debug());
+        }
+        let mut warnings = self.peer.warnings.lock();
+        if warnings.len() < WARNINGS_MAX && !warnings.contains(&text) {
+            warnings.push(text);
+        }
+    }
+
     /// The value for `{name}` in the route's pattern. Empty if the pattern has no such name.
     pub(crate) fn parameter(&self, name: &str) -> &str {
         self.parameters.iter().find(|(own, _)| *own == name).map_or("", |(_, value)| value)
@@ -73,17 +95,15 @@ impl HttpCall {
         self.head.headers.get(name)?.to_str().ok()
     }
 
-    /// Scheme and host as the caller has written them, also behind a proxy.
+    /// The beginning of URLs in an answer: the advertised one, or that of the request.
     pub(crate) fn base_url(&self) -> String {
-        let forwarded = |name| Some(self.header(name)?.split(',').next()?.trim());
-        let scheme = forwarded("x-forwarded-proto").unwrap_or(if self.peer.has_tls {
-            "https"
-        } else {
-            "http"
-        });
-        match forwarded("x-forwarded-host").or(self.header("host")) {
-            Some(host) => format!("{scheme}://{host}"),
-            None => format!("{scheme}://{}", self.peer.local),
+        let config = self.started.as_ref().map(|node| node.gateway.config());
+        match config.as_ref().and_then(|config| config.ottla.http_advertised_url.as_ref()) {
+            Some(url) => url.trim_end_matches('/').to_owned(),
+            None => {
+                let local = self.peer.local.to_string();
+                base_url::of_request(&self.head.headers, self.peer.has_tls, &local)
+            }
         }
     }
 
@@ -105,12 +125,24 @@ impl HttpCall {
         })
     }
 
-    /// The body as a value. Text that is not JSON gets status 400, and JSON of another shape 422.
+    /// The body as a value. Text that is not JSON gets status 400, and JSON of another shape 422. With
+    /// [`fields::Posted`] the unknown fields are checked.
     pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self) -> HttpResult<T> {
-        serde_json::from_slice(&self.body).map_err(|error| match error.is_data() {
+        let parsed = work::aside(self.body.len() > SHORT_BYTES_MAX, || fields::parse(&self.body));
+        let (value, warning) = parsed.map_err(|error| match error.is_data() {
             true => HttpError::new(422, format!("the body does not fit this route: {error}")),
             false => HttpError::new(400, format!("the body is not JSON: {error}")),
-        })
+        })?;
+        warning.into_iter().for_each(|text| self.warn(text));
+        Ok(value)
+    }
+
+    /// The object in a body that may be left out, with its unknown fields checked.
+    pub(crate) fn optional_json<'a, T: Deserialize<'a> + fields::BodyObject>(
+        &'a self,
+    ) -> HttpResult<Option<T>> {
+        let posted = if self.body.is_empty() { None } else { self.json()? };
+        Ok(posted.map(|fields::Posted(object)| object))
     }
 
     /// Whether the ACLs allow the caller an operation. For lists, which leave out the rest.

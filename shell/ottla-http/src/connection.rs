@@ -77,6 +77,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
         page_until: Default::default(),
         is_watched: false.into(),
         has_left: false.into(),
+        warnings: Default::default(),
         place,
     });
     tokio::select! {
@@ -149,7 +150,7 @@ async fn exchange(
     }
 }
 
-/// Fails a write that makes no progress, and notices a client that leaves.
+/// Fails a write while the connection makes no progress, and notices a client that leaves.
 struct ImpatientStream<'a> {
     /// The buffer takes the byte that a look for the end may find.
     stream: BufReader<Box<dyn PeerStream + 'a>>,
@@ -191,7 +192,13 @@ impl AsyncRead for ImpatientStream<'_> {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, into)
+        let before = into.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(cx, into);
+        // Many clients take no response before they have sent their whole body.
+        if into.filled().len() > before {
+            self.stalled = None;
+        }
+        polled
     }
 }
 

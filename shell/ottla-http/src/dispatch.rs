@@ -20,7 +20,8 @@ use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::{HttpRoute, RouteRight};
 use crate::table::RouteTable;
-use crate::{console, events, monitoring, request_body};
+use crate::work::{self, SHORT_BYTES_MAX};
+use crate::{console, events, monitoring, parameters, request_body};
 
 /// Limit for the path and the headers of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -118,8 +119,15 @@ impl HttpDispatcher {
             .await?;
             (call.body, _held) = (bytes, Some(memory));
         }
-        let accepts_gzip = call.accepts_gzip();
+        let (accepts_gzip, peer) = (call.accepts_gzip(), Arc::clone(&call.peer));
+        peer.warnings.lock().clear();
+        if route.checks_query {
+            parameters::check(route, &call)?;
+        }
         let mut response = (route.handler)(call).await?;
+        for text in peer.warnings.lock().drain(..) {
+            response.headers_mut().append(header::WARNING, warning(&text));
+        }
         if accepts_gzip {
             pack(&mut response);
         }
@@ -134,13 +142,14 @@ impl HttpDispatcher {
     ) -> HttpResult<HttpResponse> {
         let path = head.uri.path().trim_end_matches('/');
         let routes = self.table.routes.iter().filter(|route| route.fits(path));
-        let methods: Vec<&str> = routes
+        let mut methods: Vec<&str> = routes
             .map(
                 |route| {
                     if route.method == Method::GET { "GET, HEAD" } else { route.method.as_str() }
                 },
             )
             .collect();
+        methods.dedup();
         if methods.is_empty() {
             let text = if error_type.is_some() {
                 "no such route; /openapi.json lists them"
@@ -207,14 +216,35 @@ fn failure(error: &HttpError, media_type: Option<&'static str>) -> HttpResponse 
     answer::with_status(error.status, response)
 }
 
+/// The value of a header `Warning` (RFC 7234), whose text is ASCII in quotes.
+fn warning(text: &str) -> HeaderValue {
+    let is_plain = |letter: char| (' '..='~').contains(&letter) && !"\"\\".contains(letter);
+    let value = format!("299 ottla \"{}\"", text.replace(|letter| !is_plain(letter), "?"));
+    HeaderValue::from_str(&value).unwrap_or(HeaderValue::from_static("299 ottla \"?\""))
+}
+
+/// Keeps the plain body, because its memory counts until the socket has taken the response.
+struct PackedBody {
+    packed: Vec<u8>,
+    _counted: Bytes,
+}
+
+impl AsRef<[u8]> for PackedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.packed
+    }
+}
+
 fn pack(response: &mut HttpResponse) {
     let HttpBody::Whole(bytes) = response.body() else { return };
     if bytes.len() < PACKED_BYTES_MIN || response.headers().contains_key(header::CONTENT_ENCODING) {
         return;
     }
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-    if let Ok(packed) = packer.write_all(bytes).and_then(|()| packer.finish()) {
-        *response.body_mut() = HttpBody::Whole(packed.into());
+    let packing = || packer.write_all(bytes).and_then(|()| packer.finish());
+    if let Ok(packed) = work::aside(bytes.len() > SHORT_BYTES_MAX / 4, packing) {
+        let packed = PackedBody { packed, _counted: bytes.clone() };
+        *response.body_mut() = HttpBody::Whole(Bytes::from_owner(packed));
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
 }

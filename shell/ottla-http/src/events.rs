@@ -15,6 +15,8 @@ mod position;
 
 mod event;
 
+mod reader;
+
 mod tail;
 
 mod backlog;
@@ -34,6 +36,7 @@ pub(crate) fn routes(tails: &Arc<TopicTails>) -> Vec<HttpRoute> {
         summary,
         with(tails, stream::serve),
     );
+    let route = HttpRoute { checks_query: true, ..route };
     vec![route.answers(200, stream::MEDIA_TYPE).query(&[
         ("from", "string", "latest (default), earliest, or the id of an event. The header Last-Event-ID comes first."),
         ("time", "string", "Begins at this time: milliseconds since 1970, or 2026-01-31T12:00:00Z"),

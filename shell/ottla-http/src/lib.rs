@@ -7,6 +7,14 @@ mod error;
 
 mod memory;
 
+mod work;
+
+mod spelling;
+
+mod fields;
+
+mod base_url;
+
 mod answer;
 
 mod scrapes;
@@ -30,6 +38,8 @@ mod request_body;
 mod call;
 
 mod route;
+
+mod parameters;
 
 mod sites;
 

@@ -54,6 +54,12 @@ impl HttpMemory {
         })
     }
 
+    /// For work that can wait. An eighth of the memory stays free for requests, and for the pieces of streams.
+    pub(crate) fn hold_unhurried(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
+        let mut held = self.hold(bytes.saturating_add(self.limit_bytes / 8)).ok()?;
+        held.resize(bytes).ok().map(|()| held)
+    }
+
     /// For work that can wait. While half of the memory is in use, only one at a time gets any: consumer instances
     /// and open streams may keep that half for ever.
     pub(crate) fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {

@@ -28,6 +28,8 @@ pub(crate) struct HttpPeer {
     pub(crate) is_watched: AtomicBool,
     /// The client has closed its side of the connection.
     pub(crate) has_left: AtomicBool,
+    /// The warnings for the response to the current request.
+    pub(crate) warnings: Mutex<Vec<String>>,
     pub(crate) place: ConnectionPlace,
 }
 

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use ottla_protocol::acl::AclOperation;
 
 use crate::route::{HttpRoute, RouteRight};
+use crate::spelling;
 
 mod producers;
+
+mod encoder;
 
 mod instance;
 
@@ -23,8 +26,14 @@ const SETTINGS_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     let limited = |route: HttpRoute| match route.right {
-        RouteRight::Topic(AclOperation::Write) => route,
-        _ => HttpRoute { body_bytes_max: SETTINGS_BYTES_MAX, ..route },
+        RouteRight::Topic(AclOperation::Write) => HttpRoute { checks_query: true, ..route },
+        _ => HttpRoute { checks_query: true, body_bytes_max: SETTINGS_BYTES_MAX, ..route },
     };
     v2::routes(state).into_iter().chain(v3::routes(state)).map(limited).collect()
+}
+
+/// Whether an unknown field beside a list of records is meant for all of them.
+fn is_of_record(name: &str) -> bool {
+    let name = spelling::letters(name);
+    ["key", "value", "partition", "partitionid", "header", "timestamp"].contains(&name.as_str())
 }

@@ -1,7 +1,13 @@
 //! Records as JSON, for the REST proxy and the event streams.
 
+mod naming;
+
+mod room;
+
 pub(crate) mod schemas;
 
 pub(crate) mod payload;
+
+pub(crate) mod reading;
 
 pub(crate) mod topics;

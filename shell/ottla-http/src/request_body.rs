@@ -16,11 +16,14 @@ use ottla_env::os::OsEnv;
 use crate::error::{HttpError, HttpResult};
 use crate::memory::{HeldMemory, HttpMemory};
 use crate::started::StartedNode;
+use crate::work::{self, SHORT_BYTES_MAX};
 
 /// Largest body, also after gzip is undone. A small memory budget lowers it.
 const BODY_BYTES_MAX: usize = 32 << 20;
 /// A body counts so many times: as text, as values and as records.
 pub(crate) const BODY_COPIES: usize = 3;
+/// One byte of gzip stands for so many at most.
+const GZIP_RATIO_MAX: usize = 1032;
 /// Time limit for a whole body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 /// The length that a client announces is believed up to this size.
@@ -58,7 +61,13 @@ pub(crate) async fn read(
     }
     let received = env.timeout(BODY_TIME_MAX, receive(body, limit, &mut held)).await;
     let bytes = received.map_err(|_| HttpError::new(408, "the body did not arrive in time"))??;
-    let bytes = if is_packed { unpack(&bytes, limit, &mut held)? } else { bytes };
+    let bytes = match is_packed {
+        true => {
+            let is_long = bytes.len() > SHORT_BYTES_MAX / GZIP_RATIO_MAX;
+            work::aside(is_long, || unpack(&bytes, limit, &mut held))?
+        }
+        false => bytes,
+    };
     Ok((bytes.into(), held))
 }
 

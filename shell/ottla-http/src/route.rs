@@ -20,6 +20,8 @@ pub(crate) struct HttpRoute {
     pub(crate) summary: &'static str,
     /// Name, JSON type and description of each parameter of the query.
     pub(crate) query: &'static [(&'static str, &'static str, &'static str)],
+    /// Other parameters than those of `query` get a refusal or a warning.
+    pub(crate) checks_query: bool,
     /// The media types of the body, and its JSON Schema.
     pub(crate) takes: Option<(&'static [&'static str], BodySchema)>,
     /// The handler reads the body itself, from [`HttpCall::stream`].
@@ -73,6 +75,7 @@ impl HttpRoute {
             right,
             summary,
             query: &[],
+            checks_query: false,
             takes: None,
             takes_stream: false,
             body_bytes_max: usize::MAX,

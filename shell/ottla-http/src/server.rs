@@ -14,6 +14,7 @@ use ottla_env::{Env, Listener, Task};
 use ottla_registry::SchemaRegistry;
 
 use crate::admission::AdmissionRules;
+use crate::base_url;
 use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
 use crate::lone::LoneRegistry;
@@ -95,7 +96,15 @@ impl HttpServer {
             wanted.iter().any(|one| one.has_tls).then(|| HttpsKeys::open(env, &config.layers));
         let keys =
             keys.transpose().map_err(|fault| format!("{KEY} has https://: {fault}"))?.map(Arc::new);
+        let advertised = config.ottla.http_advertised_url.as_deref().map(|url| {
+            base_url::advertised_host(url).ok_or_else(|| {
+                format!(
+                    "ottla.http.advertised.url is {url}; write a URL such as http://kafka-1:9404"
+                )
+            })
+        });
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
+        let own_hosts = own_hosts.chain(advertised.transpose()?);
         let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
         let console_url = listeners.first().filter(|_| table.has_console && config.is_broker());
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));

@@ -80,6 +80,9 @@ keys! {
         /// taken, the node runs without HTTP.
         http_listen: String = "127.0.0.1:9404", Check::ListenAddress, "ottla.http.listen",
             ReadOnly, Medium;
+        /// URL by which HTTP callers reach this very node, such as `https://kafka-1.example:9443`. Consumer instances
+        /// and links name it. By default they name the address of the request, which may be that of a balancer.
+        http_advertised_url: Option<String> = null, Check::NonEmpty, "ottla.http.advertised.url", ReadOnly, Low;
         /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
         /// on a loopback address of a node that has neither logins nor ACLs.
         http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium;

@@ -20,6 +20,7 @@ use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::memory::HttpMemory;
 use crate::together;
+use crate::work::WorkOwner;
 
 /// The positions that ListOffsets takes in the place of a time.
 pub(super) const EARLIEST: i64 = -2;
@@ -36,6 +37,7 @@ pub(super) struct TopicLeaders {
     pub(super) topic: Arc<TopicImage>,
     pub(super) reads_uncommitted: bool,
     pub(super) memory: Arc<HttpMemory>,
+    pub(super) owner: WorkOwner,
 }
 
 /// The limits of a fetch from one leader.
@@ -63,6 +65,7 @@ impl TopicLeaders {
             topic: topic_of(call)?,
             reads_uncommitted,
             memory,
+            owner: WorkOwner::Caller(call.caller.clone()),
         })
     }
 

@@ -12,19 +12,22 @@ use tokio::sync::mpsc;
 
 use super::event::{EventFormat, RecordEvent};
 use super::position::StreamOffsets;
+use super::reader::{EventSource, MEMORY_PAUSE};
 use super::tail::{self, TailRead, TopicTail, TopicTails};
 use crate::error::HttpResult;
 use crate::memory::HeldMemory;
+use crate::records::reading::PollFault;
 use crate::started::StartedNode;
+use crate::work::WorkOwner;
 
 const TURN_MAX: Duration = Duration::from_secs(5);
 /// Short, because a stream that has reached the end should go over to the tail.
 const POLL_MAX: Duration = Duration::from_millis(50);
-pub(super) const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct BacklogReader {
     pub(super) node: Arc<StartedNode>,
     pub(super) client: Client<OsEnv>,
+    pub(super) owner: WorkOwner,
     pub(super) tail: Arc<TopicTail>,
     pub(super) format: EventFormat,
     pub(super) partitions: Vec<TopicPartition>,
@@ -70,26 +73,30 @@ impl BacklogReader {
             .iter()
             .try_for_each(|one| consumer.seek(one, self.offsets[&one.partition]))?;
         let ends_at = env.now() + TURN_MAX;
+        let mut source = EventSource::new(&node, self.owner.clone(), self.format);
         while env.now() < ends_at && self.is_behind()? {
             // Half of the memory stays free for the pieces of streams, without which no reader would ever finish.
             let Some(mut memory) = node.memory.hold_spare(tail::FETCH_BYTES) else {
                 env.sleep(MEMORY_PAUSE).await;
                 continue;
             };
-            let records = match consumer.poll(POLL_MAX).await {
-                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+            let events = match source.next(&mut consumer, POLL_MAX).await {
+                Err(PollFault::Client(error))
+                    if error.code() == Some(ErrorCode::OffsetOutOfRange) =>
+                {
                     return self.report_gaps(sender).await?.then_some(()).ok_or(error.into());
                 }
-                polled => polled?,
+                events => events?,
             };
-            let events = RecordEvent::of_all(&node, self.format, records).await?;
-            let _one_batch_may_be_larger =
-                memory.resize(events.iter().map(|event| event.text.len()).sum());
-            self.offsets.extend(
-                self.partitions
-                    .iter()
-                    .filter_map(|one| Some((one.partition, consumer.position(one)?))),
-            );
+            let _one_part_may_be_larger =
+                memory.resize(events.iter().map(RecordEvent::uncounted_bytes).sum());
+            self.offsets.extend(events.iter().map(|event| (event.partition, event.offset + 1)));
+            // The consumer is ahead by the records that have no event yet.
+            if source.is_drained() {
+                let position =
+                    |one: &TopicPartition| Some((one.partition, consumer.position(one)?));
+                self.offsets.extend(self.partitions.iter().filter_map(position));
+            }
             let part =
                 BacklogPart::Events { events, reached: self.offsets.clone(), _memory: memory };
             // At least the first part always fits, so every turn makes progress.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use ottla_client::ConsumedRecord;
 
-use crate::error::HttpResult;
+use crate::error::{HttpError, HttpResult};
+use crate::memory::HeldMemory;
 use crate::records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use crate::records::schemas::RecordSchemas;
 use crate::started::StartedNode;
+use crate::work::HttpWork;
 
 /// The format that a stream asks for. `None` takes the first that fits: a schema, JSON, text.
 pub(super) type EventFormat = Option<PayloadFormat>;
@@ -21,38 +23,64 @@ pub(super) struct RecordEvent {
     pub(super) size: usize,
     /// The line `data:`, and the empty line that ends the event.
     pub(super) text: Arc<str>,
+    /// A large text counts for as long as any stream has it.
+    pub(super) memory: Option<Arc<HeldMemory>>,
+}
+
+/// Makes the events for the records of one poll.
+pub(super) struct EventMaker {
+    schemas: RecordSchemas,
+    format: EventFormat,
+    bytes_max: usize,
+}
+
+impl EventMaker {
+    pub(super) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventMaker> {
+        let bytes_max = node.memory.limit_bytes / 4;
+        Ok(EventMaker { schemas: RecordSchemas::of(node)?, format, bytes_max })
+    }
+
+    /// Call it inside [`HttpWork::run`].
+    pub(super) async fn make(
+        &self,
+        work: &HttpWork,
+        record: &ConsumedRecord,
+    ) -> HttpResult<RecordEvent> {
+        RecordEvent::of((work, &self.schemas), (self.format, self.bytes_max), record).await
+    }
 }
 
 impl RecordEvent {
-    pub(super) async fn of_all(
-        node: &StartedNode,
-        format: EventFormat,
-        records: Vec<ConsumedRecord>,
-    ) -> HttpResult<Vec<RecordEvent>> {
-        let (schemas, mut events) = (RecordSchemas::of(node)?, Vec::with_capacity(records.len()));
-        for record in records {
-            events.push(RecordEvent::of(&schemas, format, &record).await?);
-        }
-        Ok(events)
+    /// The bytes that the holder of this event has to count.
+    pub(super) fn uncounted_bytes(&self) -> usize {
+        if self.memory.is_some() { 0 } else { self.text.len() }
     }
 
+    /// A key or value whose JSON is too large for an event comes without its schema.
     async fn of(
-        schemas: &RecordSchemas,
-        format: EventFormat,
+        (work, schemas): (&HttpWork, &RecordSchemas),
+        (format, bytes_max): (EventFormat, usize),
         record: &ConsumedRecord,
     ) -> HttpResult<RecordEvent> {
         let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
         let mut text = format!(
             r#"data: {{"topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp}"#
         );
-        let mut size = 0;
+        let size = payload::size_of_record(record);
+        let too_large = || {
+            let (mib, advice) = (bytes_max >> 20, "raise ottla.memory.budget, or begin behind it");
+            let place = format!("offset {offset} of partition {partition}");
+            HttpError::new(422, format!("the event for {place} has more than {mib} MiB; {advice}"))
+        };
+        if size > bytes_max {
+            return Err(too_large());
+        }
         for part in [RecordPart::Key, RecordPart::Value] {
             text.extend([",\"", part.name(), "\":"]);
             let Some(bytes) = payload::bytes_of(record, part) else {
                 text.push_str("null");
                 continue;
             };
-            size += bytes.len();
             let decoded = if format.is_none() {
                 Some(payload::decode(schemas, record, part).await)
             } else {
@@ -60,17 +88,20 @@ impl RecordEvent {
             };
             let used = match decoded {
                 Some(Err(DecodeFault::Registry(error))) => return Err(error),
-                Some(Ok((format, json))) => {
+                Some(Ok((format, json))) if text.len() + json.len() < bytes_max => {
                     text.push_str(&json);
                     PayloadFormat::Schema(format)
                 }
-                _ => write_first(&mut text, format, bytes),
+                unfit => {
+                    drop(unfit);
+                    let _room = work.workers.room(payload::plain_room(bytes)).await;
+                    write_first(&mut text, format, bytes)
+                }
             };
             let _memory_takes_all = write!(text, r#","{}_format":"{}""#, part.name(), used.name());
         }
         text.push_str(",\"headers\":[");
         for (index, (name, value)) in record.headers.iter().enumerate() {
-            size += name.len() + value.as_ref().map_or(0, |value| value.len());
             text.push_str(if index == 0 { "{\"name\":" } else { ",{\"name\":" });
             payload::write_text(&mut text, name);
             text.push_str(",\"value\":");
@@ -85,7 +116,11 @@ impl RecordEvent {
             text = text.replace(['\n', '\r'], " ");
         }
         text.push_str("]}\n\n");
-        Ok(RecordEvent { partition, offset, size, text: text.into() })
+        // The formats and the headers may stand beside a value of the largest size.
+        if text.len() > bytes_max + bytes_max / 4 {
+            return Err(too_large());
+        }
+        Ok(RecordEvent { partition, offset, size, text: text.into(), memory: None })
     }
 }
 

@@ -12,9 +12,10 @@ use ottla_protocol::acl::{AclOperation, AclResourceType};
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::backlog::{BacklogPart, BacklogReader, MEMORY_PAUSE};
+use super::backlog::{BacklogPart, BacklogReader};
 use super::event::{EventFormat, RecordEvent};
 use super::position::{self, StreamOffsets};
+use super::reader::MEMORY_PAUSE;
 use super::start;
 use super::tail::{self, TailRead, TopicTail, TopicTails};
 use crate::answer::{self, HttpResponse, PieceSender};
@@ -22,6 +23,7 @@ use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::records::topics::{self, FoundTopic};
 use crate::started::StartedNode;
+use crate::work::WorkOwner;
 
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";
 /// A browser connects again after so many milliseconds.
@@ -140,7 +142,7 @@ impl EventStream {
                 match event.text.len() >= PIECE_BYTES {
                     true => {
                         self.send_piece(std::mem::take(&mut piece), sender).await;
-                        self.send_piece(SharedText(Arc::clone(&event.text)), sender).await;
+                        self.send_piece(SharedText(event.clone()), sender).await;
                     }
                     false => piece.push_str(&event.text),
                 }
@@ -170,6 +172,7 @@ impl EventStream {
         let reader = BacklogReader {
             node: Arc::clone(&self.node),
             client: self.call.client()?,
+            owner: WorkOwner::Caller(self.call.caller.clone()),
             tail: Arc::clone(tail),
             format: self.format,
             offsets: partitions
@@ -199,10 +202,10 @@ impl EventStream {
     }
 }
 
-struct SharedText(Arc<str>);
+struct SharedText(RecordEvent);
 
 impl AsRef<[u8]> for SharedText {
     fn as_ref(&self) -> &[u8] {
-        self.0.as_bytes()
+        self.0.text.as_bytes()
     }
 }

@@ -14,10 +14,12 @@ use tokio::sync::{Semaphore, watch};
 
 use super::event::{EventFormat, RecordEvent};
 use super::position::StreamOffsets;
+use super::reader::EventSource;
 use crate::error::{HttpError, HttpResult};
 use crate::memory::HeldMemory;
 use crate::records::topics::{self, FoundTopic};
 use crate::started::StartedNode;
+use crate::work::WorkOwner;
 
 /// Bytes of events that a tail keeps beside those of its last read.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -135,9 +137,10 @@ impl TopicTail {
 impl TailEvents {
     fn add(&mut self, events: Vec<RecordEvent>, memory: &mut HeldMemory) {
         let added: usize = events.iter().map(|event| event.text.len()).sum();
+        let uncounted: usize = events.iter().map(RecordEvent::uncounted_bytes).sum();
         // Without memory only the new events stay. They exist already, and streams that keep up need nothing else.
         let has_memory =
-            memory.resize(FETCH_BYTES + self.bytes.min(KEPT_BYTES_MAX) + added).is_ok();
+            memory.resize(FETCH_BYTES + self.bytes.min(KEPT_BYTES_MAX) + uncounted).is_ok();
         while self.bytes > if has_memory { KEPT_BYTES_MAX } else { 0 }
             && let Some(oldest) = self.events.pop_front()
         {
@@ -206,6 +209,7 @@ impl TailReader {
             Some(ends.iter().map(|(one, end)| (one.partition, end.offset)).collect());
         self.wake.send_modify(|_| {});
         let (mut used_at, mut woken_at) = (node.env.now(), node.env.now());
+        let mut source = EventSource::new(&node, WorkOwner::Topic(self.topic.id), self.format);
         loop {
             let count = current(&node, &self.topic)?.partitions;
             if count > self.topic.partitions {
@@ -214,10 +218,10 @@ impl TailReader {
                 added.try_for_each(|partition| consumer.seek(&partition, 0))?;
                 self.topic.partitions = count;
             }
-            let events =
-                RecordEvent::of_all(&node, self.format, consumer.poll(POLL_MAX).await?).await?;
+            let events = source.next(&mut consumer, POLL_MAX).await?;
             let (now, streams, count) = (node.env.now(), self.wake.receiver_count(), events.len());
-            if count > 0 || now >= woken_at + WAKE_EVERY {
+            // A reader that waits for memory may need that of the events which the tail keeps.
+            if count > 0 || now >= woken_at + WAKE_EVERY || !source.is_drained() {
                 tail.0.write().add(events, &mut self.memory);
                 self.wake.send_modify(|_| {});
                 woken_at = now;
@@ -229,6 +233,7 @@ impl TailReader {
             let pause =
                 PAUSE_MAX.min(PAUSE_PER_STREAM * u32::try_from(streams).unwrap_or(u32::MAX));
             if (1..reader_options().poll_records_max).contains(&count)
+                && source.is_drained()
                 && pause >= Duration::from_millis(1)
             {
                 node.env.sleep(pause).await;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use ottla_client::{
     Client, ConsumedRecord, Consumer, ConsumerOptions, GroupProtocol, TopicPartition,
 };
-use ottla_env::MonoTime;
 use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
@@ -16,6 +16,9 @@ use tokio::sync::MutexGuard;
 use crate::error::{HttpError, HttpResult};
 use crate::memory::HeldMemory;
 use crate::records::payload::PayloadFormat;
+use crate::records::reading;
+use crate::started::StartedNode;
+use crate::work::WorkOwner;
 
 /// Most bytes that an instance fetches from a broker at a time. A larger batch comes alone.
 pub(super) const FETCH_BYTES: i32 = 512 << 10;
@@ -57,7 +60,8 @@ impl ConsumerInstance {
 pub(super) fn not_found() -> HttpError {
     HttpError::new(
         40403,
-        "this node has no such consumer instance of yours; it may have expired, so create it again",
+        "this node has no such consumer instance of yours; if it has expired, create it again; \
+         behind a balancer, set ottla.http.advertised.url on each node and follow base_uri",
     )
 }
 
@@ -111,18 +115,33 @@ impl InstanceState {
     pub(super) async fn attend(&mut self) -> HttpResult<()> {
         let assigned: Vec<TopicPartition> = self.consumer.assignment().cloned().collect();
         assigned.iter().try_for_each(|partition| self.consumer.pause(partition))?;
-        let polled = self.consumer.poll(Duration::ZERO).await;
+        let attended = self.consumer.wait_for_batches(self.client.env().now()).await;
         for partition in &assigned {
             let _taken_away = self.consumer.resume(partition);
         }
-        self.put_back(&polled?);
-        Ok(())
+        Ok(attended.map(drop)?)
+    }
+
+    /// Frees the batches that are fetched and not yet returned. The next poll fetches them again.
+    pub(super) fn drop_fetched(&mut self) {
+        let assigned: Vec<TopicPartition> = self.consumer.assignment().cloned().collect();
+        for partition in &assigned {
+            if let Some(position) = self.consumer.position(partition) {
+                let _is_assigned = self.consumer.seek(partition, position);
+            }
+        }
     }
 
     /// The wait begins once the consumer has joined its group, so that the first request finds records.
-    pub(super) async fn poll(&mut self, wait: Duration) -> HttpResult<Vec<ConsumedRecord>> {
-        match self.consumer.poll(Duration::ZERO).await? {
-            records if records.is_empty() => Ok(self.consumer.poll(wait).await?),
+    pub(super) async fn poll(
+        &mut self,
+        reader: (&StartedNode, &WorkOwner),
+        wait: Duration,
+    ) -> HttpResult<Vec<ConsumedRecord>> {
+        match reading::poll(&mut self.consumer, reader, Duration::ZERO).await? {
+            records if records.is_empty() => {
+                Ok(reading::poll(&mut self.consumer, reader, wait).await?)
+            }
             records => Ok(records),
         }
     }

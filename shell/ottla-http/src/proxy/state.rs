@@ -16,6 +16,8 @@ use crate::error::{HttpError, HttpResult};
 const INSTANCES_MAX: usize = 1000;
 /// An instance without a request for this time leaves its group and ends.
 const INSTANCE_IDLE_MAX: Duration = Duration::from_secs(300);
+/// An instance without a request for this time frees its unpacked batches.
+const BATCHES_IDLE_MAX: Duration = Duration::from_secs(10);
 const ATTEND_EVERY: Duration = Duration::from_millis(500);
 
 /// User, group and name. Nobody reaches the instance of another user, which has that user's rights.
@@ -67,6 +69,9 @@ impl ProxyState {
                     state.instances.lock().remove(&key);
                     let _read_again = turn.leave(RecordSource::Closed).await;
                     return;
+                }
+                if env.now() >= *instance.used_at.lock() + BATCHES_IDLE_MAX {
+                    turn.drop_fetched();
                 }
                 let _the_next_request_gets_it = turn.attend().await;
             }

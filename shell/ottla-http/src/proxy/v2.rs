@@ -126,7 +126,8 @@ fn position_routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     let (offsets, partitions) = (positions::offsets_schema, positions::partitions_schema);
     let changes = [
         of_instance!(state, POST "/assignments", "Assigns partitions", positions::assign).takes(&[V2], partitions),
-        of_instance!(state, POST "/positions", "Continues at offsets", positions::seek).takes(&[V2], offsets),
+        of_instance!(state, POST "/positions", "Continues at offsets or times", positions::seek)
+            .takes(&[V2], positions::positions_schema),
         of_instance!(state, POST "/positions/beginning", "Continues at the first records", positions::to_beginning)
             .takes(&[V2], partitions),
         of_instance!(state, POST "/positions/end", "Continues after the last records", positions::to_end)
@@ -135,6 +136,7 @@ fn position_routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     let others = [
         of_instance!(state, GET "/assignments", "The assigned partitions", positions::assignment),
         of_instance!(state, POST "/offsets", "Commits records as read; all without a body", positions::commit)
+            .query(&[("async", "boolean", "The answer comes after the commit in either case")])
             .takes(&[V2], offsets),
         of_instance!(state, GET "/offsets", "Committed offsets of the partitions in the body", positions::committed),
     ];

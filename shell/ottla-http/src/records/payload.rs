@@ -12,6 +12,10 @@ use ottla_schema::{SchemaFormat, framing};
 use serde_json::value::RawValue;
 
 use super::schemas::{RecordSchemas, WriterSchema};
+use crate::work::{self, HttpWork, SHORT_BYTES_MAX};
+
+/// The text around a record or a header, roughly.
+const TEXT_OVERHEAD_BYTES: usize = 32;
 
 /// Takes base64 with or without its padding.
 const LENIENT: GeneralPurpose = GeneralPurpose::new(
@@ -69,6 +73,19 @@ impl PayloadFormat {
     pub(crate) fn by_name(name: &str) -> Option<PayloadFormat> {
         Self::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
     }
+}
+
+/// Like [`to_bytes`], within the memory for conversions. Call it inside [`HttpWork::run`].
+pub(crate) async fn encode(
+    work: &HttpWork,
+    format: PayloadFormat,
+    schema: Option<&WriterSchema>,
+    json: &RawValue,
+) -> Result<Bytes, String> {
+    let Some(WriterSchema { parsed, .. }) = schema else { return to_bytes(format, None, json) };
+    let bytes = super::room::to_encode(&work.workers, parsed, json.get().as_bytes())?;
+    let _room = work.workers.room(bytes).await;
+    to_bytes(format, schema, json)
 }
 
 /// The bytes for a key or value of a request. A format with schemas needs `schema`.
@@ -140,7 +157,35 @@ pub(crate) fn bytes_of(record: &ConsumedRecord, part: RecordPart) -> Option<&Byt
     if part == RecordPart::Key { record.key.as_ref() } else { record.value.as_ref() }
 }
 
-/// The JSON of a key or value that names its schema, by a prefix or by a header.
+/// The bytes of a record's key, value and headers.
+pub(crate) fn size_of_record(record: &ConsumedRecord) -> usize {
+    let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|(name, value)| name.len() + size(value));
+    size(&record.key) + size(&record.value) + headers.sum::<usize>()
+}
+
+/// Whether the JSON of these records is work for a turn. With a schema, a few bytes can take any time.
+pub(crate) fn is_long_work<'a>(
+    mut records: impl Iterator<Item = &'a ConsumedRecord>,
+    uses_schemas: bool,
+) -> bool {
+    let has_id = |part: &Option<Bytes>| part.as_deref().and_then(framing::schema_id).is_some();
+    let is_guid = |name: &str| name == framing::KEY_HEADER || name == framing::VALUE_HEADER;
+    let mut bytes = 0;
+    records.any(|one| {
+        bytes += size_of_record(one) + TEXT_OVERHEAD_BYTES * (1 + one.headers.len());
+        let has_guid = || one.headers.iter().any(|(name, _)| is_guid(name));
+        bytes > SHORT_BYTES_MAX
+            || uses_schemas && (has_id(&one.key) || has_id(&one.value) || has_guid())
+    })
+}
+
+/// The memory to write bytes in a format without schemas. A control character takes six bytes in a string of JSON.
+pub(crate) fn plain_room(bytes: &[u8]) -> usize {
+    bytes.len().saturating_mul(6)
+}
+
+/// The JSON of a key or value that names its schema, by a prefix or by a header. Call it inside [`HttpWork::run`].
 pub(crate) async fn decode(
     schemas: &RecordSchemas,
     record: &ConsumedRecord,
@@ -166,7 +211,8 @@ pub(crate) async fn decode(
     let wrong = |error: ottla_schema::PayloadError| DecodeFault::Payload(error.to_string());
     let (path, payload) = framing::message_path(schema.format(), rest).map_err(wrong)?;
     let payload = if in_header.is_some() { bytes } else { payload };
-    let json = ottla_env::contained(|| schema.to_json(&path, payload))
+    let _room = schemas.rooms.enter(&schema, payload).await.map_err(DecodeFault::Payload)?;
+    let json = work::aside(true, || ottla_env::contained(|| schema.to_json(&path, payload)))
         .map_err(|panicked| DecodeFault::Payload(panicked.to_string()))?
         .map_err(wrong)?;
     Ok((schema.format(), json))

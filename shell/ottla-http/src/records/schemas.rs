@@ -10,9 +10,12 @@ use ottla_schema::{ParsedSchema, SchemaFormat};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::room::DecodeRooms;
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::started::StartedNode;
+
+mod ids;
 
 /// Finds the schemas that the records of one read name. The right to read a record includes that to decode it.
 pub(crate) struct RecordSchemas {
@@ -20,11 +23,16 @@ pub(crate) struct RecordSchemas {
     /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
     /// records, so an id stays unknown for all records of a read.
     unknown: Mutex<BTreeMap<i32, HttpError>>,
+    pub(super) rooms: DecodeRooms,
 }
 
 impl RecordSchemas {
     pub(crate) fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
-        Ok(RecordSchemas { registry: Arc::clone(node.schemas()?), unknown: Mutex::default() })
+        Ok(RecordSchemas {
+            registry: Arc::clone(node.schemas()?),
+            unknown: Mutex::default(),
+            rooms: DecodeRooms::new(&node.workers),
+        })
     }
 
     pub(crate) async fn by_id(&self, id: i32) -> HttpResult<Arc<ParsedSchema>> {
@@ -56,17 +64,21 @@ pub(crate) enum SchemaChoice {
 pub(crate) struct WriterSchema {
     pub(crate) id: i32,
     pub(crate) parsed: Arc<ParsedSchema>,
+    /// The subject that has the schema, and its version there.
+    pub(crate) subject: Subject,
+    pub(crate) version: i32,
 }
 
 /// Finds the schemas for the records of one request, each only once. The rights are those of the registry's routes.
 pub(crate) struct WriterSchemas<'a> {
     call: &'a HttpCall,
     found: BTreeMap<(String, Option<SchemaFormat>, SchemaChoice), HttpResult<WriterSchema>>,
+    record_names: BTreeMap<(Option<SchemaFormat>, SchemaChoice), String>,
 }
 
 impl<'a> WriterSchemas<'a> {
     pub(crate) fn new(call: &'a HttpCall) -> WriterSchemas<'a> {
-        WriterSchemas { call, found: BTreeMap::new() }
+        WriterSchemas { call, found: BTreeMap::new(), record_names: BTreeMap::new() }
     }
 
     /// With a `format`, a schema of another one is refused.
@@ -99,15 +111,9 @@ impl<'a> WriterSchemas<'a> {
         format: Option<SchemaFormat>,
         choice: &SchemaChoice,
     ) -> HttpResult<WriterSchema> {
-        let (call, registry) = (self.call, self.call.node()?.schemas()?);
+        let registry = self.call.node()?.schemas()?;
         let (subject, version) = match choice {
-            SchemaChoice::Id(id) => {
-                let is_visible = |subject: &Subject| {
-                    call.may(AclOperation::Describe, AclResourceType::Topic, subject.topic())
-                };
-                let (_, parsed) = registry.schema_by_id(*id, named, is_visible).await?;
-                return Ok(WriterSchema { id: *id, parsed });
-            }
+            SchemaChoice::Id(id) => return self.with_id(*id, named).await,
             SchemaChoice::Version(number) => {
                 (self.resolve(named, AclOperation::Describe).await?, VersionChoice::Number(*number))
             }
@@ -123,7 +129,7 @@ impl<'a> WriterSchemas<'a> {
             }
         };
         let (version, parsed) = registry.version(&subject, version).await?;
-        Ok(WriterSchema { id: version.id, parsed })
+        Ok(WriterSchema::new(version, parsed))
     }
 
     /// The subject itself, or the one that it is an alias of. An alias gives no rights.
@@ -153,4 +159,12 @@ impl<'a> WriterSchemas<'a> {
         }
         Ok(found.version)
     }
+}
+
+/// A schema of a request, which has no references. Call it inside a turn.
+pub(crate) fn parse(format: SchemaFormat, text: &str) -> HttpResult<ParsedSchema> {
+    let wrong = |fault: String| HttpError::new(42205, format!("the schema is wrong: {fault}"));
+    ottla_env::contained(|| ParsedSchema::parse(format, text, &[]))
+        .map_err(|panicked| wrong(panicked.to_string()))?
+        .map_err(|error| wrong(error.to_string()))
 }

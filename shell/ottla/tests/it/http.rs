@@ -6,10 +6,13 @@ use serde_json::{Value, json};
 
 use crate::node::{Folder, Node, finish, ottla};
 
+mod administration;
+mod budget;
 mod client;
 mod console;
 mod doors;
 mod events;
+mod fields;
 mod records;
 mod rights;
 

@@ -49,7 +49,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
         && record.size() <= EDITED_BYTES_MAX
         && record.has_all_headers()
     {
-        resend = Some(form_fields(&call, &record, &schemas).await);
+        resend = Some(call.work(true)?.run(form_fields(&call, &record, &schemas)).await);
     }
     let views = PARTS.map(|part| call.queries(part.name()).next().unwrap_or_default());
     let may_download = call.node()?.gateway.config().ottla.console_downloads;

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use ottla_console::link;
 use ottla_console::pages::records::RecordLine;
 use ottla_console::payload::{PayloadView, ShownPayload};
-use ottla_env::Env;
-use tokio::sync::Semaphore;
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
@@ -17,10 +15,10 @@ use crate::console::leaders::{TopicLeaders, TopicPosition};
 use crate::error::{HttpError, HttpResult};
 use crate::records::payload::RecordPart;
 
-/// Larger records are put into words on a thread that may block.
+/// Larger records are put into words in a turn.
 const INLINE_BYTES_MAX: usize = 16 << 10;
-/// Only two of them at a time, because that work makes copies which the memory budget does not count.
-static WORDING: Semaphore = Semaphore::const_new(2);
+/// That work makes copies of a record, with escapes.
+const WORDING_COPIES: usize = 16;
 
 pub(super) struct RecordQuery {
     pub(super) call: Arc<HttpCall>,
@@ -191,23 +189,20 @@ impl RecordQuery {
     }
 }
 
-/// Keeps the work on a large record from the network threads.
+/// Keeps the work on a record from the network threads if it is large, or may be with its schema.
 pub(super) async fn away_if_large<T: Send + 'static>(
     call: &HttpCall,
     record: StoredRecord,
     work: impl FnOnce(StoredRecord) -> T + Send + 'static,
 ) -> HttpResult<T> {
-    if record.size() + record.headers_count <= INLINE_BYTES_MAX {
-        return Ok(work(record));
-    }
-    let turn = WORDING.acquire().await.ok();
-    call.env
-        .run_blocking(move || {
-            let _turn = turn;
-            work(record)
-        })
-        .await
-        .map_err(|_| HttpError::new(503, "the node is stopping"))
+    let has_schema = [RecordPart::Key, RecordPart::Value].map(|part| record.framed(part).is_some());
+    let size = record.size() + record.headers_count;
+    let turns = call.work(size > INLINE_BYTES_MAX || has_schema.contains(&true))?;
+    let wording = async {
+        let _room = turns.workers.room(size * WORDING_COPIES).await;
+        work(record)
+    };
+    Ok(turns.run(wording).await)
 }
 
 /// `0:12,1:7`

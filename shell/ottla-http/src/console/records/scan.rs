@@ -9,7 +9,6 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
-use tokio::sync::Semaphore;
 
 use super::search::RecordSearch;
 use super::stored::{KnownSchemas, StoredRecord};
@@ -26,10 +25,6 @@ const ROUND_BYTES: usize = USUAL_BYTES_MAX;
 /// The records that wait for their turn, in all partitions.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 const EMPTY_PAUSE: Duration = Duration::from_millis(50);
-/// All searches together take one thread, so that producers keep the other cores.
-static SEARCHING: Semaphore = Semaphore::const_new(1);
-/// The other reads take two, because each may unpack a batch of hundreds of megabytes.
-static LISTING: Semaphore = Semaphore::const_new(2);
 
 pub(super) struct RecordScan {
     node: Arc<StartedNode>,
@@ -206,9 +201,8 @@ impl RecordScan {
                 Some((self.partitions.get(&one.partition_index)?.clone(), *is_first, one.clone()))
             };
             let work: Vec<_> = answers.iter().filter_map(with_place).collect();
-            let turn = if search.is_some() { &SEARCHING } else { &LISTING }.acquire().await.ok();
-            let sifting = self.node.env.run_blocking(move || {
-                let (_turn, mut lacking) = (turn, BTreeSet::new());
+            let sifting = async move {
+                let mut lacking = BTreeSet::new();
                 let rules = SiftRules {
                     is_backward,
                     search: search.as_deref(),
@@ -226,8 +220,8 @@ impl RecordScan {
                     (answer.partition_index, sifted.map(|()| scan))
                 });
                 (sifted.collect::<Vec<_>>(), lacking)
-            });
-            match sifting.await.map_err(|_| HttpError::new(503, "the node is stopping"))? {
+            };
+            match self.node.workers.work(&self.leaders.owner, true).run(sifting).await {
                 (sifted, lacking) if lacking.is_empty() => break sifted,
                 (_, lacking) => Arc::make_mut(&mut self.schemas).look_up(&self.node, lacking).await,
             }

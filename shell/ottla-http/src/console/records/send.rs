@@ -20,6 +20,7 @@ use crate::console::leaders;
 use crate::error::{HttpError, HttpResult};
 use crate::records::schemas::{SchemaChoice, WriterSchema, WriterSchemas};
 use crate::request_body;
+use crate::work::HttpWork;
 
 const RECORDS_MAX: usize = 10_000;
 const DELIVERY_MAX: Duration = Duration::from_secs(25);
@@ -51,13 +52,14 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
             topic.partitions.len()
         )));
     }
+    let work = call.work(true)?;
     let formats = [
-        TypedFormat::of(&call, &form, "key").await?,
-        TypedFormat::of(&call, &form, "value").await?,
+        work.run(TypedFormat::of(&call, &form, "key")).await?,
+        work.run(TypedFormat::of(&call, &form, "value")).await?,
     ];
     let has_key = !form.text("key").is_empty() || matches!(formats[0], TypedFormat::Hex);
-    let key =
-        if has_key { &formats[0] } else { &TypedFormat::Null }.read("key", form.text("key"))?;
+    let key_format = if has_key { &formats[0] } else { &TypedFormat::Null };
+    let key = work.run(async { key_format.read("key", form.text("key")) }).await?;
     let texts: Vec<&str> =
         match form.is_checked("lines") && !matches!(formats[1], TypedFormat::Null) {
             true => form
@@ -75,8 +77,7 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
             "send 1 to {RECORDS_MAX} lines at a time; `ottla produce` takes any number"
         )));
     }
-    let values: Vec<_> =
-        texts.into_iter().map(|text| formats[1].read("value", text)).collect::<HttpResult<_>>()?;
+    let values = work.run(read_values(&work, &formats[1], texts, bytes_max)).await?;
     let headers: HeaderList = form
         .text("headers")
         .lines()
@@ -111,6 +112,26 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
         };
         Ok(ChangeDone::new(message))
     }))
+}
+
+/// The defaults of a schema can make the values far larger than their texts.
+async fn read_values(
+    work: &HttpWork,
+    format: &TypedFormat,
+    texts: Vec<&str>,
+    bytes_max: usize,
+) -> HttpResult<Vec<TypedPayload>> {
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    for text in texts {
+        work.give_way().await;
+        let value = format.read("value", text)?;
+        bytes += value.sent.as_ref().map_or(0, Bytes::len);
+        if bytes > bytes_max {
+            return Err(request_body::too_large(bytes_max));
+        }
+        values.push(value);
+    }
+    Ok(values)
 }
 
 async fn deliver(
@@ -191,7 +212,7 @@ impl TypedFormat {
                     .ok_or_else(|| wrong(format!("write the {part} as pairs of hex digits")))?
                     .into(),
             ),
-            TypedFormat::Schema(WriterSchema { id, parsed }, subject) => {
+            TypedFormat::Schema(WriterSchema { id, parsed, .. }, subject) => {
                 let path: &[i32] =
                     if parsed.format() == SchemaFormat::Protobuf { &[0] } else { &[] };
                 let encoded =

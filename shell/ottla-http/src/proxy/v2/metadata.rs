@@ -33,6 +33,8 @@ pub(super) async fn topic(call: HttpCall) -> HttpResult<HttpResponse> {
         configs.extend(
             entries.iter().map(|entry| (entry.name.to_string(), json!(entry.value.as_deref()))),
         );
+    } else {
+        call.warn("configs is empty, because the caller may not DESCRIBE_CONFIGS".to_owned());
     }
     answer::json(
         V2,

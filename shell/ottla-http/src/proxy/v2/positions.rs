@@ -13,34 +13,73 @@ use super::media::V2;
 use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::fields::{BodyObject, Posted, PostedList, Unquoted, given};
 use crate::proxy::instance::InstanceState;
 use crate::proxy::state::ProxyState;
 use crate::records::topics;
+use crate::time_text;
 
 #[derive(Deserialize)]
 struct PartitionsBody {
-    partitions: Vec<PartitionEntry>,
+    partitions: PostedList<PartitionEntry>,
 }
+
+impl BodyObject for PartitionsBody {}
 
 #[derive(Deserialize)]
 struct PartitionEntry {
     topic: String,
-    partition: i32,
+    partition: Unquoted<i32>,
+}
+
+impl BodyObject for PartitionEntry {
+    fn refusal(name: &str) -> Option<&'static str> {
+        matches!(name, "offset" | "timestamp").then_some("POST /positions continues there")
+    }
+}
+
+#[derive(Deserialize)]
+struct OffsetsBody {
+    offsets: Option<PostedList<PostedOffset>>,
+}
+
+impl BodyObject for OffsetsBody {
+    const DECISIVE: &'static [&'static str] = &["offsets"];
 }
 
 #[derive(Deserialize, Default)]
-struct OffsetsBody {
+struct PositionsBody {
     #[serde(default)]
-    offsets: Vec<PostedOffset>,
+    offsets: PostedList<PostedOffset>,
+    #[serde(default)]
+    timestamps: PostedList<PostedTime>,
+}
+
+impl BodyObject for PositionsBody {
+    const DECISIVE: &'static [&'static str] = &["offsets", "timestamps"];
 }
 
 #[derive(Deserialize)]
 struct PostedOffset {
     topic: String,
-    partition: i32,
-    offset: u64,
-    metadata: Option<String>,
+    partition: Unquoted<i32>,
+    offset: Unquoted<u64>,
+    metadata: Option<Unquoted<String>>,
 }
+
+impl BodyObject for PostedOffset {}
+
+#[derive(Deserialize)]
+struct PostedTime {
+    topic: String,
+    partition: Unquoted<i32>,
+    timestamp: String,
+    /// Kafka's consumer takes it with a position, and has no use for it.
+    #[serde(rename = "metadata")]
+    _metadata: Option<Unquoted<String>>,
+}
+
+impl BodyObject for PostedTime {}
 
 pub(super) fn partitions_schema() -> Value {
     json!({"type": "object", "required": ["partitions"], "properties": {"partitions": {"type": "array", "items": {
@@ -63,6 +102,20 @@ pub(super) fn offsets_schema() -> Value {
     }}}})
 }
 
+pub(super) fn positions_schema() -> Value {
+    let mut schema = offsets_schema();
+    schema["properties"]["timestamps"] = json!({"type": "array", "items": {
+        "type": "object",
+        "required": ["topic", "partition", "timestamp"],
+        "properties": {
+            "topic": {"type": "string"},
+            "partition": {"type": "integer", "minimum": 0},
+            "timestamp": {"type": "string", "format": "date-time"},
+        },
+    }});
+    schema
+}
+
 pub(super) async fn assign(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
     let instance = state.instance(&call)?;
     instance.turn().await?.assign(partitions(&call)?).map(|()| answer::empty())
@@ -80,10 +133,25 @@ pub(super) async fn assignment(state: Arc<ProxyState>, call: HttpCall) -> HttpRe
 }
 
 pub(super) async fn seek(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
-    let (instance, offsets) = (state.instance(&call)?, offsets(&call, 0)?);
+    let instance = state.instance(&call)?;
+    let body: PositionsBody = call.optional_json()?.unwrap_or_default();
+    let (offsets, mut times) = (offsets(&call, body.offsets, 0)?, BTreeMap::new());
+    for PostedTime { topic, partition: Unquoted(index), timestamp, .. } in body.timestamps.0 {
+        let millis = time_text::read(&timestamp).map_err(|fault| HttpError::new(422, fault))?;
+        times.insert(find(&call, &topic, index)?, OffsetSpec::Timestamp(millis));
+    }
+    if let Some(twice) = times.keys().find(|partition| offsets.contains_key(partition)) {
+        return Err(HttpError::new(422, format!("{twice} has an offset and a time; send one")));
+    }
+    let named: Vec<TopicPartition> = offsets.keys().chain(times.keys()).cloned().collect();
     let mut turn = instance.turn().await?;
-    check_assigned(&mut turn, &offsets.keys().cloned().collect::<Vec<_>>()).await?;
+    check_assigned(&mut turn, &named).await?;
     offsets.iter().try_for_each(|(partition, to)| turn.consumer.seek(partition, to.offset))?;
+    times.iter().try_for_each(|(partition, time)| turn.consumer.seek_to(partition, *time))?;
+    // The first step finds the times. The second finds the end for a time that no record has reached.
+    for _step in 0..if times.is_empty() { 0 } else { 2 } {
+        turn.attend().await?;
+    }
     Ok(answer::empty())
 }
 
@@ -103,9 +171,13 @@ async fn seek_to(
     call: &HttpCall,
     spec: OffsetSpec,
 ) -> HttpResult<HttpResponse> {
-    let (instance, partitions) = (state.instance(call)?, partitions(call)?);
+    let (instance, mut partitions) = (state.instance(call)?, partitions(call)?);
     let mut turn = instance.turn().await?;
     check_assigned(&mut turn, &partitions).await?;
+    // As for Kafka's consumer, no partition stands for all.
+    if partitions.is_empty() {
+        partitions.extend(turn.consumer.assignment().cloned());
+    }
     partitions.iter().try_for_each(|partition| turn.consumer.seek_to(partition, spec))?;
     // The end is that of this moment, not that of the next request for records.
     turn.attend().await.map(|()| answer::empty())
@@ -124,12 +196,14 @@ async fn check_assigned(turn: &mut InstanceState, partitions: &[TopicPartition])
 }
 
 pub(super) async fn commit(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
+    let instance = state.instance(&call)?;
+    let named = call.optional_json::<OffsetsBody>()?.and_then(|body| body.offsets);
     // The body names the last record that was read, as for Confluent's proxy. Kafka stores the next offset.
-    let (instance, offsets) = (state.instance(&call)?, offsets(&call, 1)?);
+    let named = named.map(|list| offsets(&call, list, 1)).transpose()?;
     let mut turn = instance.turn().await?;
-    match offsets.is_empty() {
-        true => turn.consumer.commit().await?,
-        false => turn.consumer.commit_offsets(&offsets).await?,
+    match named {
+        None => turn.consumer.commit().await?,
+        Some(offsets) => turn.consumer.commit_offsets(&offsets).await?,
     }
     answer::json(V2, &json!([]))
 }
@@ -151,20 +225,22 @@ pub(super) async fn committed(state: Arc<ProxyState>, call: HttpCall) -> HttpRes
 }
 
 fn partitions(call: &HttpCall) -> HttpResult<Vec<TopicPartition>> {
-    let body: PartitionsBody = call.json()?;
-    body.partitions.iter().map(|entry| find(call, &entry.topic, entry.partition)).collect()
+    let Posted(PartitionsBody { partitions }) = call.json()?;
+    partitions.0.iter().map(|entry| find(call, &entry.topic, entry.partition.0)).collect()
 }
 
-fn offsets(call: &HttpCall, added: u64) -> HttpResult<BTreeMap<TopicPartition, Committed>> {
-    let body: OffsetsBody =
-        if call.body.is_empty() { OffsetsBody::default() } else { call.json()? };
-    let entry = |PostedOffset { topic, partition, offset, metadata }| {
+fn offsets(
+    call: &HttpCall,
+    posted: PostedList<PostedOffset>,
+    added: u64,
+) -> HttpResult<BTreeMap<TopicPartition, Committed>> {
+    let entry = |PostedOffset { topic, partition, offset: Unquoted(offset), metadata }| {
         let too_large = |_| HttpError::new(422, format!("{offset} is too large for an offset"));
         let offset = i64::try_from(offset.saturating_add(added)).map_err(too_large)?;
-        let metadata = metadata.unwrap_or_default().into();
-        Ok((find(call, &topic, partition)?, Committed { offset, leader_epoch: -1, metadata }))
+        let metadata = given(metadata).unwrap_or_default().into();
+        Ok((find(call, &topic, partition.0)?, Committed { offset, leader_epoch: -1, metadata }))
     };
-    body.offsets.into_iter().map(entry).collect()
+    posted.0.into_iter().map(entry).collect()
 }
 
 fn find(call: &HttpCall, topic: &str, partition: i32) -> HttpResult<TopicPartition> {

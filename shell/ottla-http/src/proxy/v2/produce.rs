@@ -14,19 +14,31 @@ use super::media::{self, V2};
 use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::fields::{BodyObject, Posted, PostedList, Unquoted, given};
+use crate::proxy::encoder::PartEncoder;
 use crate::proxy::producers::{RECORD_OVERHEAD_BYTES, RECORDS_MAX};
 use crate::proxy::state::ProxyState;
-use crate::records::payload::{self, PayloadFormat, RecordPart};
-use crate::records::schemas::{SchemaChoice, WriterSchema, WriterSchemas};
+use crate::records::payload::{PayloadFormat, RecordPart};
+use crate::records::schemas::{self, SchemaChoice, WriterSchema, WriterSchemas};
+use crate::records::topics::FoundTopic;
+use crate::spelling;
+use crate::work::SHORT_BYTES_MAX;
 
 #[derive(Deserialize)]
 struct ProduceBody<'a> {
-    #[serde(borrow, deserialize_with = "limited")]
-    records: Vec<PostedRecord<'a>>,
+    #[serde(borrow)]
+    records: PostedList<PostedRecord<'a>, RECORDS_MAX>,
     key_schema: Option<String>,
-    key_schema_id: Option<i32>,
+    key_schema_id: Option<Unquoted<i32>>,
     value_schema: Option<String>,
-    value_schema_id: Option<i32>,
+    value_schema_id: Option<Unquoted<i32>>,
+}
+
+impl BodyObject for ProduceBody<'_> {
+    fn refusal(name: &str) -> Option<&'static str> {
+        crate::proxy::is_of_record(name)
+            .then_some("each record has its own key, value and partition")
+    }
 }
 
 #[derive(Deserialize)]
@@ -35,7 +47,22 @@ struct PostedRecord<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
-    partition: Option<i32>,
+    partition: Option<Unquoted<i32>>,
+}
+
+impl BodyObject for PostedRecord<'_> {
+    const DECISIVE: &'static [&'static str] = &["value"];
+
+    fn refusal(name: &str) -> Option<&'static str> {
+        match spelling::letters(name).as_str() {
+            "header" | "timestamp" => Some(
+                "version 2 stores neither headers nor times; use /v3/clusters/ID/topics/TOPIC/records",
+            ),
+            other => {
+                other.contains("schema").then_some("a schema stands beside the list of records")
+            }
+        }
+    }
 }
 
 pub(super) fn schema() -> Value {
@@ -52,41 +79,50 @@ pub(super) fn schema() -> Value {
 
 pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
     let format = format_of(&call)?;
-    let body: ProduceBody<'_> = call.json()?;
-    if body.records.is_empty() {
+    let Posted::<ProduceBody<'_>>(body) = call.json()?;
+    if body.records.0.is_empty() {
         return Err(HttpError::new(422, "records is empty; send at least one"));
     }
-    let _memory = call.node()?.memory.hold(body.records.len() * RECORD_OVERHEAD_BYTES)?;
+    let _memory = call.node()?.memory.hold(body.records.0.len() * RECORD_OVERHEAD_BYTES)?;
     let writer = state.producers.writer(&call).await?;
-    let in_path =
-        call.pattern.ends_with("{partition}").then(|| writer.topic.partition_of_path(&call));
-    let in_path = in_path.transpose()?.map(|found| found.partition);
-    let key_schema = schema_of(&call, format, &body, RecordPart::Key).await?;
-    let value_schema = schema_of(&call, format, &body, RecordPart::Value).await?;
-    let mut records = Vec::with_capacity(body.records.len());
-    for (index, record) in body.records.iter().enumerate() {
-        let encode = |part: RecordPart, schema: &Option<WriterSchema>, json: Option<&RawValue>| {
-            let bytes =
-                json.map(|json| payload::to_bytes(format, schema.as_ref(), json)).transpose();
-            bytes.map_err(|fault| {
-                HttpError::new(
-                    42203,
-                    format!("the {} of record {index} is wrong: {fault}", part.name()),
-                )
-            })
-        };
-        let partition = in_path.or(record.partition);
-        partition.map(|index| writer.topic.partition(index)).transpose()?;
-        records.push(ProducerRecord {
-            topic: writer.topic.name.clone(),
-            partition,
-            key: encode(RecordPart::Key, &key_schema, record.key)?,
-            value: encode(RecordPart::Value, &value_schema, record.value)?,
-            ..ProducerRecord::default()
-        });
-    }
-    let ids = [key_schema, value_schema].map(|schema| json!(schema.map(|schema| schema.id)));
+    let has_schemas = matches!(format, PayloadFormat::Schema(_));
+    let work = call.work(has_schemas || call.body.len() > SHORT_BYTES_MAX)?;
+    let mut encoder = PartEncoder::new(&call, &work)?;
+    let (records, ids) =
+        work.run(encode(&call, (format, &body), &writer.topic, &mut encoder)).await?;
     Ok(response(writer.write(records).await, &ids))
+}
+
+/// The records, and the ids of the schemas of their keys and values.
+async fn encode(
+    call: &HttpCall,
+    (format, body): (PayloadFormat, &ProduceBody<'_>),
+    topic: &FoundTopic,
+    encoder: &mut PartEncoder<'_>,
+) -> HttpResult<(Vec<ProducerRecord>, [Value; 2])> {
+    let in_path = call.pattern.ends_with("{partition}").then(|| topic.partition_of_path(call));
+    let in_path = in_path.transpose()?.map(|found| found.partition);
+    let key_schema = schema_of(call, format, body, RecordPart::Key).await?;
+    let value_schema = schema_of(call, format, body, RecordPart::Value).await?;
+    let mut records = Vec::with_capacity(body.records.0.len());
+    for (index, record) in body.records.0.iter().enumerate() {
+        let wrong = |part: &'static str| {
+            move |fault| {
+                HttpError::new(42203, format!("the {part} of record {index} is wrong: {fault}"))
+            }
+        };
+        let partition = given(record.partition).or(in_path);
+        if in_path.is_some() && partition != in_path {
+            let text = format!("record {index} names another partition than the path");
+            return Err(HttpError::new(422, text));
+        }
+        partition.map(|index| topic.partition(index)).transpose()?;
+        let key = encoder.encode((format, key_schema.as_ref()), record.key, wrong("key")).await?;
+        let value = encoder.encode((format, value_schema.as_ref()), record.value, wrong("value"));
+        let (topic, value) = (topic.name.clone(), value.await?);
+        records.push(ProducerRecord { topic, partition, key, value, ..ProducerRecord::default() });
+    }
+    Ok((records, [key_schema, value_schema].map(|schema| json!(schema.map(|schema| schema.id)))))
 }
 
 fn format_of(call: &HttpCall) -> HttpResult<PayloadFormat> {
@@ -104,41 +140,50 @@ fn format_of(call: &HttpCall) -> HttpResult<PayloadFormat> {
     )
 }
 
-/// `None` if the format has no schemas, or no record has this part.
+/// `None` if the request names no schema for this part, and needs none.
 async fn schema_of(
     call: &HttpCall,
     format: PayloadFormat,
     body: &ProduceBody<'_>,
     part: RecordPart,
 ) -> HttpResult<Option<WriterSchema>> {
-    let (id, text, code, is_used) = match part {
-        RecordPart::Key => (
-            body.key_schema_id,
-            &body.key_schema,
-            42201,
-            body.records.iter().any(|one| one.key.is_some()),
-        ),
-        RecordPart::Value => (
-            body.value_schema_id,
-            &body.value_schema,
-            42202,
-            body.records.iter().any(|one| one.value.is_some()),
-        ),
+    let (id, text, code) = match part {
+        RecordPart::Key => (body.key_schema_id, &body.key_schema, 42201),
+        RecordPart::Value => (body.value_schema_id, &body.value_schema, 42202),
     };
-    let (PayloadFormat::Schema(format), true) = (format, is_used) else { return Ok(None) };
+    let has_part = |one: &PostedRecord<'_>| match part {
+        RecordPart::Key => one.key.is_some(),
+        RecordPart::Value => one.value.is_some(),
+    };
+    // Clients in languages without null send these for "none".
+    let (id, text) =
+        (given(id).filter(|id| *id > 0), text.as_ref().filter(|text| !text.is_empty()));
     let name = part.name();
-    let choice = match (id, text) {
-        (Some(id), _) => SchemaChoice::Id(id),
-        (None, Some(text)) => SchemaChoice::Text(text.clone()),
-        (None, None) => {
-            return Err(HttpError::new(
-                code,
-                format!("the records have a {name}; send {name}_schema or {name}_schema_id"),
-            ));
+    let choice = id.map(SchemaChoice::Id).or_else(|| text.cloned().map(SchemaChoice::Text));
+    let (format, choice) = match (format, choice) {
+        (PayloadFormat::Schema(format), Some(choice)) => (format, choice),
+        (PayloadFormat::Schema(_), None) if body.records.0.iter().any(has_part) => {
+            let text = format!("the records have a {name}; send {name}_schema or {name}_schema_id");
+            return Err(HttpError::new(code, text));
+        }
+        (_, None) => return Ok(None),
+        (plain, Some(_)) => {
+            let field = format!("{name}_schema{}", if id.is_some() { "_id" } else { "" });
+            let advice = "set Content-Type to that of avro, protobuf or jsonschema";
+            let text = format!("the format {} cannot use {field}; {advice}", plain.name());
+            return Err(HttpError::new(422, text));
         }
     };
     let subject = format!("{}-{name}", call.parameter("topic"));
-    WriterSchemas::new(call).find(&subject, Some(format), choice).await.map(Some)
+    let schema = WriterSchemas::new(call).find(&subject, Some(format), choice).await?;
+    if let (Some(id), Some(text)) = (id, text)
+        && text != schema.parsed.canonical()
+        && schemas::parse(format, text)?.normalized() != schema.parsed.normalized()
+    {
+        let text = format!("{name}_schema is not schema {id}; send only one of them");
+        return Err(HttpError::new(42205, text));
+    }
+    Ok(Some(schema))
 }
 
 /// Status 200 even if records have failed, unless for a missing right.
@@ -173,31 +218,4 @@ fn response(
     text.pop();
     text.push_str(&format!(r#"],"key_schema_id":{key_id},"value_schema_id":{value_id}}}"#));
     answer::with_status(status, answer::whole(V2, text))
-}
-
-/// Stops at [`RECORDS_MAX`]: an empty record has two bytes in the body, and far more in memory.
-fn limited<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<PostedRecord<'de>>, D::Error> {
-    struct RecordList;
-    impl<'de> serde::de::Visitor<'de> for RecordList {
-        type Value = Vec<PostedRecord<'de>>;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            write!(f, "a list of at most {RECORDS_MAX} records")
-        }
-
-        fn visit_seq<A: serde::de::SeqAccess<'de>>(
-            self,
-            mut list: A,
-        ) -> Result<Self::Value, A::Error> {
-            let mut records = Vec::new();
-            while let Some(record) = list.next_element()? {
-                if records.len() == RECORDS_MAX {
-                    return Err(serde::de::Error::invalid_length(RECORDS_MAX + 1, &self));
-                }
-                records.push(record);
-            }
-            Ok(records)
-        }
-    }
-    input.deserialize_seq(RecordList)
 }

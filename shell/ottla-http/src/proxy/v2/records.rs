@@ -14,15 +14,19 @@ use super::media;
 use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::memory::HeldMemory;
+use crate::proxy::instance::InstanceState;
 use crate::proxy::state::ProxyState;
 use crate::records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use crate::records::schemas::RecordSchemas;
+use crate::work::{HttpWork, WorkOwner};
 
 /// Limits of the wait for records. A shorter one would end before the first fetch.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// No further record joins an answer of this size.
+/// No further record joins an answer of this size, or after this time of work.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<HttpResponse> {
     let instance = state.instance(&call)?;
@@ -46,41 +50,67 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     call.peer.is_watched.store(true, Relaxed);
     let (node, mut turn) = (call.node()?, instance.turn().await?);
     let (schemas, mut memory) = (RecordSchemas::of(node)?, node.memory.hold(0)?);
-    let records = turn.poll(wait).await?;
-    if let Err(error) = check_receiver(&call, &records) {
-        turn.put_back(&records);
-        return Err(error);
+    let records = turn.poll((node, &WorkOwner::Caller(call.caller.clone())), wait).await?;
+    let mut polled = PolledRecords { instance: &mut turn, records: &records, returned: 0 };
+    check_receiver(&call, &records)?;
+    let uses_schemas = matches!(format, PayloadFormat::Schema(_));
+    let is_long = payload::is_long_work(records.iter(), uses_schemas);
+    let work = call.work(is_long)?;
+    let writing = write_all((&work, &schemas), (format, bytes_max), &records, &mut memory);
+    let (text, count) = work.run(writing).await?;
+    if is_long {
+        // The connection looks for its client only while this task waits.
+        tokio::task::yield_now().await;
+        check_receiver(&call, &records)?;
     }
-    let (mut text, mut bytes, mut taken) = (String::from("["), 0, 0);
-    for record in &records {
-        bytes += [&record.key, &record.value]
-            .into_iter()
-            .flatten()
-            .map(|part| part.len() as u64)
-            .sum::<u64>();
-        if taken > 0 && (bytes > bytes_max || text.len() >= ANSWER_BYTES_MAX) {
+    polled.returned = count;
+    Ok(answer::whole(media_type, memory.with(text)))
+}
+
+/// Puts back the records that are not in the answer, also after an error and if the request is dropped.
+struct PolledRecords<'a> {
+    instance: &'a mut InstanceState,
+    records: &'a [ConsumedRecord],
+    returned: usize,
+}
+
+impl Drop for PolledRecords<'_> {
+    fn drop(&mut self) {
+        self.instance.put_back(&self.records[self.returned..]);
+    }
+}
+
+/// The answer, and the number of its records.
+async fn write_all(
+    (work, schemas): (&HttpWork, &RecordSchemas),
+    (format, bytes_max): (PayloadFormat, u64),
+    records: &[ConsumedRecord],
+    memory: &mut HeldMemory,
+) -> HttpResult<(String, usize)> {
+    let (mut text, mut bytes, mut count) = (String::from("["), 0, 0);
+    for record in records {
+        let parts = [&record.key, &record.value].into_iter().flatten();
+        bytes += parts.map(|part| part.len() as u64).sum::<u64>();
+        let is_full = text.len() >= ANSWER_BYTES_MAX || work.spent() >= ANSWER_TIME_MAX;
+        if count > 0 && (bytes > bytes_max || is_full) {
             break;
         }
         let before = text.len();
-        match write(&mut text, &schemas, format, record)
-            .await
-            .and_then(|()| memory.resize(text.len()))
-        {
-            Ok(()) => taken += 1,
-            Err(error) if taken == 0 => {
-                turn.put_back(&records);
-                return Err(error);
-            }
+        let written = write(&mut text, (work, schemas), format, record).await;
+        match written.and_then(|()| memory.resize(text.len())) {
+            Ok(()) => count += 1,
+            Err(error) if count == 0 => return Err(error),
             Err(_) => {
                 text.truncate(before);
                 break;
             }
         }
+        work.give_way().await;
     }
-    turn.put_back(&records[taken..]);
     text.truncate(text.trim_end_matches(',').len());
     text.push(']');
-    Ok(answer::whole(media_type, memory.with(text)))
+    text.shrink_to_fit();
+    Ok((text, count))
 }
 
 fn check_receiver(call: &HttpCall, records: &[ConsumedRecord]) -> HttpResult<()> {
@@ -97,7 +127,7 @@ fn check_receiver(call: &HttpCall, records: &[ConsumedRecord]) -> HttpResult<()>
 
 async fn write(
     out: &mut String,
-    schemas: &RecordSchemas,
+    (work, schemas): (&HttpWork, &RecordSchemas),
     format: PayloadFormat,
     record: &ConsumedRecord,
 ) -> HttpResult<()> {
@@ -119,7 +149,10 @@ async fn write(
                     Ok(())
                 }
             },
-            _ => payload::write_plain(out, format, bytes),
+            _ => {
+                let _room = work.workers.room(payload::plain_room(bytes)).await;
+                payload::write_plain(out, format, bytes)
+            }
         };
         written.map_err(|fault| {
             let (part, advice) = (part.name(), "move the position past it, or use the format binary");

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use hyper::StatusCode;
+use hyper::header::{HeaderValue, LOCATION};
 use ottla_client::admin::{
     AclBinding, AclFilter, AclNames, AclOperation, AclPatternType, AclPermission, AclResourceType,
 };
@@ -13,6 +14,7 @@ use super::links::ClusterCall;
 use crate::answer::{self, HttpResponse, JSON};
 use crate::call::{HttpCall, escaped};
 use crate::error::{HttpError, HttpResult};
+use crate::fields::{BodyObject, Posted, PostedList};
 
 pub(super) const FILTER: &[(&str, &str, &str)] = &[
     (
@@ -39,6 +41,19 @@ struct AclBody {
     permission: String,
 }
 
+impl BodyObject for AclBody {}
+
+#[derive(Deserialize)]
+struct AclListBody {
+    data: PostedList<AclBody>,
+}
+
+impl BodyObject for AclListBody {}
+
+pub(super) fn list_schema() -> Value {
+    json!({"type": "object", "required": ["data"], "properties": {"data": {"type": "array", "items": schema()}}})
+}
+
 pub(super) fn schema() -> Value {
     json!({"type": "object", "required": FILTER.iter().map(|(name, ..)| *name).collect::<Vec<_>>(), "properties": {
         "resource_type": {"enum": names(AclResourceType::VALUES)},
@@ -53,12 +68,31 @@ pub(super) fn schema() -> Value {
 
 pub(super) async fn list(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     let found = matching(&cluster).await?;
-    cluster.list("KafkaAcl", found.iter().map(|acl| resource(&cluster, acl)))
+    let all = || found.iter().map(|acl| resource(&cluster, acl));
+    cluster.long_list("KafkaAcl", found.len(), all).await
 }
 
 pub(super) async fn create(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let body: AclBody = cluster.call.json()?;
-    let acl = AclBinding {
+    let acl = binding(cluster.call.json::<Posted<_>>()?.0)?;
+    cluster.admin.create_acls(std::slice::from_ref(&acl)).await?;
+    let described = resource(&cluster, &acl);
+    let mut answer = answer::json(JSON, &described)?;
+    let location = described["metadata"]["self"].as_str().map(HeaderValue::from_str);
+    answer.headers_mut().extend(location.and_then(Result::ok).map(|url| (LOCATION, url)));
+    Ok(answer::with_status(StatusCode::CREATED, answer))
+}
+
+pub(super) async fn create_all(cluster: ClusterCall) -> HttpResult<HttpResponse> {
+    let Posted(AclListBody { data }) = cluster.call.json()?;
+    let acls = data.0.into_iter().map(binding).collect::<HttpResult<Vec<_>>>()?;
+    if !acls.is_empty() {
+        cluster.admin.create_acls(&acls).await?;
+    }
+    Ok(answer::empty())
+}
+
+fn binding(body: AclBody) -> HttpResult<AclBinding> {
+    Ok(AclBinding {
         resource_type: named(AclResourceType::VALUES, &body.resource_type)?,
         name: body.resource_name.into(),
         pattern_type: named(AclPatternType::VALUES, &body.pattern_type)?,
@@ -66,9 +100,7 @@ pub(super) async fn create(cluster: ClusterCall) -> HttpResult<HttpResponse> {
         host: body.host.into(),
         operation: named(AclOperation::VALUES, &body.operation)?,
         permission: named(AclPermission::VALUES, &body.permission)?,
-    };
-    cluster.admin.create_acls(std::slice::from_ref(&acl)).await?;
-    Ok(answer::with_status(StatusCode::CREATED, answer::json(JSON, &resource(&cluster, &acl))?))
+    })
 }
 
 pub(super) async fn delete(cluster: ClusterCall) -> HttpResult<HttpResponse> {

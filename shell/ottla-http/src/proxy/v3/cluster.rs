@@ -26,11 +26,14 @@ pub(super) async fn broker(cluster: ClusterCall) -> HttpResult<HttpResponse> {
 
 async fn described(cluster: &ClusterCall) -> HttpResult<Value> {
     let controller = cluster.admin.client().metadata(Some(&[])).await?.controller_id;
-    let fields = json!({"controller": cluster.link(&format!("/brokers/{controller}"))});
+    let fields = json!({
+        "controller": (controller >= 0).then(|| cluster.link(&format!("/brokers/{controller}"))),
+        "partition_reassignments": cluster.link("/topics/-/partitions/-/reassignment"),
+    });
     Ok(cluster.resource(
         "KafkaCluster",
         "",
-        &["acls", "brokers", "consumer-groups", "topics"],
+        &["acls", "brokers", "broker-configs", "consumer-groups", "topics"],
         fields,
     ))
 }
@@ -39,7 +42,7 @@ async fn all_brokers(cluster: &ClusterCall) -> HttpResult<Vec<Value>> {
     let known = cluster.admin.client().metadata(Some(&[])).await?;
     let brokers = known.brokers.values().map(|one| {
         let fields = json!({"broker_id": one.id, "host": one.host.as_str(), "port": one.port, "rack": one.rack.as_deref()});
-        cluster.resource("KafkaBroker", &format!("/brokers/{}", one.id), &[], fields)
+        cluster.resource("KafkaBroker", &format!("/brokers/{}", one.id), &["configs", "partition-replicas"], fields)
     });
     Ok(brokers.collect())
 }

@@ -1,45 +1,59 @@
 //! Consumer groups, their members and their lag.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use ottla_client::admin::{GroupDescription, GroupMember};
-use ottla_client::{Isolation, OffsetSpec};
+use hyper::StatusCode;
+use ottla_client::admin::{GroupDescription, GroupListing, GroupMember};
+use ottla_client::{Isolation, Lane, OffsetSpec, Target, TopicPartition};
 use ottla_protocol::Str;
+use ottla_protocol::messages::ConsumerGroupDescribeRequest;
 use serde_json::{Value, json};
 
 use super::links::ClusterCall;
+use super::partitions;
 use crate::answer::{self, HttpResponse, JSON};
 use crate::call::escaped;
 use crate::error::{HttpError, HttpResult};
 use crate::records::topics;
 
 pub(super) async fn list(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let listed = cluster.admin.list_groups().await?;
-    // The assignor would take one more request for each group.
-    let groups = listed
-        .iter()
-        .filter(|one| matches!(one.protocol_type.as_str(), "" | "consumer"))
-        .map(|one| {
-            let (group, state, protocol_type) =
-                (one.group.clone(), one.state.clone(), one.protocol_type.clone());
-            let (protocol, members) = (Str::default(), Vec::new());
-            resource(
-                &cluster,
-                &GroupDescription {
-                    group,
-                    state,
-                    protocol_type,
-                    protocol,
-                    coordinator: one.coordinator,
-                    members,
-                },
-            )
-        });
-    cluster.list("KafkaConsumerGroup", groups)
+    let (mut listed, mut groups) = (cluster.admin.list_groups().await?, Vec::new());
+    listed.retain(|one| matches!(one.protocol_type.as_str(), "" | "consumer"));
+    for one in listed {
+        match described(&cluster, &one.group).await {
+            // The group has ended since it was listed.
+            Err(error) if error.status == StatusCode::NOT_FOUND => {}
+            // With DESCRIBE on the cluster, the list has all groups.
+            Err(error) if error.status == StatusCode::FORBIDDEN => {
+                let text =
+                    "partition_assignor is empty where the caller may not DESCRIBE the group";
+                cluster.call.warn(text.to_owned());
+                groups.push(TypedGroup::of_listing(one));
+            }
+            found => groups.push(found?),
+        }
+    }
+    let all = || groups.iter().map(|group| resource(&cluster, group));
+    cluster.long_list("KafkaConsumerGroup", groups.len(), all).await
 }
 
 pub(super) async fn get(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    answer::json(JSON, &resource(&cluster, &of_path(&cluster).await?))
+    let name = Str::copy_from(cluster.call.parameter("group"));
+    answer::json(JSON, &resource(&cluster, &described(&cluster, &name).await?))
+}
+
+pub(super) async fn assignments(cluster: ClusterCall) -> HttpResult<HttpResponse> {
+    let assigned = assigned(&cluster).await?;
+    let all = || assigned.iter().map(|at| assignment_resource(&cluster, at));
+    cluster.long_list("KafkaConsumerAssignment", assigned.len(), all).await
+}
+
+pub(super) async fn assignment(cluster: ClusterCall) -> HttpResult<HttpResponse> {
+    let mut assigned = assigned(&cluster).await?;
+    assigned.retain(|at| is_of_path(&cluster, at));
+    let found = assigned.iter().map(|at| assignment_resource(&cluster, at));
+    cluster.pick(found.collect(), "partition_id", "partition")
 }
 
 pub(super) async fn consumers(cluster: ClusterCall) -> HttpResult<HttpResponse> {
@@ -51,23 +65,35 @@ pub(super) async fn consumer(cluster: ClusterCall) -> HttpResult<HttpResponse> {
 }
 
 pub(super) async fn lag(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let mut lags = all_lags(&cluster).await?;
-    lags.retain(|one| one["topic_name"] == cluster.call.parameter("topic"));
-    cluster.pick(lags, "partition_id", "partition")
+    let group = of_path(&cluster).await?;
+    let mut lags = all_lags(&cluster, &group).await?;
+    lags.retain(|one| is_of_path(&cluster, &one.at));
+    let found = lags.iter().map(|one| lag_resource(&cluster, one));
+    cluster.pick(found.collect(), "partition_id", "partition")
 }
 
 pub(super) async fn lags(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    cluster.list("KafkaConsumerLag", all_lags(&cluster).await?)
+    let group = of_path(&cluster).await?;
+    let lags = all_lags(&cluster, &group).await?;
+    let all = || lags.iter().map(|one| lag_resource(&cluster, one));
+    cluster.long_list("KafkaConsumerLag", lags.len(), all).await
 }
 
 pub(super) async fn lag_summary(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let (lags, group) = (all_lags(&cluster).await?, cluster.call.parameter("group"));
-    let lag = |one: &Value| one["lag"].as_i64().unwrap_or(0);
-    let worst = lags.iter().max_by_key(|one| lag(one));
+    let (described, group) = (of_path(&cluster).await?, cluster.call.parameter("group"));
+    let lags = all_lags(&cluster, &described).await?;
+    let worst = lags.iter().max_by_key(|one| one.lag());
     let worst = worst
         .ok_or_else(|| HttpError::new(404, format!("group {group:?} has committed no offsets")))?;
-    let total = lags.iter().map(lag).fold(0, i64::saturating_add);
-    let mut fields = json!({"consumer_group_id": group, "max_lag": lag(worst), "total_lag": total});
+    let total = lags.iter().map(CommittedLag::lag).fold(0, i64::saturating_add);
+    let mut fields = json!({
+        "consumer_group_id": group,
+        "max_lag": worst.lag(),
+        "total_lag": total,
+        "max_lag_consumer": cluster.link(&member_path(group, worst.owner.map_or("", |one| &one.member_id))),
+        "max_lag_partition": cluster.link(&partitions::path_of(&worst.at.topic, worst.at.partition)),
+    });
+    let worst = lag_resource(&cluster, worst);
     for name in ["consumer_id", "instance_id", "client_id", "topic_name", "partition_id"] {
         fields[format!("max_lag_{name}")] = worst[name].clone();
     }
@@ -76,22 +102,102 @@ pub(super) async fn lag_summary(cluster: ClusterCall) -> HttpResult<HttpResponse
 }
 
 async fn of_path(cluster: &ClusterCall) -> HttpResult<GroupDescription> {
-    let name = Str::copy_from(cluster.call.parameter("group"));
-    let group =
-        Some(cluster.admin.describe_group(&name).await?).filter(|group| group.state != "Dead");
-    group.ok_or_else(|| HttpError::new(404, format!("group {name:?} does not exist")))
+    Ok(typed(cluster, &Str::copy_from(cluster.call.parameter("group"))).await?.1)
+}
+
+async fn typed(cluster: &ClusterCall, name: &Str) -> HttpResult<(&'static str, GroupDescription)> {
+    let found = Some(cluster.admin.describe_typed_group(name).await?);
+    let found = found.filter(|(_, group)| group.state != "Dead");
+    found.ok_or_else(|| HttpError::new(404, format!("group {name:?} does not exist")))
+}
+
+/// A group without its members.
+struct TypedGroup {
+    group: GroupDescription,
+    kind: &'static str,
+    /// It has the protocol `consumer`, and members that still use `classic`.
+    is_mixed: bool,
+}
+
+impl TypedGroup {
+    fn of_listing(listing: GroupListing) -> TypedGroup {
+        let GroupListing { group, protocol_type, state, kind, coordinator } = listing;
+        let (protocol, members) = (Str::default(), Vec::new());
+        let group =
+            GroupDescription { group, state, protocol_type, protocol, coordinator, members };
+        TypedGroup {
+            group,
+            kind: if kind == "consumer" { "consumer" } else { "classic" },
+            is_mixed: false,
+        }
+    }
+}
+
+async fn described(cluster: &ClusterCall, name: &Str) -> HttpResult<TypedGroup> {
+    const CLASSIC_MEMBER: i8 = 0;
+    let ((kind, group), mut is_mixed) = (typed(cluster, name).await?, false);
+    if kind == "consumer" && !group.members.is_empty() {
+        let request =
+            ConsumerGroupDescribeRequest { group_ids: vec![name.clone()], ..Default::default() };
+        let (client, to) = (cluster.admin.client(), Target::Broker(group.coordinator));
+        for one in client.call(to, Lane::default(), &request, Duration::ZERO).await?.groups {
+            ottla_client::Error::check(
+                one.error_code,
+                || format!("describe group {name:?}"),
+                None,
+            )?;
+            is_mixed |= one.members.iter().any(|member| member.member_type == CLASSIC_MEMBER);
+        }
+    }
+    Ok(TypedGroup { group: GroupDescription { members: Vec::new(), ..group }, kind, is_mixed })
+}
+
+/// The partitions of the member in the path.
+async fn assigned(cluster: &ClusterCall) -> HttpResult<Vec<TopicPartition>> {
+    let (wanted, members) = (cluster.call.parameter("consumer"), of_path(cluster).await?.members);
+    let member = members.into_iter().find(|member| member.member_id == wanted);
+    let missing = || HttpError::new(404, format!("there is no consumer {wanted:?}"));
+    let mut assigned = member.ok_or_else(missing)?.assignment;
+    assigned.sort();
+    Ok(assigned)
+}
+
+fn is_of_path(cluster: &ClusterCall, at: &TopicPartition) -> bool {
+    let [topic, partition] = ["topic", "partition"].map(|name| cluster.call.parameter(name));
+    at.topic == topic && partition.parse() == Ok(at.partition)
+}
+
+fn assignment_resource(cluster: &ClusterCall, at: &TopicPartition) -> Value {
+    let [group, member] = ["group", "consumer"].map(|name| cluster.call.parameter(name));
+    let TopicPartition { topic, partition } = at;
+    let fields = json!({
+        "consumer_group_id": group,
+        "consumer_id": member,
+        "topic_name": topic.as_str(),
+        "partition_id": partition,
+        "partition": cluster.link(&partitions::path_of(topic, *partition)),
+        "lag": cluster.link(&format!("{}/lags/{topic}/partitions/{partition}", path_of(group))),
+    });
+    let path = format!("{}/assignments/{topic}/partitions/{partition}", member_path(group, member));
+    cluster.resource("KafkaConsumerAssignment", &path, &[], fields)
+}
+
+fn member_path(group: &str, member: &str) -> String {
+    format!("{}/consumers/{}", path_of(group), escaped(member))
 }
 
 fn path_of(group: &str) -> String {
     format!("/consumer-groups/{}", escaped(group))
 }
 
-fn resource(cluster: &ClusterCall, group: &GroupDescription) -> Value {
+fn resource(cluster: &ClusterCall, TypedGroup { group, kind, is_mixed }: &TypedGroup) -> Value {
     let fields = json!({
         "consumer_group_id": group.group.as_str(),
         "is_simple": group.protocol_type.is_empty(),
         "partition_assignor": group.protocol.as_str(),
         "state": group.state.replace("Rebalance", "_Rebalance").to_ascii_uppercase(),
+        "type": kind.to_ascii_uppercase(),
+        "is_mixed_consumer_group": is_mixed,
         "coordinator": cluster.link(&format!("/brokers/{}", group.coordinator)),
     });
     cluster.resource(
@@ -114,34 +220,60 @@ fn member_fields(group: &str, member: Option<&GroupMember>) -> Value {
 async fn members(cluster: &ClusterCall) -> HttpResult<Vec<Value>> {
     let GroupDescription { group, members, .. } = of_path(cluster).await?;
     let members = members.iter().map(|member| {
-        let path = format!("{}/consumers/{}", path_of(&group), escaped(&member.member_id));
-        cluster.resource("KafkaConsumer", &path, &[], member_fields(&group, Some(member)))
+        let path = member_path(&group, &member.member_id);
+        cluster.resource(
+            "KafkaConsumer",
+            &path,
+            &["assignments"],
+            member_fields(&group, Some(member)),
+        )
     });
     Ok(members.collect())
 }
 
-async fn all_lags(cluster: &ClusterCall) -> HttpResult<Vec<Value>> {
-    let (GroupDescription { group, members, .. }, node) =
-        (of_path(cluster).await?, cluster.call.node()?);
+struct CommittedLag<'a> {
+    at: TopicPartition,
+    owner: Option<&'a GroupMember>,
+    committed: i64,
+    end: i64,
+}
+
+impl CommittedLag<'_> {
+    fn lag(&self) -> i64 {
+        self.end.saturating_sub(self.committed).max(0)
+    }
+}
+
+/// The largest lag comes first.
+async fn all_lags<'a>(
+    cluster: &ClusterCall,
+    GroupDescription { group, members, .. }: &'a GroupDescription,
+) -> HttpResult<Vec<CommittedLag<'a>>> {
+    let node = cluster.call.node()?;
     let owners: BTreeMap<_, _> =
         members.iter().flat_map(|one| one.assignment.iter().map(move |at| (at, one))).collect();
     // The committed offsets first: read after the ends, they could be ahead of them.
-    let mut committed = cluster.admin.group_offsets(&group).await?;
+    let mut committed = cluster.admin.group_offsets(group).await?;
     committed.retain(|at, _| {
         topics::find(node, &at.topic).and_then(|topic| topic.partition(at.partition)).is_ok()
     });
     let wanted: Vec<_> = committed.keys().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
     let ends = cluster.admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?;
-    let lags = committed.iter().filter_map(|(at, committed)| {
-        let (end, mut fields) =
-            (ends.get(at)?.offset, member_fields(&group, owners.get(at).copied()));
-        (fields["topic_name"], fields["partition_id"]) =
-            (at.topic.as_str().into(), at.partition.into());
-        (fields["current_offset"], fields["log_end_offset"]) =
-            (committed.offset.into(), end.into());
-        fields["lag"] = end.saturating_sub(committed.offset).max(0).into();
-        let path = format!("{}/lags/{}/partitions/{}", path_of(&group), at.topic, at.partition);
-        Some(cluster.resource("KafkaConsumerLag", &path, &[], fields))
+    let lags = committed.into_iter().filter_map(|(at, committed)| {
+        let (end, owner) = (ends.get(&at)?.offset, owners.get(&at).copied());
+        Some(CommittedLag { at, owner, committed: committed.offset, end })
     });
-    Ok(lags.collect())
+    let mut lags: Vec<_> = lags.collect();
+    lags.sort_by_key(|one| std::cmp::Reverse(one.lag()));
+    Ok(lags)
+}
+
+fn lag_resource(cluster: &ClusterCall, one: &CommittedLag<'_>) -> Value {
+    let (group, TopicPartition { topic, partition }) = (cluster.call.parameter("group"), &one.at);
+    let mut fields = member_fields(group, one.owner);
+    (fields["topic_name"], fields["partition_id"]) = (topic.as_str().into(), (*partition).into());
+    (fields["current_offset"], fields["log_end_offset"]) = (one.committed.into(), one.end.into());
+    fields["lag"] = one.lag().into();
+    let path = format!("{}/lags/{topic}/partitions/{partition}", path_of(group));
+    cluster.resource("KafkaConsumerLag", &path, &[], fields)
 }

@@ -1,12 +1,18 @@
 //! The frame of all answers: a kind, the cluster's id, and links.
 
 use ottla_client::Admin;
+use ottla_client::cluster::Topic;
 use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
 
 use crate::answer::{self, HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::records::topics;
+
+/// A list with more entries is made in a turn.
+const SHORT_LIST_MAX: usize = 50;
+pub(super) const LIST_END: &str = "]}";
 
 /// A request to this node's cluster.
 pub(super) struct ClusterCall {
@@ -31,6 +37,19 @@ impl ClusterCall {
         Ok(ClusterCall { admin: Admin::new(call.client()?), call, cluster_id, url })
     }
 
+    /// The topic of the path.
+    pub(super) async fn topic(&self) -> HttpResult<Topic> {
+        Ok(self.admin.describe_topic(&topics::of_path(&self.call)?.name).await?)
+    }
+
+    /// The id of the broker in the path. A client would wait for an unknown one until its time is over.
+    pub(super) async fn broker(&self) -> HttpResult<i32> {
+        let (wanted, known) =
+            (self.call.parameter("broker"), self.admin.client().metadata(Some(&[])).await?);
+        let found = wanted.parse().ok().filter(|id| known.brokers.contains_key(id));
+        found.ok_or_else(|| HttpError::new(404, format!("there is no broker {wanted:?}")))
+    }
+
     /// Adds the frame to `fields`, and a link to each of `related` below the resource.
     pub(super) fn resource(
         &self,
@@ -43,8 +62,12 @@ impl ClusterCall {
         fields["cluster_id"] = self.cluster_id.as_str().into();
         let mut name = format!("crn:///kafka={}", self.cluster_id);
         let segments: Vec<&str> = path.split('/').skip(1).collect();
-        for pair in segments.chunks_exact(2) {
-            name.extend(["/", pair[0].trim_end_matches('s'), "=", pair[1]]);
+        for pair in segments.chunks(2) {
+            match pair {
+                [kind, value] => name.extend(["/", kind.trim_end_matches('s'), "=", value]),
+                [last] if !last.contains('?') => name.extend(["/", last]),
+                _ => {}
+            }
         }
         fields["metadata"] = json!({"self": format!("{}{path}", self.url), "resource_name": name});
         for name in related {
@@ -63,11 +86,30 @@ impl ClusterCall {
         kind: &str,
         data: impl IntoIterator<Item = Value>,
     ) -> HttpResult<HttpResponse> {
+        let (mut text, mut memory) = (self.list_start(kind), self.call.node()?.memory.hold(0)?);
+        for (index, entry) in data.into_iter().enumerate() {
+            text.extend([if index > 0 { "," } else { "" }, &entry.to_string()]);
+            memory.resize(text.len())?;
+        }
+        Ok(answer::whole(JSON, memory.with(text + LIST_END)))
+    }
+
+    /// Like [`Self::list`], for `count` entries at most. `data` should make them one at a time: as a value, each takes
+    /// ten times the memory of its text.
+    pub(super) async fn long_list<I: IntoIterator<Item = Value>>(
+        &self,
+        kind: &str,
+        count: usize,
+        data: impl FnOnce() -> I,
+    ) -> HttpResult<HttpResponse> {
+        self.call.work(count > SHORT_LIST_MAX)?.run(async { self.list(kind, data()) }).await
+    }
+
+    /// The text of a list before its first entry.
+    pub(super) fn list_start(&self, kind: &str) -> String {
         let own = format!("{}{}", self.call.base_url(), self.call.head.uri.path());
-        let mut list =
-            json!({"kind": format!("{kind}List"), "metadata": {"self": own, "next": null}});
-        list["data"] = data.into_iter().collect();
-        answer::json(JSON, &list)
+        let metadata = json!({"self": own, "next": null});
+        format!(r#"{{"kind":"{kind}List","metadata":{metadata},"data":["#)
     }
 
     /// The answer to a request for the entry whose `field` has the value of `{parameter}` in the path.

@@ -25,6 +25,11 @@ impl ObjectSplitter {
         self.bytes.len()
     }
 
+    /// The bytes that [`Self::next`] has not looked at.
+    pub(super) fn unscanned_bytes(&self) -> usize {
+        self.bytes.len() - self.scanned
+    }
+
     /// Whether an object has begun and not ended.
     pub(super) fn is_inside(&self) -> bool {
         self.depth > 0

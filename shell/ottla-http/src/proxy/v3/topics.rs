@@ -3,38 +3,65 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
+use hyper::header::{HeaderValue, LOCATION};
 use ottla_client::NewTopic;
 use ottla_client::cluster::Topic;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::links::ClusterCall;
 use crate::answer::{self, HttpResponse, JSON};
 use crate::error::{HttpError, HttpResult};
+use crate::fields::{BodyObject, Posted, PostedList, Unquoted, given};
 use crate::records::topics;
+
+/// Confluent's proxy has one name for a list and the other for one topic.
+pub(super) const QUERY: &[(&str, &str, &str)] = &[
+    ("include_authorized_operations", "boolean", "Fills authorized_operations"),
+    ("includeAuthorizedOperations", "boolean", "The same"),
+];
 
 #[derive(Deserialize)]
 struct NewTopicBody {
     topic_name: String,
-    partitions_count: Option<i32>,
-    replication_factor: Option<i16>,
+    partitions_count: Option<Unquoted<i32>>,
+    replication_factor: Option<Unquoted<i16>>,
+    replicas_assignments: Option<BTreeMap<usize, Vec<i32>>>,
     #[serde(default)]
-    replicas_assignments: BTreeMap<usize, Vec<i32>>,
-    #[serde(default)]
-    configs: Vec<NewTopicSetting>,
-    #[serde(default)]
-    validate_only: bool,
+    configs: PostedList<NewTopicSetting>,
+    validate_only: Option<Unquoted<bool>>,
+}
+
+impl BodyObject for NewTopicBody {
+    fn refusal(name: &str) -> Option<&'static str> {
+        let is_setting = name.contains('.')
+            || ["retention", "cleanup", "setting"].iter().any(|word| name.starts_with(word));
+        is_setting.then_some("the settings of a topic belong into configs")
+    }
 }
 
 #[derive(Deserialize)]
 struct NewTopicSetting {
     name: String,
-    value: Option<String>,
+    value: Option<Unquoted<String>>,
+}
+
+impl BodyObject for NewTopicSetting {
+    const DECISIVE: &'static [&'static str] = &["value"];
 }
 
 #[derive(Deserialize)]
 struct GrowthBody {
-    partitions_count: i32,
+    partitions_count: Unquoted<i32>,
+}
+
+impl BodyObject for GrowthBody {
+    fn refusal(name: &str) -> Option<&'static str> {
+        let is_change =
+            name.contains('.') || name.starts_with("replica") || name.starts_with("config");
+        is_change.then_some("this route only adds partitions")
+    }
 }
 
 pub(super) fn schema() -> Value {
@@ -55,48 +82,80 @@ pub(super) fn growth_schema() -> Value {
 }
 
 pub(super) async fn list(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let known = cluster.admin.list_topics().await?;
-    let listed = known.topics.values().filter(|topic| topic.error_code == 0 && !topic.is_internal);
-    cluster.list("KafkaTopic", listed.map(|topic| resource(&cluster, topic)))
+    let (tells_rights, known) = (tells_rights(&cluster)?, cluster.admin.list_topics().await?);
+    let all = || {
+        let listed = known.topics.values().filter(|one| one.error_code == 0 && !one.is_internal);
+        listed.map(|topic| resource(&cluster, topic, tells_rights))
+    };
+    cluster.long_list("KafkaTopic", known.topics.len(), all).await
 }
 
 pub(super) async fn get(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    answer::json(JSON, &resource(&cluster, &of_path(&cluster).await?))
+    answer::json(JSON, &resource(&cluster, &cluster.topic().await?, tells_rights(&cluster)?))
 }
 
 pub(super) async fn create(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let body: NewTopicBody = cluster.call.json()?;
-    if !body.replicas_assignments.keys().copied().eq(0..body.replicas_assignments.len()) {
+    let Posted::<NewTopicBody>(body) = cluster.call.json()?;
+    let assignments = body.replicas_assignments.unwrap_or_default();
+    if !assignments.keys().copied().eq(0..assignments.len()) {
         return Err(HttpError::new(
             422,
             "replicas_assignments must name the partitions from 0 on, without a gap",
         ));
     }
+    let setting = |one: NewTopicSetting| Some((one.name.into(), given(one.value)?.into()));
     let topic = NewTopic {
         name: body.topic_name.into(),
-        partitions: body.partitions_count,
-        replication_factor: body.replication_factor,
-        assignments: body.replicas_assignments.into_values().collect(),
-        configs: body
-            .configs
-            .into_iter()
-            .filter_map(|one| Some((one.name.into(), one.value?.into())))
-            .collect(),
+        partitions: given(body.partitions_count),
+        replication_factor: given(body.replication_factor),
+        assignments: assignments.into_values().collect(),
+        configs: body.configs.0.into_iter().filter_map(setting).collect(),
     };
-    cluster.admin.create_topic(&topic, body.validate_only).await?;
+    check_counts(&topic)?;
+    let validate_only = given(body.validate_only).unwrap_or(false);
+    cluster.admin.create_topic(&topic, validate_only).await?;
     // The caller may lack the right to describe its new topic.
     let image = cluster.call.node()?.gateway.image();
     let created =
         image.topics.get(&topic.name).map(|one| (one.partitions.len(), one.replication_factor()));
-    let status = if body.validate_only { StatusCode::OK } else { StatusCode::CREATED };
-    let answer =
-        answer::json(JSON, &outline(&cluster, &topic.name, false, created.unwrap_or_default()))?;
-    Ok(answer::with_status(status, answer))
+    let described = outline(&cluster, &topic.name, false, created.unwrap_or(asked_counts(&topic)));
+    let mut answer = answer::json(JSON, &described)?;
+    let location = described["metadata"]["self"].as_str().map(HeaderValue::from_str);
+    answer.headers_mut().extend(location.and_then(Result::ok).map(|url| (LOCATION, url)));
+    Ok(answer::with_status(
+        if validate_only { StatusCode::OK } else { StatusCode::CREATED },
+        answer,
+    ))
+}
+
+/// The numbers of partitions and of replicas. 0 stands for the cluster's default.
+fn asked_counts(topic: &NewTopic) -> (usize, usize) {
+    let count = |number: Option<i32>| number.and_then(|one| one.try_into().ok()).unwrap_or(0);
+    match topic.assignments.first() {
+        Some(replicas) => (topic.assignments.len(), replicas.len()),
+        None => (count(topic.partitions), count(topic.replication_factor.map(i32::from))),
+    }
+}
+
+/// Beside assignments, the client does not send the two numbers.
+fn check_counts(topic: &NewTopic) -> HttpResult<()> {
+    let (partitions, replicas) = asked_counts(topic);
+    let differs = |number: Option<i32>, count: usize| {
+        number.and_then(|one| usize::try_from(one).ok()).is_some_and(|one| one != count)
+    };
+    if differs(topic.partitions, partitions)
+        || differs(topic.replication_factor.map(i32::from), replicas)
+    {
+        let text = "partitions_count or replication_factor contradicts replicas_assignments";
+        return Err(HttpError::new(422, text));
+    }
+    Ok(())
 }
 
 pub(super) async fn grow(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    let (name, body) = (topics::of_path(&cluster.call)?.name, cluster.call.json::<GrowthBody>()?);
-    cluster.admin.create_partitions(&name, body.partitions_count, false).await?;
+    let name = topics::of_path(&cluster.call)?.name;
+    let Posted(GrowthBody { partitions_count: Unquoted(count) }) = cluster.call.json()?;
+    cluster.admin.create_partitions(&name, count, false).await?;
     get(cluster).await
 }
 
@@ -105,21 +164,25 @@ pub(super) async fn delete(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     Ok(answer::empty())
 }
 
-pub(super) async fn partitions(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    cluster.list("KafkaPartition", all_partitions(&cluster).await?)
+fn tells_rights(cluster: &ClusterCall) -> HttpResult<bool> {
+    let [one, other] = [0, 1].map(|at| cluster.call.query(QUERY[at].0));
+    Ok(one?.or(other?).unwrap_or(false))
 }
 
-pub(super) async fn partition(cluster: ClusterCall) -> HttpResult<HttpResponse> {
-    cluster.pick(all_partitions(&cluster).await?, "partition_id", "partition")
-}
-
-async fn of_path(cluster: &ClusterCall) -> HttpResult<Topic> {
-    Ok(cluster.admin.describe_topic(&topics::of_path(&cluster.call)?.name).await?)
-}
-
-fn resource(cluster: &ClusterCall, topic: &Topic) -> Value {
+fn resource(cluster: &ClusterCall, topic: &Topic, tells_rights: bool) -> Value {
+    use AclOperation::{
+        Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+    };
     let replicas = topic.partitions.first().map_or(0, |first| first.replicas.len());
-    outline(cluster, &topic.name, topic.is_internal, (topic.partitions.len(), replicas))
+    let mut described =
+        outline(cluster, &topic.name, topic.is_internal, (topic.partitions.len(), replicas));
+    if tells_rights {
+        let all = [Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
+        let may = |one: &AclOperation| cluster.call.may(*one, AclResourceType::Topic, &topic.name);
+        described["authorized_operations"] =
+            all.into_iter().filter(may).map(|one| one.name()).collect();
+    }
+    described
 }
 
 fn outline(
@@ -128,22 +191,13 @@ fn outline(
     is_internal: bool,
     (partitions, replicas): (usize, usize),
 ) -> Value {
-    let fields = json!({"topic_name": name, "is_internal": is_internal, "replication_factor": replicas, "partitions_count": partitions});
-    cluster.resource("KafkaTopic", &format!("/topics/{name}"), &["partitions", "configs"], fields)
-}
-
-async fn all_partitions(cluster: &ClusterCall) -> HttpResult<Vec<Value>> {
-    let Topic { name, partitions, .. } = of_path(cluster).await?;
-    let partitions = partitions.iter().map(|one| {
-        let leader = (one.leader >= 0).then(|| cluster.link(&format!("/brokers/{}", one.leader)));
-        let fields =
-            json!({"topic_name": name.as_str(), "partition_id": one.index, "leader": leader});
-        cluster.resource(
-            "KafkaPartition",
-            &format!("/topics/{name}/partitions/{}", one.index),
-            &[],
-            fields,
-        )
+    let fields = json!({
+        "topic_name": name,
+        "is_internal": is_internal,
+        "replication_factor": replicas,
+        "partitions_count": partitions,
+        "authorized_operations": [],
+        "partition_reassignments": cluster.link(&format!("/topics/{name}/partitions/-/reassignment")),
     });
-    Ok(partitions.collect())
+    cluster.resource("KafkaTopic", &format!("/topics/{name}"), &["partitions", "configs"], fields)
 }

@@ -8,7 +8,12 @@ use super::client::{WebClient, WebResponse};
 use super::{JSON_RECORDS, WebNode, until, write_numbers};
 
 /// Creates an instance that reads a topic from its beginning. Returns its path.
-fn subscribe(client: &WebClient, (group, name): (&str, &str), format: &str, topic: &str) -> String {
+pub(super) fn subscribe(
+    client: &WebClient,
+    (group, name): (&str, &str),
+    format: &str,
+    topic: &str,
+) -> String {
     let settings = json!({"name": name, "format": format, "auto.offset.reset": "earliest", "auto.commit.enable": "false"});
     let created =
         client.send("POST", &format!("/consumers/{group}"), &settings.to_string()).expect(200);
@@ -23,7 +28,7 @@ fn subscribe(client: &WebClient, (group, name): (&str, &str), format: &str, topi
     path.to_owned()
 }
 
-fn values(client: &WebClient, instance: &str, query: &str) -> Vec<Value> {
+pub(super) fn values(client: &WebClient, instance: &str, query: &str) -> Vec<Value> {
     let records = client.get(&format!("{instance}/records?timeout=30000{query}")).expect(200);
     records.as_array().unwrap().iter().map(|record| record["value"].clone()).collect()
 }
@@ -80,7 +85,7 @@ fn records_come_back_as_they_were_sent_in_every_format() {
     let answer = node.client().send("POST", &node.v3("/topics/avro/records"), line).expect(200);
     assert_eq!(
         answer["value"],
-        json!({"type": "AVRO", "size": 7, "subject": "avro-value", "schema_id": 1})
+        json!({"type": "AVRO", "size": 7, "subject": "avro-value", "schema_id": 1, "schema_version": 1})
     );
 }
 

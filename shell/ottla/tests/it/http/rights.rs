@@ -259,17 +259,39 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
         );
     }
     // The group has no member, and this user may not see its topic.
-    let expected = if pattern.ends_with("{consumer}")
+    let expected = if pattern.contains("{consumer}")
+        || pattern.ends_with("{partition}/reassignment")
+        || method == "GET" && pattern.ends_with("broker-configs/{name}")
         || pattern.ends_with("lag-summary")
         || pattern.contains("/lags/")
     {
         404..405
     } else {
-        200..205
+        200..208
     };
     let mut answer = send(&allowed);
     let status = answer.status;
     assert!(expected.contains(&status), "{what}: {status} {}", answer.text());
+}
+
+/// The REST proxy refuses the fields of other routes.
+fn proxy_body(pattern: &str, last: &str) -> Option<Value> {
+    let record = json!({"id": "a", "value": {"type": "JSON", "data": 1}});
+    let is_v3 = pattern.starts_with("/v3/");
+    let is_write = ["/topics/{topic}", "/topics/{topic}/partitions/{partition}"].contains(&pattern);
+    (is_v3 || is_write || pattern.starts_with("/consumers/")).then(|| match last {
+        _ if is_write => json!({"records": [{"value": 1}]}),
+        "records" => record,
+        "records:batch" => json!({"entries": [record]}),
+        "topics" => json!({"topic_name": "new", "replication_factor": 1}),
+        "{topic}" => json!({"partitions_count": 9}),
+        "{name}" => json!({"value": "60000000"}),
+        _ if pattern.contains("/-/") => json!({"data": [{"topic_name": "secret", "configs": []}]}),
+        _ if is_v3 => json!({"data": []}),
+        "subscription" => json!({"topics": []}),
+        "assignments" | "beginning" | "end" => json!({"partitions": []}),
+        _ => json!({}),
+    })
 }
 
 impl RouteCase {
@@ -280,6 +302,7 @@ impl RouteCase {
             "{subject}" => "secret-value".to_owned(),
             "{partition}" => "0".to_owned(),
             "{instance}" => "i".to_owned(),
+            "{name}" if pattern.contains("broker") => "log.retention.ms".to_owned(),
             "{name}" => "retention.ms".to_owned(),
             "{context}" => ".".to_owned(),
             other if other.starts_with('{') => "1".to_owned(),
@@ -293,6 +316,7 @@ impl RouteCase {
         let body = match (method, last) {
             ("GET" | "DELETE", _) => String::new(),
             (_, "acls") => acl("other", "ALLOW", "READ", RESOURCES[0]),
+            _ if proxy_body(pattern, last).is_some() => json!(proxy_body(pattern, last)).to_string(),
             _ => json!({
                 "records": [{"value": 1}], "topics": [], "partitions": [], "data": [], "topic_name": "new",
                 "partitions_count": 9, "replication_factor": 1, "schema": SCHEMA, "mode": "READWRITE",

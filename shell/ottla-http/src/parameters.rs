@@ -1,0 +1,52 @@
+//! Judges the parameters of a query that a route does not have, as `fields` does for a body.
+
+use hyper::Method;
+
+use crate::call::HttpCall;
+use crate::error::{HttpError, HttpResult};
+use crate::route::HttpRoute;
+use crate::spelling;
+
+/// On any route these ask for other records, or for another change. They are spelled as by [`spelling::letters`].
+const DECISIVE: [&str; 12] = [
+    "partition",
+    "partitionid",
+    "offset",
+    "key",
+    "header",
+    "timestamp",
+    "format",
+    "schemaid",
+    "valueschemaid",
+    "dryrun",
+    "validateonly",
+    "since",
+];
+const UNKNOWN_MAX: usize = 20;
+const NAME_CHARS_MAX: usize = 64;
+
+pub(crate) fn check(route: &HttpRoute, call: &HttpCall) -> HttpResult<()> {
+    let pairs = call.head.uri.query().unwrap_or_default().split('&');
+    let names = pairs.filter_map(|pair| pair.split('=').next()).filter(|name| !name.is_empty());
+    let known = || route.query.iter().map(|(name, ..)| *name);
+    let unknown = names.filter(|name| known().all(|own| own != *name));
+    for (count, name) in unknown.enumerate() {
+        let name: String = name.chars().take(NAME_CHARS_MAX).collect();
+        let is_meant =
+            |own: &&str| call.queries(own).next().is_none() && spelling::resembles(&name, own);
+        // The parameters of a delete narrow it, so without one it would delete more.
+        let is_filter = route.method == Method::DELETE && !route.query.is_empty();
+        let is_decisive = is_filter || DECISIVE.contains(&spelling::letters(&name).as_str());
+        let advice = match known().find(is_meant) {
+            Some(meant) => format!("write {meant}, or leave it out"),
+            None if !is_decisive && count < UNKNOWN_MAX => {
+                call.warn(format!("the parameter {name} is unknown and was ignored"));
+                continue;
+            }
+            None if route.query.is_empty() => "this route has none".to_owned(),
+            None => format!("this route has {}", known().collect::<Vec<_>>().join(", ")),
+        };
+        return Err(HttpError::new(400, format!("the parameter {name} is unknown: {advice}")));
+    }
+    Ok(())
+}

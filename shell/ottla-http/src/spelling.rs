@@ -1,0 +1,88 @@
+//! Finds out whether an unknown name of a field or a parameter may be meant as a known one.
+
+/// These words stand in many names, and tell nothing about a name's meaning.
+const FILLERS: [&str; 5] = ["id", "name", "count", "only", "ms"];
+
+/// Whether `unknown` has the words of `known` or some of them, or differs from it by a slip of the hand.
+pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
+    let (theirs, ours) = (words(unknown), words(known));
+    let (their_letters, our_letters) = (theirs.concat(), ours.concat());
+    let slips_max = match our_letters.len() {
+        0..4 => 0,
+        4..8 => 1,
+        _ => 2,
+    };
+    let is_within = |part: &[String], whole: &[String]| {
+        let mut telling = part.iter().filter(|word| !FILLERS.contains(&word.as_str())).peekable();
+        telling.peek().is_some() && telling.all(|word| whole.contains(word))
+    };
+    is_within(&theirs, &ours)
+        || is_within(&ours, &theirs)
+        || slips(their_letters.as_bytes(), our_letters.as_bytes(), slips_max)
+}
+
+/// A name in lower case, without its separators and plurals: `dryRun` and `dry_run` are the same.
+pub(crate) fn letters(name: &str) -> String {
+    words(name).concat()
+}
+
+fn words(name: &str) -> Vec<String> {
+    let (mut spaced, mut last) = (String::new(), ' ');
+    for letter in name.chars() {
+        if letter.is_uppercase() && last.is_lowercase() {
+            spaced.push(' ');
+        }
+        spaced.push(if letter.is_alphanumeric() { letter.to_ascii_lowercase() } else { ' ' });
+        last = letter;
+    }
+    let singular = |word: &str| match word.strip_suffix('s') {
+        Some(stem) if stem.len() > 1 => stem.to_owned(),
+        _ => word.to_owned(),
+    };
+    spaced.split_whitespace().map(singular).collect()
+}
+
+/// Whether at most `most` letters are added, left out, replaced, or exchanged with their neighbour.
+fn slips(one: &[u8], other: &[u8], most: usize) -> bool {
+    let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
+    match (&one[same..], &other[same..], most.checked_sub(1)) {
+        ([], rest, _) | (rest, [], _) => rest.len() <= most,
+        (_, _, None) => false,
+        (one, other, Some(fewer)) => {
+            let is_exchange = one.get(1) == other.first() && other.get(1) == one.first();
+            slips(&one[1..], other, fewer)
+                || slips(one, &other[1..], fewer)
+                || slips(&one[1..], &other[1..], fewer)
+                || is_exchange && slips(&one[2..], &other[2..], fewer)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_spellings_resemble_a_name_and_other_words_do_not() {
+        for (unknown, known, expected) in [
+            ("Value", "value", true),
+            ("vaule", "value", true),
+            ("KEY", "key", true),
+            ("partition", "partition_id", true),
+            ("partition_id", "partition", true),
+            ("num_partitions", "partitions_count", true),
+            ("validateOnly", "validate_only", true),
+            ("valueschemaid", "value_schema_id", true),
+            ("principle", "principal", true),
+            ("config", "configs", true),
+            ("trace_id", "partition_id", false),
+            ("id", "schema_id", false),
+            ("api_key", "key_schema", false),
+            ("comment", "configs", false),
+            ("day", "key", false),
+            ("", "key", false),
+        ] {
+            assert_eq!(resembles(unknown, known), expected, "{unknown} and {known}");
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Keeps the work that a caller can enlarge off the network threads: schemas, large bodies, compressed batches.
+//!
+//! Such work runs in turns. The node has a fixed number of them, and each owner gets a quarter at most. Long work gives
+//! its turn back between two records, so that it holds up only its owner, and even that one only for a record.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_broker::callers::HttpCaller;
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::Uuid;
+use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// One pass over so many bytes takes less than a millisecond, and may run on a network thread.
+pub(crate) const SHORT_BYTES_MAX: usize = 256 << 10;
+/// The memory that a turn may use while it converts one key or value. A larger conversion also needs a room.
+const TURN_BYTES: usize = 8 << 20;
+const ROOM_BYTES: usize = 128 << 20;
+const TURNS_MIN: usize = 8;
+const TURNS_MAX: usize = 64;
+/// A turn ends with the first record after this time.
+const TURN_TIME: Duration = Duration::from_millis(20);
+
+/// The turns and rooms of a node.
+pub(crate) struct HttpWorkers {
+    env: OsEnv,
+    turns: Arc<Semaphore>,
+    turns_per_owner: usize,
+    owners: Mutex<BTreeMap<WorkOwner, Arc<Semaphore>>>,
+    rooms: Arc<Semaphore>,
+    /// A conversion that is known to need more memory is refused.
+    pub(crate) room_bytes_max: usize,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WorkOwner {
+    Caller(HttpCaller),
+    /// The reader that all event streams of a topic share.
+    Topic(Uuid),
+}
+
+/// One piece of work. A short one needs no turn, and runs where it is.
+pub(crate) struct HttpWork {
+    pub(crate) workers: Arc<HttpWorkers>,
+    /// The turns of the owner. `None` for short work.
+    own_turns: Option<Arc<Semaphore>>,
+    progress: Mutex<WorkProgress>,
+}
+
+#[derive(Default)]
+struct WorkProgress {
+    /// The permits of the owner and of the node, and the time at which they came.
+    turn: Option<([Option<OwnedSemaphorePermit>; 2], MonoTime)>,
+    /// The time of the turns that have ended.
+    spent: Duration,
+}
+
+impl HttpWorkers {
+    /// `memory_bytes` is HTTP's part of the memory budget.
+    pub(crate) fn new(env: &OsEnv, memory_bytes: usize) -> Arc<HttpWorkers> {
+        let turns = (memory_bytes / TURN_BYTES).clamp(TURNS_MIN, TURNS_MAX);
+        Arc::new(HttpWorkers {
+            env: env.clone(),
+            turns: Arc::new(Semaphore::new(turns)),
+            turns_per_owner: turns / 4,
+            owners: Mutex::default(),
+            rooms: Arc::new(Semaphore::new((memory_bytes / ROOM_BYTES).max(1))),
+            room_bytes_max: memory_bytes.saturating_mul(2),
+        })
+    }
+
+    pub(crate) fn work(self: &Arc<Self>, owner: &WorkOwner, is_long: bool) -> HttpWork {
+        let own_turns = is_long.then(|| {
+            let fresh = || Arc::new(Semaphore::new(self.turns_per_owner));
+            Arc::clone(self.owners.lock().entry(owner.clone()).or_insert_with(fresh))
+        });
+        HttpWork { workers: Arc::clone(self), own_turns, progress: Mutex::default() }
+    }
+
+    /// Waits until a conversion may use so much memory. Nothing may be awaited while the room is held.
+    pub(crate) async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        if bytes <= TURN_BYTES { None } else { Arc::clone(&self.rooms).acquire_owned().await.ok() }
+    }
+
+    /// Forgets the owners without work.
+    pub(crate) fn sweep(&self) {
+        self.owners.lock().retain(|_, turns| Arc::strong_count(turns) > 1);
+    }
+}
+
+impl HttpWork {
+    /// Runs `future` in turns. It keeps its turn while it waits, because it may hold a lock that others need. So it must
+    /// wait neither for a client nor for records, and not for other work.
+    pub(crate) async fn run<F: Future>(&self, future: F) -> F::Output {
+        let mut future = pin!(future);
+        if self.own_turns.is_none() {
+            return future.await;
+        }
+        self.begin_turn().await;
+        let output = poll_fn(|context| aside(true, || future.as_mut().poll(context))).await;
+        self.end_turn();
+        output
+    }
+
+    /// Lets waiting work go first if this turn has had its time. Call it between records, inside [`Self::run`].
+    pub(crate) async fn give_way(&self) {
+        let began = self.progress.lock().turn.as_ref().map(|(_, began)| *began);
+        if began.is_some_and(|began| self.workers.env.now().since(began) >= TURN_TIME) {
+            self.end_turn();
+            self.begin_turn().await;
+        }
+    }
+
+    /// The time of the turns that have ended, without the waits for them.
+    pub(crate) fn spent(&self) -> Duration {
+        self.progress.lock().spent
+    }
+
+    async fn begin_turn(&self) {
+        let Some(own_turns) = &self.own_turns else { return };
+        let own = Arc::clone(own_turns).acquire_owned().await.ok();
+        let shared = Arc::clone(&self.workers.turns).acquire_owned().await.ok();
+        self.progress.lock().turn = Some(([own, shared], self.workers.env.now()));
+    }
+
+    fn end_turn(&self) {
+        let mut progress = self.progress.lock();
+        if let Some((_permits, began)) = progress.turn.take() {
+            progress.spent += self.workers.env.now().since(began);
+        }
+    }
+}
+
+/// Runs `work` on this thread. If it `is_long`, another thread takes over the network tasks meanwhile. Without a turn
+/// this is only for one pass over bytes whose memory is counted.
+pub(crate) fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+    match is_long && Handle::try_current().is_ok_and(has_threads) {
+        true => tokio::task::block_in_place(work),
+        false => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    fn topic(number: u8) -> WorkOwner {
+        WorkOwner::Topic(Uuid::from_random([number; 16]))
+    }
+
+    /// One owner has more endless work than the node has turns, and the node has one network thread.
+    #[test]
+    fn endless_work_holds_up_no_other_owner() {
+        let most_at_once =
+            ottla_env::os::run(Some(1), async |env| {
+                let workers = HttpWorkers::new(&env, 0);
+                let (has_begun, mut begun) = tokio::sync::mpsc::unbounded_channel();
+                let mut releases = Vec::new();
+                for _ in 0..2 * TURNS_MIN {
+                    let (release, released) = mpsc::channel::<()>();
+                    let (work, has_begun) = (workers.work(&topic(1), true), has_begun.clone());
+                    releases.push(release);
+                    drop(env.spawn("endless", async move {
+                        let endless = async move { has_begun.send(()).map(|()| released.recv()) };
+                        let _released = work.run(endless).await;
+                    }));
+                }
+                assert_eq!([begun.recv().await, begun.recv().await], [Some(()); 2]);
+                let (done, is_done) = tokio::sync::oneshot::channel();
+                let other = workers.work(&topic(2), true);
+                drop(env.spawn("other", async move {
+                    other.run(async { done.send(()) }).await.unwrap()
+                }));
+                is_done.await.unwrap();
+                2 + begun.len()
+            });
+        assert_eq!(most_at_once.unwrap(), TURNS_MIN / 4);
+    }
+
+    /// The long work ends only after the short one, which has to wait for one of its turns.
+    #[test]
+    fn long_work_gives_way_to_its_own_owner() {
+        let spent = ottla_env::os::run(Some(1), async |env| {
+            let (workers, is_over) = (HttpWorkers::new(&env, 0), Mutex::new(false));
+            let [first, second, short] = [(); 3].map(|()| workers.work(&topic(1), true));
+            let long = async |work: &HttpWork| {
+                while !*is_over.lock() {
+                    work.give_way().await;
+                    tokio::task::yield_now().await;
+                }
+            };
+            let end = async { *is_over.lock() = true };
+            tokio::join!(first.run(long(&first)), second.run(long(&second)), short.run(end));
+            first.spent().max(second.spent())
+        });
+        assert!(spent.unwrap() >= TURN_TIME);
+    }
+}
