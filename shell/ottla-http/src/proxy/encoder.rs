@@ -16,7 +16,7 @@ use crate::work::HttpWork;
 /// Time limit for the work on the records of one request, or on one group of a stream.
 const WORK_MAX: Duration = Duration::from_secs(60);
 
-pub(super) struct PartEncoder<'a> {
+pub(super) struct RequestEncoder<'a> {
     work: &'a HttpWork,
     /// The bytes beyond those of the body. The defaults of a schema can make `{}` a megabyte.
     grown_bytes: usize,
@@ -24,12 +24,12 @@ pub(super) struct PartEncoder<'a> {
     memory: HeldMemory,
 }
 
-impl<'a> PartEncoder<'a> {
+impl<'a> RequestEncoder<'a> {
     /// Keep it until the records are written.
-    pub(super) fn new(call: &HttpCall, work: &'a HttpWork) -> HttpResult<PartEncoder<'a>> {
+    pub(super) fn new(call: &HttpCall, work: &'a HttpWork) -> HttpResult<RequestEncoder<'a>> {
         let node = call.node()?;
         let (grown_bytes_max, memory) = (request_body::bytes_max(node), node.memory.hold(0)?);
-        Ok(PartEncoder { work, grown_bytes: 0, grown_bytes_max, memory })
+        Ok(RequestEncoder { work, grown_bytes: 0, grown_bytes_max, memory })
     }
 
     /// Call it inside [`HttpWork::run`]. `wrong` makes the error for JSON that does not fit.

@@ -15,7 +15,7 @@ use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::fields::{BodyObject, Posted, PostedList, Unquoted, given};
-use crate::proxy::encoder::PartEncoder;
+use crate::proxy::encoder::RequestEncoder;
 use crate::proxy::producers::{RECORD_OVERHEAD_BYTES, RECORDS_MAX};
 use crate::proxy::state::ProxyState;
 use crate::records::payload::{PayloadFormat, RecordPart};
@@ -87,7 +87,7 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     let writer = state.producers.writer(&call).await?;
     let has_schemas = matches!(format, PayloadFormat::Schema(_));
     let work = call.work(has_schemas || call.body.len() > SHORT_BYTES_MAX)?;
-    let mut encoder = PartEncoder::new(&call, &work)?;
+    let mut encoder = RequestEncoder::new(&call, &work)?;
     let (records, ids) =
         work.run(encode(&call, (format, &body), &writer.topic, &mut encoder)).await?;
     Ok(response(writer.write(records).await, &ids))
@@ -98,7 +98,7 @@ async fn encode(
     call: &HttpCall,
     (format, body): (PayloadFormat, &ProduceBody<'_>),
     topic: &FoundTopic,
-    encoder: &mut PartEncoder<'_>,
+    encoder: &mut RequestEncoder<'_>,
 ) -> HttpResult<(Vec<ProducerRecord>, [Value; 2])> {
     let in_path = call.pattern.ends_with("{partition}").then(|| topic.partition_of_path(call));
     let in_path = in_path.transpose()?.map(|found| found.partition);

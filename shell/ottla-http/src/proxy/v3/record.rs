@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::fields::{BodyObject, Posted, PostedList, Unquoted, given};
-use crate::proxy::encoder::PartEncoder;
+use crate::proxy::encoder::RequestEncoder;
 use crate::proxy::state::ProxyState;
 use crate::records::payload::{self, PayloadFormat, RecordPart};
 use crate::records::schemas::{SchemaChoice, WriterSchema, WriterSchemas};
@@ -114,7 +114,7 @@ pub(super) async fn write(
     let writer = state.producers.writer(call).await?;
     let uses_schemas = posted.iter().flatten().any(StreamedRecord::may_use_schema);
     let work = call.work(uses_schemas || bytes > SHORT_BYTES_MAX)?;
-    let (schemas, encoder) = (WriterSchemas::new(call), PartEncoder::new(call, &work)?);
+    let (schemas, encoder) = (WriterSchemas::new(call), RequestEncoder::new(call, &work)?);
     let mut maker = RecordMaker { call, topic: &writer.topic, schemas, encoder };
     let (mut records, mut answers) = (Vec::new(), Vec::new());
     let preparing = async {
@@ -152,7 +152,7 @@ struct RecordMaker<'a> {
     call: &'a HttpCall,
     topic: &'a FoundTopic,
     schemas: WriterSchemas<'a>,
-    encoder: PartEncoder<'a>,
+    encoder: RequestEncoder<'a>,
 }
 
 impl RecordMaker<'_> {
