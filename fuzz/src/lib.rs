@@ -47,6 +47,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     target::schemas::PATTERN,
     target::config::CONFIG,
     target::connection::CONNECTION,
+    target::telemetry::TELEMETRY,
     target::tls::HANDSHAKE,
     target::tls::CERTIFICATE_NAME,
 ];

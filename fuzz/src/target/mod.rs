@@ -8,5 +8,6 @@ pub mod disk;
 pub mod logins;
 pub mod logs;
 pub mod schemas;
+pub mod telemetry;
 pub mod tls;
 pub mod wire;

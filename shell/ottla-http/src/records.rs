@@ -2,8 +2,14 @@
 
 pub(crate) mod finder;
 
+mod naming;
+
+mod room;
+
 pub(crate) mod schemas;
 
 pub(crate) mod payload;
+
+pub(crate) mod reading;
 
 pub(crate) mod topics;

@@ -9,20 +9,27 @@ use ottla_schema::{ParsedSchema, SchemaFormat};
 use serde_json::json;
 
 use super::finder::{SchemaAudience, SchemaFinder};
+use super::room::DecodeRooms;
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::schemas::context::topic_context;
 use crate::started::StartedNode;
 
+mod ids;
+
 /// Finds the schemas that the records of one read name.
 pub(crate) struct RecordSchemas {
     pub(crate) finder: SchemaFinder,
+    pub(super) rooms: DecodeRooms,
 }
 
 impl RecordSchemas {
     /// It finds the schemas that every reader of a record's topic may see.
     pub(crate) fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
-        Ok(RecordSchemas { finder: SchemaFinder::new(node)? })
+        Ok(RecordSchemas {
+            finder: SchemaFinder::new(node)?,
+            rooms: DecodeRooms::new(&node.workers),
+        })
     }
 
     pub(crate) fn for_audience(mut self, reader: SchemaAudience) -> RecordSchemas {
@@ -45,17 +52,21 @@ pub(crate) enum SchemaChoice {
 pub(crate) struct WriterSchema {
     pub(crate) id: i32,
     pub(crate) parsed: Arc<ParsedSchema>,
+    /// The subject that has the schema, and its version there.
+    pub(crate) subject: Subject,
+    pub(crate) version: i32,
 }
 
 /// Finds the schemas for the records of one request, each only once. The rights are those of the registry's routes.
 pub(crate) struct WriterSchemas<'a> {
     call: &'a HttpCall,
     found: BTreeMap<(String, Option<SchemaFormat>, SchemaChoice), HttpResult<WriterSchema>>,
+    record_names: BTreeMap<(Option<SchemaFormat>, SchemaChoice), String>,
 }
 
 impl<'a> WriterSchemas<'a> {
     pub(crate) fn new(call: &'a HttpCall) -> WriterSchemas<'a> {
-        WriterSchemas { call, found: BTreeMap::new() }
+        WriterSchemas { call, found: BTreeMap::new(), record_names: BTreeMap::new() }
     }
 
     /// With a `format`, a schema of another one is refused.
@@ -89,15 +100,9 @@ impl<'a> WriterSchemas<'a> {
         format: Option<SchemaFormat>,
         choice: &SchemaChoice,
     ) -> HttpResult<WriterSchema> {
-        let (call, registry) = (self.call, self.call.node()?.schemas()?);
+        let registry = self.call.node()?.schemas()?;
         let (subject, version) = match choice {
-            SchemaChoice::Id(id) => {
-                let is_visible = |subject: &Subject| {
-                    call.may(AclOperation::Describe, AclResourceType::Topic, subject.topic())
-                };
-                let (_, parsed) = registry.schema_by_id(*id, named, is_visible).await?;
-                return Ok(WriterSchema { id: *id, parsed });
-            }
+            SchemaChoice::Id(id) => return self.with_id(*id, named).await,
             SchemaChoice::Version(number) => {
                 (self.resolve(named, AclOperation::Describe).await?, VersionChoice::Number(*number))
             }
@@ -113,7 +118,7 @@ impl<'a> WriterSchemas<'a> {
             }
         };
         let (version, parsed) = registry.version(&subject, version).await?;
-        Ok(WriterSchema { id: version.id, parsed })
+        Ok(WriterSchema::new(version, parsed))
     }
 
     /// The subject itself, or the one that it is an alias of. An alias gives no rights.
@@ -143,4 +148,12 @@ impl<'a> WriterSchemas<'a> {
         }
         Ok(found.version)
     }
+}
+
+/// A schema of a request, which has no references. Call it inside a turn.
+pub(crate) fn parse(format: SchemaFormat, text: &str) -> HttpResult<ParsedSchema> {
+    let wrong = |fault: String| HttpError::new(42205, format!("the schema is wrong: {fault}"));
+    ottla_env::contained(|| ParsedSchema::parse(format, text, &[]))
+        .map_err(|panicked| wrong(panicked.to_string()))?
+        .map_err(|error| wrong(error.to_string()))
 }
