@@ -25,7 +25,7 @@ PAGES = ["first-application", "groups", "transactions", "retention", "acknowledg
 BLOCK = re.compile(r"^```(\w+) ?(\S*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 SECONDS_MAX = 90
-SETTINGS = {"log.cleaner.backoff.ms": 200, "ottla.http.listen": "off"}
+SETTINGS = {"log.cleaner.backoff.ms": 200}
 
 
 def check(command: str, expected: str, repeats: bool, folder: Path, variables: dict[str, str]) -> None:
@@ -59,7 +59,9 @@ def main(binary: Path) -> None:
     kafkajs = REPOSITORY / "conformance" / "kafkajs"
     if not (kafkajs / "node_modules" / "kafkajs").exists():
         subprocess.run(["npm", "ci", "--silent"], cwd=kafkajs, check=True)
-    with tempfile.TemporaryDirectory() as name, Node(f"{name}/node", SETTINGS, binary=binary).start() as node:
+    http, application = free_addresses(2)
+    settings = SETTINGS | {"ottla.http.listen": http}
+    with tempfile.TemporaryDirectory() as name, Node(f"{name}/node", settings, binary=binary).start() as node:
         folder = Path(name)
         (folder / "node_modules").symlink_to(kafkajs / "node_modules")
         (folder / "ottla").symlink_to(binary)
@@ -67,7 +69,8 @@ def main(binary: Path) -> None:
             "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
             "KAFKA_BROKERS": node.address,
             "OTTLA_BOOTSTRAP": node.address,
-            "PORT": free_addresses(1)[0].split(":")[1],
+            "OTTLA_URL": f"http://{http}",
+            "PORT": application.split(":")[1],
         }
         for page in PAGES:
             run_page(page, folder, variables)

@@ -12,7 +12,7 @@ import { createTopics, deadLetterTopic, loadSchemas, Topic } from './topics.js'
 
 /** The processes of each application, beside its dashboard and its generator. */
 export const SERVICES = {
-  shop: ['stock', 'payment', 'fraud', 'shipping'],
+  shop: ['stock', 'payment', 'fraud', 'shipping', 'mail'],
   trading: ['risk', 'matching', 'signals'],
   sensors: ['mirror', 'alerts', 'trends'],
   logs: ['syslog', 'files', 'parser', 'detector'],
@@ -36,6 +36,8 @@ export async function prepare(app, { nodes = 1, secure = false }) {
       KAFKA_PASSWORD: security.password,
     })
   }
+  // `fetch` takes further authorities only from this variable.
+  if (env.KAFKA_CA_FILE) env.NODE_EXTRA_CA_CERTS ??= env.KAFKA_CA_FILE
   const declared = await import(`../${app}/topics.js`)
   const hasEdge = Boolean(declared.AT_THE_EDGE)
   const cluster = env.KAFKA_BROKERS ? undefined : await startCluster(join(dir, 'cluster'), nodes, security, hasEdge)

@@ -59,7 +59,7 @@ async function main() {
 
   console.log(`\nProcesses: ${[...running].map(([name, { pid }]) => `${name} ${pid}`).join(', ')}`)
   console.log('For a service in another terminal:')
-  const login = secure ? ['KAFKA_USERNAME', 'KAFKA_PASSWORD'] : []
+  const login = secure ? ['NODE_EXTRA_CA_CERTS', 'KAFKA_USERNAME', 'KAFKA_PASSWORD'] : []
   for (const name of ['KAFKA_BROKERS', 'SCHEMA_REGISTRY_URL', 'EDGE_BROKERS', 'LOG_DIR', 'KAFKA_CA_FILE', ...login]) {
     if (process.env[name]) console.log(`  export ${name}=${process.env[name]}`)
   }

@@ -1,5 +1,6 @@
 // The shop's topics, their keys and their schemas. Money is in whole cents.
-import { avro } from '../frame/formats.js'
+import { z } from 'zod'
+import { avro, json } from '../frame/formats.js'
 import { Topic } from '../frame/topics.js'
 
 /** @param {string} name */
@@ -47,3 +48,6 @@ export const scans = new Topic('shop.scans', schema('scan'), scan => scan.orderI
 /** @typedef {{ orderId: string, status: 'packing' | 'shipped' | 'delivered' | 'cancelled', at: number }} Shipment */
 /** @type {Topic<Shipment>} */
 export const shipments = new Topic('shop.shipments', schema('shipment'), shipment => shipment.orderId)
+
+/** It stands in for a mail provider. */
+export const mails = new Topic('shop.mails', json(z.object({ id: z.string(), text: z.string() })), mail => mail.id)

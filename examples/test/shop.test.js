@@ -4,9 +4,9 @@ import { loadSchemas } from '../frame/topics.js'
 import { PRODUCTS } from '../shop/catalog.js'
 import { visitors } from '../shop/generator.js'
 import * as topics from '../shop/topics.js'
-import { appTest, lastBy, sum } from './rig.js'
+import { appTest, lastBy, sum, until } from './rig.js'
 
-const { activity, fraud, orders, payments, reservations, scans, shipments, stock } = topics
+const { activity, fraud, mails, orders, payments, reservations, scans, shipments, stock } = topics
 const INPUTS = { stock: [orders], payment: [reservations], fraud: [reservations], shipping: [payments, scans] }
 
 appTest(
@@ -80,6 +80,7 @@ appTest(
     )
     await rig.settle(INPUTS)
     assert.equal(rig.of(shipments).length, 2 * truth.held.size)
+    await until('each scan has its mail', () => new Set(rig.of(mails).map(({ id }) => id)).size === 2 * parcels.length)
     await rig.expectView('', ({ revenueCents, states }) => ({ revenueCents, states }), {
       revenueCents: truth.revenueCents,
       states: {

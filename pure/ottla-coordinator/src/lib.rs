@@ -48,7 +48,7 @@ pub use settings::{
     ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings, TransactionSettings,
 };
 pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
-pub use share_state::progress::{STATE_RANGES_MAX, ShareProgress, StateRange};
+pub use share_state::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress, StateRange};
 pub use share_state::records::ShareStateKey;
 pub use share_state::shard::{ShareStateCommand, ShareStateSettings, ShareStateShard};
 pub use share_state::stamp::JobStamp;

@@ -4,6 +4,8 @@
 
 pub mod progress;
 
+mod tree;
+
 pub mod stamp;
 
 pub mod records;

@@ -11,6 +11,7 @@ mod batches;
 mod record;
 mod builder;
 mod skim;
+mod excerpt;
 pub mod control;
 pub mod coordinator_record;
 pub mod legacy;
@@ -22,6 +23,7 @@ pub use batches::{Batches, batches};
 pub use builder::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, check_for_consumers, compress, decompress};
 pub use crc::{crc32, crc32c};
+pub use excerpt::excerpt;
 pub use header::{
     BATCH_HEADER_SIZE, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
     set_base_offset, set_leader_epoch, set_max_timestamp, verify_crc,

@@ -25,7 +25,7 @@ pub struct QueueCounts {
     pub blocked: u64,
     /// Unfinished records with a failed delivery.
     pub retried: u64,
-    /// Records that were given up since the leader loaded the partition.
+    /// Records that were given up since the group's start offset was set.
     pub dead: u64,
     /// Records whose dead letter is not written yet.
     pub dead_unwritten: u64,
@@ -100,7 +100,7 @@ pub struct QueueTotals {
     pub dead: u64,
     /// The log start passed them before they were finished.
     pub removed: u64,
-    /// A header with a time was no number.
+    /// A header with a time cannot be read.
     pub unreadable: u64,
     /// Their delay was shortened to fit the topic's retention.
     pub shortened: u64,

@@ -13,9 +13,13 @@ mod spans;
 
 mod order;
 
+mod header_time;
+
 mod reading;
 
 mod dead_letters;
+
+mod notices;
 
 mod queue;
 
@@ -23,6 +27,7 @@ mod sessions;
 
 pub use counts::{QueueCounts, QueueTotals};
 pub use dead_letters::{DeadLetterBatch, DeadRange, DeathCause};
+pub use notices::{NoticeKind, QueueLimit, QueueNotice};
 pub use queue::{AckRange, AcquireTerms, QueueStep, QueueTime, RetryPause, SharedQueue};
 pub use reading::LogReading;
 pub use refusal::QueueRefusal;

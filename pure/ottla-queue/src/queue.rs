@@ -10,6 +10,7 @@ use ottla_plant::{Plant, planted};
 
 use crate::counts::{QueueCounts, QueueTotals};
 use crate::dead_letters::DeadRange;
+use crate::notices::{NoticeBoard, QueueNotice};
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
@@ -17,6 +18,7 @@ use crate::spans::{SpanMap, SpanState};
 mod acknowledge;
 mod acquire;
 mod archive;
+mod limits;
 mod restore;
 mod scan;
 mod timers;
@@ -38,7 +40,11 @@ pub struct SharedQueue {
     lots: BTreeMap<i64, i64>,
     /// If the group scans, only offsets below this one are offered.
     scanned: i64,
-    is_scan_paused: bool,
+    is_node_full: bool,
+    /// The ranges that the share coordinator stores at most.
+    ranges_max: i64,
+    /// The wall time at which the last record with a shortened delay is due.
+    shortened_until_ms: i64,
     order: KeyOrder,
     /// Changes for the next write, and those of the write under way.
     unwritten: Vec<SpanChange>,
@@ -47,6 +53,7 @@ pub struct SharedQueue {
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,
     totals: QueueTotals,
+    notices: NoticeBoard,
 }
 
 /// The two clocks, in milliseconds.
@@ -82,6 +89,16 @@ impl SharedQueue {
     /// The events since the last call.
     pub fn take_totals(&mut self) -> QueueTotals {
         std::mem::take(&mut self.totals)
+    }
+
+    /// The notices that are due. With `is_last`, all of them.
+    pub fn take_notices(&mut self, is_last: bool) -> Vec<QueueNotice> {
+        self.notices.take(self.now.monotonic_ms, is_last)
+    }
+
+    /// Whether a record waits that will be delivered before its time.
+    pub fn has_shortened_delays(&self) -> bool {
+        self.now.wall_ms < self.shortened_until_ms
     }
 
     /// Offers records again after a delivery has failed.

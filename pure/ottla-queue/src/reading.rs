@@ -6,8 +6,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
-use ottla_protocol::records::{BatchError, BatchHeader, Compression, RecordRef, batches, records};
+use ottla_protocol::records::{
+    BatchError, BatchHeader, Compression, RecordRef, batches, excerpt, records,
+};
 
+use crate::header_time::time_ms;
 use crate::rules::{QueueRules, TimeRule};
 
 /// Limit for a decompressed batch. The records of a larger one count as having no key and no headers.
@@ -18,12 +21,20 @@ const NEAR_OFFSETS: i64 = 64;
 const VOIDS_MAX: usize = 1000;
 /// Batches up to this size are examined in less time than a change of thread takes.
 const LIGHT_BYTES: usize = 32 << 10;
+/// A smaller batch is sent whole.
+const EXCERPT_BYTES_MIN: usize = 2 << 10;
+/// So many offsets behind the wanted ones are examined too, so that a backlog of expired records is cleared quickly.
+const LOOK_AHEAD: i64 = 500;
 
 /// The caller reads the log at [`LogReading::next_read`] and passes the result to [`LogReading::absorb`], until nothing
 /// is left to read.
 #[derive(Debug)]
 pub struct LogReading {
     wanted: VecDeque<Range<i64>>,
+    /// All offsets that were wanted.
+    asked: Vec<Range<i64>>,
+    /// Only the records in `asked` were examined, so no other may be delivered.
+    is_narrowed: bool,
     max_bytes: usize,
     /// The first batch is kept even if it is larger than `max_bytes`.
     keeps_first: bool,
@@ -50,6 +61,16 @@ impl ReadBatch {
     pub(crate) fn offsets(&self) -> Range<i64> {
         self.header.base_offset..self.header.next_offset()
     }
+
+    /// The batch without most of the records outside `ranges`, if that pays. The ranges are in order.
+    fn reduced_to(&self, ranges: &[Range<i64>]) -> Bytes {
+        let (own, ranges) = (self.offsets(), overlapping(ranges, &self.offsets()));
+        let needed = ranges.iter().map(|one| one.end.min(own.end) - one.start.max(own.start));
+        let pays = self.bytes.len() >= EXCERPT_BYTES_MIN
+            && needed.sum::<i64>() < i64::from(self.header.records_count) / 2;
+        let reduced = pays.then(|| excerpt(&self.header, &self.bytes, ranges)).flatten();
+        reduced.unwrap_or_else(|| self.bytes.clone())
+    }
 }
 
 /// The properties of a record that decide when it is delivered. Times are those of the wall clock.
@@ -68,7 +89,9 @@ impl LogReading {
     /// `wanted` is in order.
     pub fn new(wanted: Vec<Range<i64>>, max_bytes: usize, keeps_first: bool) -> LogReading {
         LogReading {
-            wanted: wanted.into(),
+            wanted: wanted.clone().into(),
+            asked: wanted,
+            is_narrowed: false,
             max_bytes,
             keeps_first,
             bytes: 0,
@@ -174,45 +197,83 @@ impl LogReading {
         self.bytes > LIGHT_BYTES || self.batches.iter().any(is_packed)
     }
 
-    /// Reads the keys and headers. No delay is longer than `delay_max_ms`.
-    pub fn examine(&mut self, rules: &QueueRules, delay_max_ms: Option<i64>) {
-        for ReadBatch { header, bytes } in &self.batches {
-            if header.is_control() {
+    /// Reads the keys and headers of all records.
+    pub fn examine(&mut self, rules: &QueueRules) {
+        for batch in &self.batches {
+            let bytes =
+                if self.is_narrowed { batch.reduced_to(&self.asked) } else { batch.bytes.clone() };
+            let Some(header) = BatchHeader::parse(&bytes).ok().filter(|one| !one.is_control())
+            else {
                 continue;
-            }
-            let Ok(mut records) = records(header, bytes, UNPACKED_BYTES_MAX) else { continue };
+            };
+            let Ok(mut records) = records(&header, &bytes, UNPACKED_BYTES_MAX) else { continue };
             while let Some(Ok(record)) = records.next_ref() {
-                self.facts.push(RecordFacts::of(&record, rules, delay_max_ms));
+                let offsets = record.offset..record.offset + 1;
+                if !self.is_narrowed || !overlapping(&self.asked, &offsets).is_empty() {
+                    self.facts.push(RecordFacts::of(&record, rules));
+                }
             }
         }
     }
 
-    pub(crate) fn unreadable_expiries(&self, offsets: &Range<i64>) -> u64 {
-        let first = self.facts.partition_point(|record| record.offset < offsets.start);
-        let within = self.facts[first..].iter().take_while(|record| record.offset < offsets.end);
-        within.filter(|record| record.is_expiry_unreadable).count() as u64
+    /// Like [`LogReading::examine`], but costs by the wanted records, and not by the size of their batches.
+    pub fn examine_wanted(&mut self, rules: &QueueRules) {
+        if let Some(last) = self.asked.last_mut() {
+            last.end = last.end.saturating_add(LOOK_AHEAD);
+        }
+        self.is_narrowed = true;
+        self.examine(rules);
     }
 
-    /// The whole batches that contain the acquired offsets.
-    pub fn records_of(&self, acquired: &[AcquiredRecords]) -> Bytes {
-        let mut ranges = acquired.iter().peekable();
-        let needed = self.batches.iter().filter(|batch| {
-            let offsets = batch.offsets();
-            while ranges.next_if(|range| range.last_offset < offsets.start).is_some() {}
-            ranges.peek().is_some_and(|range| range.first_offset < offsets.end)
-        });
-        match &needed.map(|batch| &batch.bytes).collect::<Vec<_>>()[..] {
-            [only] => Bytes::clone(only),
-            several => several.iter().map(|bytes| &bytes[..]).collect::<Vec<_>>().concat().into(),
+    /// The offsets that may be delivered from this reading, with neighbours joined.
+    pub(crate) fn covered(&self) -> Vec<Range<i64>> {
+        let mut covered: Vec<Range<i64>> = Vec::new();
+        for own in self.batches.iter().map(ReadBatch::offsets) {
+            let whole = std::slice::from_ref(&own);
+            for part in if self.is_narrowed { overlapping(&self.asked, &own) } else { whole } {
+                let part = part.start.max(own.start)..part.end.min(own.end);
+                match covered.last_mut().filter(|last| last.end == part.start) {
+                    Some(last) => last.end = part.end,
+                    None => covered.push(part),
+                }
+            }
+        }
+        covered
+    }
+
+    pub(crate) fn unreadable_expiries(&self, offsets: &Range<i64>) -> impl Iterator<Item = i64> {
+        let first = self.facts.partition_point(|record| record.offset < offsets.start);
+        let within = self.facts[first..].iter().take_while(|record| record.offset < offsets.end);
+        within.filter(|record| record.is_expiry_unreadable).map(|record| record.offset)
+    }
+
+    /// The batches that contain the acquired offsets. Kafka sends them whole. With `reduces` they may lack the other
+    /// records: a group that reorders takes few records from many batches.
+    pub fn records_of(&self, acquired: &[AcquiredRecords], reduces: bool) -> Bytes {
+        let ranges: Vec<_> =
+            acquired.iter().map(|one| one.first_offset..one.last_offset + 1).collect();
+        let needed =
+            self.batches.iter().filter(|one| !overlapping(&ranges, &one.offsets()).is_empty());
+        let sent =
+            needed.map(|one| if reduces { one.reduced_to(&ranges) } else { one.bytes.clone() });
+        match &sent.collect::<Vec<_>>()[..] {
+            [only] => only.clone(),
+            several => several.concat().into(),
         }
     }
 }
 
+/// The ranges that share an offset with `offsets`. They are in order.
+fn overlapping<'a>(ranges: &'a [Range<i64>], offsets: &Range<i64>) -> &'a [Range<i64>] {
+    let later = &ranges[ranges.partition_point(|one| one.end <= offsets.start)..];
+    &later[..later.partition_point(|one| one.start < offsets.end)]
+}
+
 impl RecordFacts {
-    fn of(record: &RecordRef<'_>, rules: &QueueRules, delay_max_ms: Option<i64>) -> RecordFacts {
+    fn of(record: &RecordRef<'_>, rules: &QueueRules) -> RecordFacts {
         let timestamp = Some(record.timestamp).filter(|timestamp| *timestamp >= 0);
         let (asked_ms, is_due_unreadable) = time_of(record, &rules.delay, timestamp);
-        let latest_ms = timestamp.zip(delay_max_ms).map(|(at, most)| at.saturating_add(most));
+        let latest_ms = timestamp.zip(rules.delay_max_ms).map(|(at, most)| at.saturating_add(most));
         let due_ms = asked_ms.map(|asked| asked.min(latest_ms.unwrap_or(i64::MAX)));
         let (expires_ms, is_expiry_unreadable) =
             time_of(record, &rules.time_to_live, due_ms.max(timestamp));
@@ -238,7 +299,7 @@ fn time_of(record: &RecordRef<'_>, rule: &TimeRule, since_ms: Option<i64>) -> (O
     let header = rule.header.as_ref().and_then(|name| {
         record.headers().filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value)
     });
-    let named = header.flatten().and_then(|text| str::from_utf8(text).ok()?.trim().parse().ok());
+    let named = header.flatten().and_then(|text| time_ms(str::from_utf8(text).ok()?));
     let fixed = since_ms.zip(rule.after_ms).map(|(since, after)| since.saturating_add(after));
     (named.or(fixed), header.is_some() && named.is_none())
 }

@@ -12,6 +12,8 @@ pub struct QueueRules {
     pub backoff: Option<RetryBackoff>,
     /// The time before which a record is not delivered. Its `after_ms` counts from the record's timestamp.
     pub delay: TimeRule,
+    /// No delay is longer, because the topic's retention would delete the record.
+    pub delay_max_ms: Option<i64>,
     /// The time from which a record is not delivered. Its `after_ms` counts from the end of the delay.
     pub time_to_live: TimeRule,
     pub orders_by_key: bool,
@@ -20,7 +22,7 @@ pub struct QueueRules {
 impl QueueRules {
     /// Whether any addition of Ottla changes the order of delivery. Kafka's window would then stop the partition behind
     /// one waiting record.
-    pub(crate) fn reorders(&self) -> bool {
+    pub fn reorders(&self) -> bool {
         self.backoff.is_some() || self.scans() || self.time_to_live.is_on()
     }
 
@@ -40,6 +42,7 @@ impl Default for QueueRules {
             has_dead_letters: false,
             backoff: None,
             delay: TimeRule::default(),
+            delay_max_ms: None,
             time_to_live: TimeRule::default(),
             orders_by_key: false,
         }
@@ -64,13 +67,13 @@ impl RetryBackoff {
 /// A time for each record: from a header, or else a fixed time after another one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TimeRule {
-    /// The name of a header with milliseconds since 1970, as text.
+    /// The name of a header with a time, as text.
     pub header: Option<String>,
     pub after_ms: Option<i64>,
 }
 
 impl TimeRule {
-    pub(crate) fn is_on(&self) -> bool {
+    pub fn is_on(&self) -> bool {
         self.header.is_some() || self.after_ms.is_some()
     }
 }

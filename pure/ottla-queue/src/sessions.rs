@@ -86,7 +86,7 @@ impl ShareSessionTable {
             Some(holder) => holder,
             None if self.len() >= sessions_max => return Err(ErrorCode::ShareSessionLimitReached),
             None => {
-                self.last_holder = self.last_holder.wrapping_add(1);
+                self.last_holder = (self.last_holder + 1) & !LockHolder::LEASED;
                 LockHolder(self.last_holder)
             }
         };

@@ -17,9 +17,14 @@ pub(crate) struct SpanMap {
     sums: SpanSums,
 }
 
-/// A share session as the owner of locks.
+/// A share session or a lease as the owner of locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LockHolder(pub u32);
+
+impl LockHolder {
+    /// This bit is set for the locks of a lease, and never for those of a session.
+    pub const LEASED: u32 = 1 << 31;
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpanState {

@@ -45,7 +45,10 @@ pub use quotas::{ClientQuota, QuotaHolder};
 pub use replicas::{Election, Fates, Reassignment};
 pub use reset::{OffsetGoal, OffsetMove};
 pub use round::FailedBrokers;
-pub use share_groups::{ShareGroupDescription, ShareGroupMemberDescription, ShareGroupOffset};
+pub use share_groups::{
+    SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL, ShareGroupDescription, ShareGroupMemberDescription,
+    ShareGroupOffset,
+};
 pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,
     PartitionStates,

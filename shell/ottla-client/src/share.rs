@@ -14,6 +14,8 @@ use tokio::sync::mpsc;
 use crate::client::{Client, Lane};
 use crate::error::{Error, Result};
 
+#[doc(hidden)]
+pub mod additions;
 mod record;
 mod acks;
 mod acquired;
@@ -21,6 +23,8 @@ mod member;
 mod session;
 mod answers;
 mod requests;
+#[doc(hidden)]
+pub mod lease;
 
 pub use record::{AckOutcome, LockedRecord, ShareAck};
 
@@ -44,6 +48,9 @@ pub struct ShareConsumerOptions {
     /// After so long without a poll or a commit, the member leaves its partitions to the others until the next one.
     pub idle_max: Duration,
     pub rack: Option<Str>,
+    /// A topic that is new to the group starts at its first record, unless the group sets `share.auto.offset.reset`. So
+    /// does a topic that is deleted and created again. Apache Kafka ignores this.
+    pub starts_at_beginning: bool,
 }
 
 impl ShareConsumerOptions {
@@ -57,6 +64,7 @@ impl ShareConsumerOptions {
             fetch_max_wait: Duration::from_millis(500),
             idle_max: Duration::from_secs(300),
             rack: None,
+            starts_at_beginning: false,
         }
     }
 }
@@ -67,7 +75,8 @@ pub enum ShareAcquireMode {
     /// All leaders are asked at once, and each rounds the limit up to the end of a batch. This is the fastest.
     #[default]
     BatchOptimized,
-    /// One leader is asked at a time, for exactly the limit (KIP-1206). This suits slow work. Needs Kafka 4.2.
+    /// One leader is asked at a time, for exactly the limit (KIP-1206). This suits slow work. A leader that is a
+    /// second late is passed over, and its records come with a later poll. Needs Kafka 4.2.
     RecordLimit,
 }
 
@@ -132,6 +141,12 @@ impl<E: Env> ShareConsumer<E> {
         self.membership.subscribe(topics.into_iter().map(Into::into).collect());
     }
 
+    /// Leaves the group, so that the other members get this one's partitions. The records at hand stay locked, and can be
+    /// renewed and acknowledged. A poll may still return those of a fetch that was under way.
+    pub fn unsubscribe(&mut self) {
+        self.membership.subscribe(Default::default());
+    }
+
     /// The id under which the group lists this member.
     pub fn member_id(&self) -> &Str {
         self.membership.member_id()
@@ -169,10 +184,13 @@ impl<E: Env> ShareConsumer<E> {
         loop {
             self.membership.note_activity();
             self.take_answers();
+            let is_exact = self.options.acquire_mode == ShareAcquireMode::RecordLimit;
+            if is_exact {
+                self.release_stale();
+            }
             self.send_acks();
             if !self.records.is_empty() || limit == 0 {
                 // The locks run, so a surplus is handed out too, unless the caller wants an exact number.
-                let is_exact = self.options.acquire_mode == ShareAcquireMode::RecordLimit;
                 let count = if is_exact || limit == 0 { limit } else { usize::MAX };
                 return Ok(self.records.drain(..count.min(self.records.len())).collect());
             }
@@ -227,10 +245,16 @@ impl<E: Env> ShareConsumer<E> {
             self.take_answers();
             self.send_acks();
             if !self.sessions.values().any(LeaderSession::has_acks) {
-                return std::mem::take(&mut self.outcomes).into();
+                return self.take_ack_outcomes();
             }
             self.next_answer().await;
         }
+    }
+
+    /// The outcomes that have come so far. Unlike a commit, it waits for no leader.
+    #[must_use = "an acknowledgement that is not confirmed may not have counted"]
+    pub fn take_ack_outcomes(&mut self) -> Vec<AckOutcome> {
+        std::mem::take(&mut self.outcomes).into()
     }
 
     /// Commits, releases all other records, and leaves the group. Returns the outcomes of the commit.

@@ -44,7 +44,7 @@ pub use disk::{OsDisk, OsLock};
 pub use env::{OsEnv, run};
 pub use file::OsFile;
 pub use input::{is_pipe, open_input, read_input};
-pub use job::run_job;
+pub use job::{JobRunner, JobTimeLimit};
 pub use limits::{give_back_memory, raise_file_limit, use_small_pages};
 pub use log_output::LogOutput;
 pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter};

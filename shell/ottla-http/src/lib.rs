@@ -47,6 +47,8 @@ mod proxy;
 
 mod events;
 
+mod queues;
+
 mod console;
 
 mod openapi;

@@ -11,6 +11,7 @@ use crate::answer::{self, JSON};
 use crate::events::{self, TopicTails};
 use crate::lone::LoneRegistry;
 use crate::proxy::{self, ProxyState};
+use crate::queues::{self, QueueCallers};
 use crate::route::{HttpRoute, RouteRight};
 use crate::scrapes::MirrorSlot;
 use crate::started::StartedNode;
@@ -26,6 +27,7 @@ pub(crate) struct RouteTable {
     pub(crate) has_console: bool,
     pub(crate) mirror: MirrorSlot,
     proxy: Arc<ProxyState>,
+    queues: Arc<QueueCallers>,
 }
 
 impl RouteTable {
@@ -36,6 +38,8 @@ impl RouteTable {
             let proxy = ProxyState::new();
             routes.extend(proxy::routes(&proxy));
             routes.extend(events::routes(&TopicTails::new()));
+            let queues = QueueCallers::new();
+            routes.extend(queues::routes(&queues));
             if has_console {
                 routes.extend(console::routes());
             }
@@ -50,6 +54,7 @@ impl RouteTable {
                 has_console,
                 mirror: MirrorSlot::default(),
                 proxy,
+                queues,
             }
         })
     }
@@ -64,6 +69,7 @@ impl RouteTable {
             has_console: false,
             mirror,
             proxy: ProxyState::new(),
+            queues: QueueCallers::new(),
         })
     }
 
@@ -75,6 +81,7 @@ impl RouteTable {
     /// Drops all that callers have left behind.
     pub(crate) fn sweep(&self) {
         if let Some(node) = self.started.get() {
+            self.queues.sweep(node.env.now());
             node.sweep();
             self.proxy.sweep(node.env.now());
         }

@@ -102,7 +102,7 @@ keys! {
             ClusterWide, Medium internal;
         /// Time from a record's timestamp to its first delivery; 0 means none.
         delay_ms: i64 = "0", at_least(0), "ottla.share.delay.ms", ClusterWide, Medium internal;
-        /// Name of a header with the time of a record's first delivery, in milliseconds since 1970.
+        /// Name of a header with the time of a record's first delivery: ISO 8601, or a number since 1970.
         delay_header: String = "", Check::Any, "ottla.share.delay.header",
             ClusterWide, Medium internal;
         /// Whether a record is delivered only after the earlier records of its key are finished.
@@ -110,7 +110,7 @@ keys! {
             ClusterWide, Medium internal;
         /// Time after which a record that is due goes to the dead letters; 0 means never.
         ttl_ms: i64 = "0", at_least(0), "ottla.share.ttl.ms", ClusterWide, Medium internal;
-        /// Name of a header with the time at which a record goes to the dead letters, in milliseconds since 1970.
+        /// Name of a header with the time at which a record goes to the dead letters: ISO 8601, or a number since 1970.
         ttl_header: String = "", Check::Any, "ottla.share.ttl.header", ClusterWide, Medium internal;
         /// Whether a dead letter has the key, the value and the headers of its record.
         dead_letters_keep_headers: bool = "false", Check::Any,

@@ -6,9 +6,10 @@ use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ErrorCode;
 
-use super::progress::{STATE_RANGES_MAX, ShareProgress};
+use super::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress};
 use super::records::{ShareStateKey, StoredShare};
 use super::stamp::JobStamp;
+use super::tree::RangeTree;
 
 /// Leader epoch of a state that no leader has read. A summary shows 0, as in Kafka.
 const UNREAD: i32 = -1;
@@ -39,19 +40,18 @@ pub type StateAnswer = Result<StoredShare, Refusal>;
 pub(super) enum StateChange {
     Nothing,
     Replaced(StoredShare),
-    /// The merged state, and the write that led to it.
+    /// The merged state without its ranges, and the write that led to it.
     Merged(StoredShare, ShareProgress),
     Removed,
 }
 
-/// Decides on one operation. `stored` is the key's present state. The state after a write has all of its ranges
-/// only if `needs_ranges` is set: there may be thousands, and an update does not repeat them.
+/// Decides on one operation. `stored` is the key's present state, whose ranges are in `ranges`.
 pub(super) fn decide(
     image: &MetadataImage,
     key: &ShareStateKey,
     stored: Option<&StoredShare>,
+    ranges: &RangeTree,
     operation: StateOperation,
-    needs_ranges: bool,
 ) -> Result<(StoredShare, StateChange), Refusal> {
     check(key, stored, &operation)?;
     if image.topics.partition(key.topic_id, key.partition).is_none() {
@@ -78,6 +78,7 @@ pub(super) fn decide(
                 leader_epoch: stored.map_or(UNREAD, |stored| stored.leader_epoch),
                 stamp,
                 progress: ShareProgress::at(start_offset),
+                is_narrow: false,
             }))
         }
         (_, None) => done(StateChange::Nothing),
@@ -88,7 +89,7 @@ pub(super) fn decide(
         (StateOperation::Delete { .. }, Some(_)) => done(StateChange::Removed),
         (StateOperation::Summarize, Some(stored)) => {
             let leader_epoch = stored.leader_epoch.max(0);
-            Ok((StoredShare { leader_epoch, ..summary(stored) }, StateChange::Nothing))
+            Ok((StoredShare { leader_epoch, ..stored.clone() }, StateChange::Nothing))
         }
         (StateOperation::Read { leader_epoch }, Some(stored)) => {
             let read = StoredShare { leader_epoch, ..stored.clone() };
@@ -96,27 +97,34 @@ pub(super) fn decide(
                 true => StateChange::Nothing,
                 false => StateChange::Merged(read.clone(), ShareProgress::at(-1)),
             };
-            Ok((read, change))
+            let progress = ShareProgress { ranges: ranges.to_vec(), ..read.progress };
+            Ok((StoredShare { progress, ..read }, change))
         }
         (StateOperation::Write { progress, .. }, Some(stored)) => {
-            // Each range of a write adds two borders at most.
-            let may_overflow =
-                stored.progress.ranges.len() + 2 * progress.ranges.len() > STATE_RANGES_MAX;
-            let mut merged =
-                if needs_ranges || may_overflow { stored.clone() } else { summary(stored) };
-            merged.progress.merge(&progress);
-            if merged.progress.ranges.len().max(progress.ranges.len()) > STATE_RANGES_MAX {
-                let message =
-                    format!("A partition's state may have at most {STATE_RANGES_MAX} ranges.");
-                return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-            }
+            let mut merged = stored.clone();
+            merged.progress.merge_numbers(&progress);
+            check_room(ranges, merged.progress.start_offset, &progress)?;
             done(StateChange::Merged(merged, progress))
         }
     }
 }
 
-fn summary(stored: &StoredShare) -> StoredShare {
-    StoredShare { progress: ShareProgress { ranges: Vec::new(), ..stored.progress }, ..*stored }
+fn check_room(ranges: &RangeTree, start: i64, write: &ShareProgress) -> Result<(), Refusal> {
+    let overflows = || {
+        let mut merged = ranges.clone();
+        merged.merge(start, &write.ranges);
+        merged.len() > STATE_RANGES_MAX
+    };
+    // Each range of a write adds two borders at most.
+    if write.ranges.len() > RECORD_RANGES_MAX
+        || ranges.len() + 2 * write.ranges.len() > STATE_RANGES_MAX && overflows()
+    {
+        let message = format!(
+            "A write may have at most {RECORD_RANGES_MAX} ranges, and a partition's state {STATE_RANGES_MAX}."
+        );
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
+    Ok(())
 }
 
 /// Checks the numbers of an operation, in Kafka's order.

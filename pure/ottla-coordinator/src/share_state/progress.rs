@@ -13,6 +13,8 @@ pub struct ShareProgress {
     pub start_offset: i64,
     /// Finished records from the start offset on; -1 if unknown (KIP-1226).
     pub complete_count: i32,
+    /// Records that were given up since the start offset was set. A write without such records has 0.
+    pub given_up: u64,
     /// An offset in no range is available, and was never delivered. Merged ranges are sorted and disjoint.
     pub ranges: Vec<StateRange>,
 }
@@ -27,14 +29,16 @@ pub struct StateRange {
     pub count: i16,
 }
 
-/// Limit for the ranges of one partition. Each takes 20 bytes of a snapshot, which must fit in a batch of 1 MiB.
-pub const STATE_RANGES_MAX: usize = 40_000;
+/// Limit for the ranges of one record of the log. Each takes 20 bytes, and a record must fit in a batch of 1 MiB.
+pub const RECORD_RANGES_MAX: usize = 40_000;
+/// Limit for the ranges of one partition. A waiting record takes two at most: its own, and the finished run behind it.
+pub const STATE_RANGES_MAX: usize = 2_400_000;
 
 impl ShareProgress {
     /// No record from this offset on was delivered.
     pub fn at(start_offset: i64) -> Self {
         let complete_count = if start_offset == -1 { -1 } else { 0 };
-        Self { start_offset, complete_count, ranges: Vec::new() }
+        Self { start_offset, complete_count, given_up: 0, ranges: Vec::new() }
     }
 
     /// The same with sorted and disjoint ranges.
@@ -42,33 +46,25 @@ impl ShareProgress {
         Self { ranges: flatten(self.ranges.iter(), self.start_offset), ..*self }
     }
 
-    /// Adds a write, whose ranges may overlap and have any order.
-    pub(super) fn merge(&mut self, write: &Self) {
+    /// Adds the numbers of a write. `RangeTree` merges its ranges.
+    pub(super) fn merge_numbers(&mut self, write: &Self) {
         self.complete_count = match write.start_offset.cmp(&self.start_offset) {
             Ordering::Greater if planted(Plant::ShareOldCountKept) => self.complete_count,
             Ordering::Greater => write.complete_count,
             Ordering::Equal => self.complete_count.max(write.complete_count),
             Ordering::Less => self.complete_count,
         };
-        let start = self.start_offset.max(write.start_offset);
-        self.start_offset = start;
-        self.ranges.drain(..self.ranges.partition_point(|range| range.last_offset < start));
-        if let Some(first) = self.ranges.first_mut() {
-            first.first_offset = first.first_offset.max(start);
-        }
-        // Only the ranges that the write touches can change.
-        let Some(low) = write.ranges.iter().map(|range| range.first_offset).min() else { return };
-        let high = write.ranges.iter().map(|range| range.last_offset).fold(low, i64::max);
-        let from = self.ranges.partition_point(|range| range.last_offset < low.saturating_sub(1));
-        let to = self.ranges.partition_point(|range| range.first_offset <= high.saturating_add(1));
-        let merged = flatten(self.ranges[from..to].iter().chain(&write.ranges), start);
-        self.ranges.splice(from..to, merged);
+        self.start_offset = self.start_offset.max(write.start_offset);
+        self.given_up = self.given_up.max(write.given_up);
     }
 }
 
 /// Makes ranges sorted and disjoint, and cuts them at `start`. In an overlap the higher count wins, then the higher
 /// state. Equal neighbours become one range.
-fn flatten<'a>(ranges: impl Iterator<Item = &'a StateRange>, start: i64) -> Vec<StateRange> {
+pub(super) fn flatten<'a>(
+    ranges: impl Iterator<Item = &'a StateRange>,
+    start: i64,
+) -> Vec<StateRange> {
     // A range may end at the greatest offset, so the place behind it needs a wider number.
     let mut borders = Vec::new();
     for range in ranges.filter(|range| range.last_offset >= range.first_offset.max(start)) {

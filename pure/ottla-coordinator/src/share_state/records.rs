@@ -1,20 +1,26 @@
 //! Encodes and decodes the records of `__share_group_state`, as Kafka 4 writes them. A snapshot has the whole state of
 //! a key, and each update after it is merged into that.
+//!
+//! A state that is too large for one record is a snapshot with its first ranges, and updates with the others. Marks on
+//! the first and the last part let Ottla keep the earlier state until all parts are there (ADR 45).
 
 use std::fmt;
 
 use ottla_protocol::messages::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
-use ottla_protocol::{Decoder, Str, Uuid};
+use ottla_protocol::{Decoder, RawTaggedField, Str, Uuid};
 
-use super::progress::{ShareProgress, batches_of, ranges_of};
+use super::progress::{RECORD_RANGES_MAX, ShareProgress, StateRange, batches_of, ranges_of};
 use super::stamp::JobStamp;
 use crate::group::records::{decode_body, decode_value, encode};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
+/// Tags of Ottla's additions, which Kafka skips. The first has [`ShareProgress::given_up`], also in requests and answers.
+const GIVEN_UP_TAG: u32 = 10_001;
+const PART_TAG: u32 = 10_002;
 
 /// One partition as one share group reads it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,12 +42,18 @@ pub struct StoredShare {
     /// The job that set the start offset. It fences earlier jobs.
     pub stamp: Option<JobStamp>,
     pub progress: ShareProgress,
+    /// Only in the answer to a read: the coordinator stores no more ranges than fit in one record.
+    pub is_narrow: bool,
 }
 
 pub(super) enum ShareStateRecord {
     Snapshot(StoredShare),
+    /// A snapshot with only the first ranges.
+    FirstPart(StoredShare),
     /// It has no state epoch.
     Update(StoredShare),
+    /// The update that completes a snapshot.
+    LastPart(StoredShare),
     Removed,
 }
 
@@ -75,6 +87,7 @@ impl Default for StoredShare {
             leader_epoch: 0,
             stamp: None,
             progress: ShareProgress::at(-1),
+            is_narrow: false,
         }
     }
 }
@@ -101,8 +114,10 @@ pub(super) fn decode(
                 progress: ShareProgress {
                     start_offset: $value.start_offset,
                     complete_count: $value.delivery_complete_count,
+                    given_up: given_up_among(&$value.unknown_tagged_fields).unwrap_or(0),
                     ranges: ranges_of!($value.state_batches),
                 },
+                is_narrow: false,
             }
         };
     }
@@ -114,21 +129,36 @@ pub(super) fn decode(
         }
         Some(value) if kind == SNAPSHOT => {
             let value: ShareSnapshotValue = decode_value("ShareSnapshotValue", value)?;
-            ShareStateRecord::Snapshot(stored!(value, value.state_epoch))
+            let stored = stored!(value, value.state_epoch);
+            match is_part(&value.unknown_tagged_fields) {
+                true => ShareStateRecord::FirstPart(stored),
+                false => ShareStateRecord::Snapshot(stored),
+            }
         }
         Some(value) => {
             let value: ShareUpdateValue = decode_value("ShareUpdateValue", value)?;
-            ShareStateRecord::Update(stored!(value, 0))
+            match is_part(&value.unknown_tagged_fields) {
+                true => ShareStateRecord::LastPart(stored!(value, 0)),
+                false => ShareStateRecord::Update(stored!(value, 0)),
+            }
         }
     };
     Ok((key, decoded))
 }
 
+/// The records of a snapshot. There is one, unless the ranges do not fit.
 pub(super) fn snapshot(
     key: &ShareStateKey,
     stored: &StoredShare,
     wall_ms: i64,
-) -> CoordinatorRecord {
+) -> Vec<CoordinatorRecord> {
+    let mut parts = stored.progress.ranges.chunks(RECORD_RANGES_MAX);
+    let first = parts.next().unwrap_or_default();
+    let fields = [
+        stored.stamp.map(JobStamp::field),
+        given_up_if_any(stored.progress.given_up),
+        (parts.len() > 0).then(part_field),
+    ];
     let value = ShareSnapshotValue {
         snapshot_epoch: stored.snapshot_epoch,
         state_epoch: stored.state_epoch,
@@ -137,10 +167,15 @@ pub(super) fn snapshot(
         delivery_complete_count: stored.progress.complete_count,
         create_timestamp: wall_ms,
         write_timestamp: wall_ms,
-        state_batches: batches_of!(share_snapshot_value, stored.progress.ranges),
-        unknown_tagged_fields: stored.stamp.map(JobStamp::field).into_iter().collect(),
+        state_batches: batches_of!(share_snapshot_value, first),
+        unknown_tagged_fields: fields.into_iter().flatten().collect(),
     };
-    CoordinatorRecord { value: Some(encode(0, &value, 0)), ..tombstone(key) }
+    let mut records =
+        vec![CoordinatorRecord { value: Some(encode(0, &value, 0)), ..tombstone(key) }];
+    while let Some(ranges) = parts.next() {
+        records.push(update_with(key, stored, ranges, (parts.len() == 0).then(part_field)));
+    }
+    records
 }
 
 /// The update that leads to `merged`. It has the merged start offset and count, because Kafka before 4.4 replays them
@@ -150,13 +185,22 @@ pub(super) fn update(
     merged: &StoredShare,
     write: &ShareProgress,
 ) -> CoordinatorRecord {
+    update_with(key, merged, &write.normalized().ranges, given_up_if_any(write.given_up))
+}
+
+fn update_with(
+    key: &ShareStateKey,
+    merged: &StoredShare,
+    ranges: &[StateRange],
+    field: Option<RawTaggedField>,
+) -> CoordinatorRecord {
     let value = ShareUpdateValue {
         snapshot_epoch: merged.snapshot_epoch,
         leader_epoch: merged.leader_epoch,
         start_offset: merged.progress.start_offset,
         delivery_complete_count: merged.progress.complete_count,
-        state_batches: batches_of!(share_update_value, write.normalized().ranges),
-        ..Default::default()
+        state_batches: batches_of!(share_update_value, ranges),
+        unknown_tagged_fields: field.into_iter().collect(),
     };
     let ShareStateKey { group: group_id, topic_id, partition } = key.clone();
     let key = ShareUpdateKey { group_id, topic_id, partition };
@@ -167,4 +211,25 @@ pub(super) fn tombstone(key: &ShareStateKey) -> CoordinatorRecord {
     let ShareStateKey { group: group_id, topic_id, partition } = key.clone();
     let key = ShareSnapshotKey { group_id, topic_id, partition };
     CoordinatorRecord { key: encode(SNAPSHOT, &key, 0), value: None }
+}
+
+pub(super) fn given_up_field(records: u64) -> RawTaggedField {
+    RawTaggedField { tag: GIVEN_UP_TAG, data: records.to_be_bytes().to_vec().into() }
+}
+
+pub(super) fn given_up_if_any(records: u64) -> Option<RawTaggedField> {
+    (records > 0).then(|| given_up_field(records))
+}
+
+pub(super) fn given_up_among(fields: &[RawTaggedField]) -> Option<u64> {
+    let field = fields.iter().find(|field| field.tag == GIVEN_UP_TAG)?;
+    field.data.first_chunk().copied().map(u64::from_be_bytes)
+}
+
+fn part_field() -> RawTaggedField {
+    RawTaggedField { tag: PART_TAG, data: Default::default() }
+}
+
+fn is_part(fields: &[RawTaggedField]) -> bool {
+    fields.iter().any(|field| field.tag == PART_TAG)
 }

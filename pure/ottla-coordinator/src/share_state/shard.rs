@@ -8,7 +8,9 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::operation::{self, StateAnswer, StateChange, StateQuestion};
+use super::progress::{RECORD_RANGES_MAX, ShareProgress};
 use super::records::{self, ShareStateKey, ShareStateRecord, StoredShare};
+use super::tree::RangeTree;
 use crate::machine::{Completion, CoordinatorMachine, DecisionOf, RequestToken};
 use crate::now::Now;
 use crate::record::{CoordinatorRecord, GroupRecordError};
@@ -64,15 +66,30 @@ pub struct PruneBefore(pub i64);
 /// A state and its place in the log.
 #[derive(Debug, Clone)]
 struct LoggedShare {
+    /// Without its ranges.
     stored: StoredShare,
+    ranges: RangeTree,
+    /// Of the last snapshot that is complete.
     snapshot_offset: i64,
-    /// Updates since the snapshot.
+    /// Of a snapshot whose last part has not come.
+    begun_offset: Option<i64>,
+    /// Updates since the snapshot, and their ranges.
     updates: i32,
+    updated_ranges: usize,
 }
 
+/// A state with more ranges gets its next snapshot only after as many were written. So snapshots cost each write the
+/// same, however large the state is. Kafka's widest window has no more ranges than this.
+const SMALL_STATE_RANGES: usize = 10_000;
+
 impl ShareStateShard {
-    pub fn states(&self) -> impl Iterator<Item = (&ShareStateKey, &StoredShare)> {
-        self.keys.iter().map(|(key, logged)| (key, &logged.stored))
+    pub fn keys(&self) -> impl Iterator<Item = &ShareStateKey> {
+        self.keys.keys()
+    }
+
+    /// Copies of all states.
+    pub fn states(&self) -> impl Iterator<Item = (&ShareStateKey, StoredShare)> {
+        self.keys.iter().map(|(key, logged)| (key, logged.whole()))
     }
 
     fn answer(
@@ -82,39 +99,73 @@ impl ShareStateShard {
         questions: Vec<StateQuestion>,
         appended: &mut Vec<CoordinatorRecord>,
     ) -> Vec<StateAnswer> {
+        let asked: BTreeSet<_> = questions.iter().map(|(key, _)| key).collect();
+        if asked.len() == questions.len() {
+            let answer = |question| self.answer_one(now, image, question, appended);
+            return questions.into_iter().map(answer).collect();
+        }
         // Kafka's leaders may put several writes of one key into a request. Each must see those before it.
-        let mut changed: BTreeMap<ShareStateKey, Option<(StoredShare, i32)>> = BTreeMap::new();
-        let has_repeats =
-            questions.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() < questions.len();
-        let answers = questions.into_iter().map(|(key, operation)| {
-            let present = match changed.get(&key) {
-                Some(state) => state.as_ref().map(|(stored, updates)| (stored, *updates)),
-                None => self.keys.get(&key).map(|logged| (&logged.stored, logged.updates)),
-            };
-            let updates = present.map_or(0, |(_, updates)| updates);
-            let stored = present.map(|(stored, _)| stored);
-            let is_update = updates < self.settings.updates_per_snapshot;
-            let (answer, change) =
-                operation::decide(image, &key, stored, operation, has_repeats || !is_update)?;
-            let (record, next) = match change {
-                StateChange::Nothing => return Ok(answer),
-                StateChange::Removed => (records::tombstone(&key), None),
-                StateChange::Replaced(new) => {
-                    (records::snapshot(&key, &new, now.wall_ms), Some((new, 0)))
-                }
-                StateChange::Merged(new, write) if is_update => {
-                    (records::update(&key, &new, &write), Some((new, updates + 1)))
-                }
-                StateChange::Merged(new, _) => {
-                    let new = next_snapshot(new);
-                    (records::snapshot(&key, &new, now.wall_ms), Some((new, 0)))
-                }
-            };
-            appended.push(record);
-            changed.insert(key, next);
-            Ok(answer)
+        let known =
+            asked.into_iter().filter_map(|key| Some((key.clone(), self.keys.get(key)?.clone())));
+        let mut draft = Self { keys: known.collect(), ..Self::create(self.settings) };
+        let answers = questions.into_iter().map(|question| {
+            let before = appended.len();
+            let answer = draft.answer_one(now, image, question, appended);
+            for record in &appended[before..] {
+                assert!(
+                    draft.replay(0, -1, record).is_ok(),
+                    "the machine can read its own records"
+                );
+            }
+            answer
         });
         answers.collect()
+    }
+
+    fn answer_one(
+        &self,
+        now: Now,
+        image: &MetadataImage,
+        (key, operation): StateQuestion,
+        appended: &mut Vec<CoordinatorRecord>,
+    ) -> StateAnswer {
+        let (logged, none) = (self.keys.get(&key), RangeTree::default());
+        let (stored, ranges) = logged.map(|logged| (&logged.stored, &logged.ranges)).unzip();
+        let (answer, change) =
+            operation::decide(image, &key, stored, ranges.unwrap_or(&none), operation)?;
+        match change {
+            StateChange::Nothing => {}
+            StateChange::Removed => appended.push(records::tombstone(&key)),
+            StateChange::Replaced(new) => {
+                appended.extend(records::snapshot(&key, &new, now.wall_ms))
+            }
+            StateChange::Merged(mut new, write) => match logged.filter(|one| self.is_due(one)) {
+                None => appended.push(records::update(&key, &new, &write)),
+                Some(logged)
+                    if logged.ranges.len() + 2 * write.ranges.len() <= RECORD_RANGES_MAX =>
+                {
+                    let mut ranges = logged.ranges.clone();
+                    ranges.merge(new.progress.start_offset, &write.ranges);
+                    new.progress.ranges = ranges.to_vec();
+                    appended.extend(records::snapshot(&key, &next_snapshot(new), now.wall_ms));
+                }
+                // The parts may be cut off at any record, so they change nothing. The write follows them.
+                Some(logged) => {
+                    let old = next_snapshot(logged.whole());
+                    appended.extend(records::snapshot(&key, &old, now.wall_ms));
+                    new.snapshot_epoch = old.snapshot_epoch;
+                    appended.push(records::update(&key, &new, &write));
+                }
+            },
+        }
+        Ok(answer)
+    }
+
+    /// Whether the next change of a key gets a snapshot.
+    fn is_due(&self, logged: &LoggedShare) -> bool {
+        let written = logged.updated_ranges + logged.updates.unsigned_abs() as usize;
+        logged.updates >= self.settings.updates_per_snapshot
+            && logged.ranges.len() <= written.max(SMALL_STATE_RANGES)
     }
 
     /// The first record that a load needs.
@@ -128,14 +179,36 @@ impl ShareStateShard {
     /// New snapshots of the keys that hold the start of the log back. There are none while they would free less than
     /// they add, so an idle shard writes nothing.
     fn cold_snapshots(&self, now: Now, cold_below: i64) -> Vec<CoordinatorRecord> {
-        if self.log_end - self.needed_from() <= 2 * self.keys.len() as i64 {
+        let parts = self.keys.values().map(|logged| 1 + logged.ranges.len() / RECORD_RANGES_MAX);
+        if self.log_end - self.needed_from() <= 2 * parts.sum::<usize>() as i64 {
             return Vec::new();
         }
         let cold = self.keys.iter().filter(|(_, logged)| logged.snapshot_offset < cold_below);
-        cold.map(|(key, logged)| {
-            records::snapshot(key, &next_snapshot(logged.stored.clone()), now.wall_ms)
+        cold.flat_map(|(key, logged)| {
+            records::snapshot(key, &next_snapshot(logged.whole()), now.wall_ms)
         })
         .collect()
+    }
+}
+
+impl LoggedShare {
+    fn new(mut stored: StoredShare, snapshot_offset: i64) -> Self {
+        let mut ranges = RangeTree::default();
+        ranges.merge(stored.progress.start_offset, &std::mem::take(&mut stored.progress.ranges));
+        Self { stored, ranges, snapshot_offset, begun_offset: None, updates: 0, updated_ranges: 0 }
+    }
+
+    fn whole(&self) -> StoredShare {
+        let progress = ShareProgress { ranges: self.ranges.to_vec(), ..self.stored.progress };
+        StoredShare { progress, ..self.stored }
+    }
+
+    fn update(&mut self, update: &StoredShare) {
+        self.stored.leader_epoch = self.stored.leader_epoch.max(update.leader_epoch);
+        self.stored.progress.merge_numbers(&update.progress);
+        self.ranges.merge(self.stored.progress.start_offset, &update.progress.ranges);
+        self.updates = self.updates.saturating_add(1);
+        self.updated_ranges = self.updated_ranges.saturating_add(update.progress.ranges.len());
     }
 }
 
@@ -171,18 +244,30 @@ impl CoordinatorMachine for ShareStateShard {
     ) -> Result<(), GroupRecordError> {
         let (key, record) = records::decode(record)?;
         self.log_end = offset + 1;
+        use ShareStateRecord::*;
         match (record, self.keys.get_mut(&key)) {
-            (ShareStateRecord::Removed, _) => drop(self.keys.remove(&key)),
-            (ShareStateRecord::Update(update), Some(logged)) => {
-                logged.stored.leader_epoch = logged.stored.leader_epoch.max(update.leader_epoch);
-                logged.stored.progress.merge(&update.progress);
-                logged.updates = logged.updates.saturating_add(1);
+            (Removed, _) => drop(self.keys.remove(&key)),
+            (Update(update), Some(logged)) => logged.update(&update),
+            (FirstPart(mut part), Some(logged)) => {
+                logged.update(&part);
+                part.progress.ranges = Vec::new();
+                (logged.stored, logged.begun_offset) = (part, Some(offset));
+            }
+            (LastPart(part), Some(logged)) => {
+                logged.update(&part);
+                if let Some(begun) = logged.begun_offset.take() {
+                    (logged.snapshot_offset, logged.updates, logged.updated_ranges) = (begun, 0, 0);
+                }
+            }
+            (FirstPart(stored), None) => {
+                let logged =
+                    LoggedShare { begun_offset: Some(offset), ..LoggedShare::new(stored, offset) };
+                self.keys.insert(ShareStateKey { group: key.group.detach(), ..key }, logged);
             }
             // The log was pruned before such an update, so a later record replaces it.
-            (ShareStateRecord::Snapshot(stored), _) | (ShareStateRecord::Update(stored), None) => {
-                let stored = StoredShare { progress: stored.progress.normalized(), ..stored };
+            (Snapshot(stored), _) | (Update(stored) | LastPart(stored), None) => {
                 let key = ShareStateKey { group: key.group.detach(), ..key };
-                self.keys.insert(key, LoggedShare { stored, snapshot_offset: offset, updates: 0 });
+                self.keys.insert(key, LoggedShare::new(stored, offset));
             }
         }
         Ok(())

@@ -12,7 +12,7 @@ use ottla_protocol::{ErrorCode, RawTaggedField, Request, Uuid};
 
 use super::operation::{StateAnswer, StateOperation, StateQuestion};
 use super::progress::{ShareProgress, batches_of, ranges_of};
-use super::records::{ShareStateKey, StoredShare};
+use super::records::{ShareStateKey, StoredShare, given_up_among, given_up_field, given_up_if_any};
 use super::stamp::{ADDITION_TAG, JobStamp};
 
 /// The addition stands for `is_once` in InitializeShareGroupState, and for `follows_read` in WriteShareGroupState.
@@ -161,7 +161,13 @@ state_request!(
     |stored| read_result(&stored),
     |result| StoredShare {
         state_epoch: result.state_epoch,
-        progress: ShareProgress { ranges: ranges_of!(result.state_batches), ..ShareProgress::at(result.start_offset) },
+        progress: ShareProgress {
+            given_up: given_up_among(&result.unknown_tagged_fields).unwrap_or(0),
+            ranges: ranges_of!(result.state_batches),
+            ..ShareProgress::at(result.start_offset)
+        },
+        // The count came with the same release as snapshots in parts.
+        is_narrow: given_up_among(&result.unknown_tagged_fields).is_none(),
         ..StoredShare::default()
     }
 );
@@ -176,7 +182,7 @@ state_request!(
         start_offset: progress.start_offset,
         delivery_complete_count: progress.complete_count,
         state_batches: batches_of!(write_share_group_state_request, progress.ranges),
-        unknown_tagged_fields: addition(*follows_read, None),
+        unknown_tagged_fields: addition(*follows_read, None).into_iter().chain(given_up_if_any(progress.given_up)).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -205,6 +211,7 @@ state_request!(
         leader_epoch: stored.leader_epoch,
         start_offset: stored.progress.start_offset,
         delivery_complete_count: stored.progress.complete_count,
+        unknown_tagged_fields: given_up_if_any(stored.progress.given_up).into_iter().collect(),
         ..Default::default()
     },
     |result| StoredShare {
@@ -212,6 +219,7 @@ state_request!(
         leader_epoch: result.leader_epoch,
         progress: ShareProgress {
             complete_count: result.delivery_complete_count,
+            given_up: given_up_among(&result.unknown_tagged_fields).unwrap_or(0),
             ..ShareProgress::at(result.start_offset)
         },
         ..StoredShare::default()
@@ -224,6 +232,7 @@ pub fn read_result(stored: &StoredShare) -> read::PartitionResult {
         state_epoch: stored.state_epoch,
         start_offset: stored.progress.start_offset,
         state_batches: batches_of!(read_share_group_state_response, stored.progress.ranges),
+        unknown_tagged_fields: vec![given_up_field(stored.progress.given_up)],
         ..Default::default()
     }
 }
@@ -233,6 +242,7 @@ pub fn write_operation(asked: &write::PartitionData, follows_read: bool) -> Stat
     let progress = ShareProgress {
         start_offset: asked.start_offset,
         complete_count: asked.delivery_complete_count,
+        given_up: given_up_among(&asked.unknown_tagged_fields).unwrap_or(0),
         ranges: ranges_of!(asked.state_batches),
     };
     StateOperation::Write {

@@ -58,6 +58,7 @@ fn beat(
         client_id: "c".into(),
         client_host: "/h".into(),
         times: ConsumerGroupTimes::default(),
+        starts_at_beginning: false,
         request,
     };
     match ask(world, ShareGroupCommand::Heartbeat(Box::new(beat)))? {
@@ -269,7 +270,13 @@ fn a_new_group_with_a_long_id_is_refused() {
             ..Default::default()
         };
         let (client_id, client_host, times) = Default::default();
-        let beat = Box::new(ShareBeat { client_id, client_host, times, request });
+        let beat = Box::new(ShareBeat {
+            client_id,
+            client_host,
+            times,
+            starts_at_beginning: false,
+            request,
+        });
         for command in
             [ShareGroupCommand::Heartbeat(beat), ShareGroupCommand::AlterOffsets(starts(&[(0, 5)]))]
         {

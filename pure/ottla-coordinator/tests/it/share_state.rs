@@ -7,7 +7,7 @@ use ottla_coordinator::share_state::records::StoredShare;
 use ottla_coordinator::share_state::shard::ShareStateTimers;
 use ottla_coordinator::share_state::wire::ShareStateRequest;
 use ottla_coordinator::{
-    CoordinatorMachine, CoordinatorRecord, JobStamp, Now, RequestToken, STATE_RANGES_MAX,
+    CoordinatorMachine, CoordinatorRecord, JobStamp, Now, RECORD_RANGES_MAX, RequestToken,
     ShareProgress, ShareStateCommand, ShareStateKey, ShareStateSettings, ShareStateShard,
     StateAnswer, StateOperation, StateRange,
 };
@@ -86,7 +86,7 @@ impl StateWorld {
     }
 
     fn progress(&self, key: &ShareStateKey) -> ShareProgress {
-        self.shard.states().find(|(known, _)| *known == key).unwrap().1.progress.clone()
+        self.shard.states().find(|(known, _)| *known == key).unwrap().1.progress
     }
 
     fn pass_round(&mut self) {
@@ -135,6 +135,7 @@ fn random_write(random: &mut Random) -> ShareProgress {
     ShareProgress {
         start_offset: random.below(20) as i64,
         complete_count: random.below(9) as i32,
+        given_up: random.below(3) as u64,
         ranges,
     }
 }
@@ -162,7 +163,8 @@ fn model(writes: &[ShareProgress]) -> ShareProgress {
             }
         }
     }
-    ShareProgress { start_offset, complete_count, ranges }
+    let given_up = writes.iter().map(|write| write.given_up).max().unwrap();
+    ShareProgress { start_offset, complete_count, given_up, ranges }
 }
 
 /// In Kafka a late write lowered the start offset and the count (pull requests 23074 and 23112).
@@ -336,17 +338,33 @@ fn neither_an_idle_key_nor_a_deleted_topic_stops_pruning() {
 }
 
 #[test]
-fn the_largest_state_fits_in_a_batch_and_a_larger_one_is_refused() {
+fn a_snapshot_in_parts_loses_nothing_wherever_the_log_ends() {
     let (mut world, key) = (StateWorld::new(), key(1, 0));
     let with = |ranges| writing(ShareProgress { ranges, ..ShareProgress::at(0) });
-    let most = (0..STATE_RANGES_MAX as i64).map(|at| range(2 * at, 2 * at)).collect();
-    world.ask_all(&key, vec![initialize(1, 0), with(most)]);
-    assert!(world.log[1].value.as_ref().unwrap().len() < 900_000);
-    assert_eq!(
-        world.ask(&key, with(vec![range(i64::MAX, i64::MAX)])),
-        Err(ErrorCode::InvalidRequest)
-    );
-    world.ask(&key, with(vec![range(i64::MIN, i64::MAX)])).unwrap();
+    let most = RECORD_RANGES_MAX as i64;
+    let apart = |numbers: std::ops::Range<i64>| numbers.map(|at| range(2 * at, 2 * at)).collect();
+    let writes =
+        [initialize(1, 0), with(apart(0..most)), with(apart(most..most + 9)), with(vec![])];
+    world.ask_all(&key, writes.into());
+    let (before, state) = (world.log.len(), world.progress(&key));
+    world.ask(&key, with(vec![])).unwrap();
+    assert_eq!(world.log.len(), before + 3, "two parts, and the write");
+    assert!(world.log.iter().all(|record| record.value.as_ref().unwrap().len() < 900_000));
+    // A new coordinator finds only the first part. It must keep the state, and the log before that part.
+    for (end, needed_from) in [(before + 1, 0), (before + 2, before)] {
+        let mut loaded = StateWorld::new();
+        for (offset, record) in (0..).zip(&world.log[..end]) {
+            loaded.shard.replay(offset, -1, record).unwrap();
+        }
+        loaded.log = world.log[..end].to_vec();
+        loaded.pass_round();
+        assert_eq!((loaded.log_start, loaded.progress(&key) == state), (needed_from, true));
+    }
+    world.ask_all(&key, vec![with(vec![]); 9]);
+    assert_eq!(world.log.len(), before + 12, "small writes bring no snapshot of a large state");
+    let refused =
+        world.ask_all(&key, vec![with(apart(0..most + 1)), with(vec![range(i64::MIN, i64::MAX)])]);
+    assert_eq!(refused[0].as_ref().unwrap_err().code, ErrorCode::InvalidRequest);
     assert_eq!(world.progress(&key).ranges, [range(0, i64::MAX)]);
 }
 

@@ -19,8 +19,8 @@ pub const BATCH_HEADER_SIZE: usize = 61;
 pub(crate) const LENGTH_OVERHEAD: usize = 12;
 pub(crate) const MAGIC_AT: usize = 16;
 const LEADER_EPOCH_AT: usize = 12;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
+pub(super) const CRC_AT: usize = 17;
+pub(super) const ATTRIBUTES_AT: usize = 21;
 const MAX_TIMESTAMP_AT: usize = 35;
 
 pub const NO_PRODUCER_ID: i64 = -1;

@@ -7,13 +7,10 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
 
 use super::{SharedQueue, length};
+use crate::notices::NoticeKind;
 use crate::reading::LogReading;
 use crate::spans::{LockHolder, OffsetSpan, SpanState};
 
-/// The share coordinator stores 40,000 ranges of a partition. Near the first number, only the first window and records
-/// whose ranges will join are served. Near the second, only the first window.
-const STORED_RANGES_HIGH: i64 = 38_000;
-const STORED_RANGES_MAX: i64 = 39_000;
 /// Limit of the ranges that a fetch passes over in its search for those that will join.
 const PASSED_OVER_MAX: usize = 1000;
 
@@ -34,7 +31,7 @@ pub struct AcquireTerms {
 pub enum QueueStep {
     /// Read some of these offsets, examine them, and call [`SharedQueue::scan`].
     Scan(Range<i64>),
-    /// Read these offsets, examine them if the group has a time to live, and call [`SharedQueue::acquire`].
+    /// Read these offsets, call [`LogReading::examine_wanted`] if the group has a time to live, and call [`SharedQueue::acquire`].
     Acquire { wanted: Vec<Range<i64>>, examines: bool },
 }
 
@@ -85,18 +82,12 @@ impl SharedQueue {
         for void in &reading.voids {
             self.skip(void.clone());
         }
-        let mut terms = *terms;
         if !reading.facts.is_empty() {
-            // One large batch must not add more ranges than a window.
-            let first = self.choose(&terms).wanted().first().map_or(0, |first| first.start);
-            let later = reading.facts.iter().filter(|record| record.offset >= first);
-            let beyond = later.map(|record| record.offset).nth(self.rules.locks_max as usize);
-            terms.upper = terms.upper.min(beyond.unwrap_or(i64::MAX));
-            self.give_up_expired(reading, self.allowance(&terms).1);
+            self.give_up_expired(reading, self.allowance(terms).1);
         }
-        let (choice, terms) = (self.choose(&terms), &terms);
+        let choice = self.choose(terms);
         let mut acquired: Vec<AcquiredRecords> = Vec::new();
-        let covered = covered(reading);
+        let covered = reading.covered();
         for span in choice.known {
             let count = span.count.saturating_add(1);
             let first = covered.partition_point(|read| read.end <= span.offsets.start);
@@ -121,7 +112,10 @@ impl SharedQueue {
             let offsets = range.first_offset..range.last_offset + 1;
             self.totals.delivered += length(&offsets);
             if range.delivery_count == 1 {
-                self.totals.unreadable += reading.unreadable_expiries(&offsets);
+                for offset in reading.unreadable_expiries(&offsets) {
+                    self.totals.unreadable += 1;
+                    self.notices.post(NoticeKind::Unreadable, offset, 1);
+                }
             }
             self.lock(offsets, range.delivery_count, holder);
         }
@@ -142,7 +136,7 @@ impl SharedQueue {
     fn allowance(&self, terms: &AcquireTerms) -> (i64, i64) {
         let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
         let (start, end) = (self.spans.start(), self.spans.end());
-        let mut upper = terms.upper.min(self.end_within(STORED_RANGES_MAX - 2 * locks_max));
+        let mut upper = terms.upper.min(self.servable_end());
         if self.rules.scans() {
             upper = upper.min(self.scanned);
         }
@@ -155,19 +149,6 @@ impl SharedQueue {
             _ if self.rules.reorders() => (0, upper),
             // Records within a full window are still delivered again.
             _ => (terms.max_records, upper.min(end)),
-        }
-    }
-
-    /// The end of the offsets that may get a stored range of their own.
-    pub(super) fn storable_end(&self) -> i64 {
-        self.end_within(STORED_RANGES_HIGH - 3 * self.rules.locks_max)
-    }
-
-    /// No end while there are at most so many stored ranges, and else that of the first window.
-    fn end_within(&self, stored_ranges: i64) -> i64 {
-        match self.spans.sums().stored_ranges > stored_ranges {
-            true => self.spans.start().saturating_add(self.rules.locks_max),
-            false => i64::MAX,
         }
     }
 
@@ -220,6 +201,7 @@ impl SharedQueue {
             }
         }
         let (first, upper) = (self.spans.end(), upper.min(self.storable_end()));
+        let left = if self.memory_limit().is_some() { 0 } else { left };
         choice.fresh = first..upper.min(first.saturating_add(left)).max(first);
         choice
     }
@@ -269,18 +251,6 @@ impl SharedQueue {
         self.lots.extend(lots.iter().map(|lot| (lot.start, lot.end)));
         if terms.is_exact { vec![fresh] } else { lots }
     }
-}
-
-/// The offsets of the batches, with neighbours joined.
-fn covered(reading: &LogReading) -> Vec<Range<i64>> {
-    let mut covered: Vec<Range<i64>> = Vec::new();
-    for offsets in reading.batches.iter().map(|batch| batch.offsets()) {
-        match covered.last_mut().filter(|last| last.end == offsets.start) {
-            Some(last) => last.end = offsets.end,
-            None => covered.push(offsets),
-        }
-    }
-    covered
 }
 
 fn listed(offsets: &Range<i64>, delivery_count: i16) -> AcquiredRecords {

@@ -6,10 +6,12 @@ use std::ops::Range;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::read_share_group_state_response::StateBatch;
 
+use super::limits::RANGES_ASSURED;
 use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
 use super::{QueueTime, SharedQueue};
 use crate::counts::QueueTotals;
 use crate::dead_letters::{DeadRange, DeathCause};
+use crate::notices::NoticeBoard;
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
@@ -31,13 +33,16 @@ impl SharedQueue {
             spans: SpanMap::new(start),
             lots: BTreeMap::new(),
             scanned: start,
-            is_scan_paused: false,
+            is_node_full: false,
+            ranges_max: RANGES_ASSURED,
+            shortened_until_ms: i64::MIN,
             order: KeyOrder::default(),
             unwritten: Vec::new(),
             writing: None,
             dead: BTreeMap::new(),
             given_up: 0,
             totals: QueueTotals::default(),
+            notices: NoticeBoard::default(),
         };
         // As in the share coordinator, the higher count and state wins an overlap.
         let mut stored: Vec<&StateBatch> = stored.iter().collect();
@@ -89,6 +94,11 @@ impl SharedQueue {
         self.move_start(self.spans.start());
     }
 
+    /// Goes on with the stored count of records that were given up.
+    pub fn resume_given_up(&mut self, records: u64) {
+        self.given_up = records;
+    }
+
     /// The pauses of records that have failed, including those that are over.
     pub fn pauses(&self) -> Vec<RetryPause> {
         let end = if self.rules.backoff.is_some() { self.spans.end() } else { 0 };
@@ -122,8 +132,10 @@ impl SharedQueue {
         if rules.reorders() {
             self.lots.clear();
         }
-        let rescans = (&old.delay, old.orders_by_key) != (&rules.delay, rules.orders_by_key);
+        let rescans = (&old.delay, old.delay_max_ms, old.orders_by_key)
+            != (&rules.delay, rules.delay_max_ms, rules.orders_by_key);
         if rescans {
+            self.shortened_until_ms = i64::MIN;
             (self.scanned, self.order) = (self.spans.start(), KeyOrder::default());
         } else if old.backoff == rules.backoff {
             return;

@@ -33,7 +33,8 @@ struct QueueBench {
     aborted: Vec<(i64, Range<i64>)>,
     now_ms: i64,
     max_bytes: usize,
-    delay_max_ms: Option<i64>,
+    /// The batches of the last fetch.
+    sent: Bytes,
 }
 
 impl QueueBench {
@@ -46,7 +47,7 @@ impl QueueBench {
             aborted: Vec::new(),
             now_ms: 0,
             max_bytes: usize::MAX,
-            delay_max_ms: None,
+            sent: Bytes::new(),
         }
     }
 
@@ -122,16 +123,17 @@ impl QueueBench {
             match step {
                 QueueStep::Scan(offsets) => {
                     let mut reading = self.read(vec![offsets.clone()], 64 << 10);
-                    reading.examine(&rules, self.delay_max_ms);
+                    reading.examine(&rules);
                     self.queue.scan(offsets.start, &reading, &rules);
                 }
                 QueueStep::Acquire { wanted, examines } => {
                     let mut reading = self.read(wanted, self.max_bytes);
                     if examines {
-                        reading.examine(&rules, self.delay_max_ms);
+                        reading.examine_wanted(&rules);
                     }
                     let got = self.queue.acquire(holder, &terms, &reading);
                     if !got.is_empty() {
+                        self.sent = reading.records_of(&got, rules.reorders());
                         return got
                             .iter()
                             .map(|one| (one.first_offset, one.last_offset, one.delivery_count))

@@ -5,6 +5,7 @@ use ottla_plant::{Plant, planted};
 use super::write::{AVAILABLE, IfUnwritten};
 use super::{QueueTime, SharedQueue, length};
 use crate::dead_letters::DeathCause;
+use crate::notices::NoticeKind;
 use crate::spans::{LockHolder, OffsetSpan, SpanState, SpanTimer};
 
 /// The wall clock may jump, so a delayed record is looked at again after this time.
@@ -18,8 +19,9 @@ impl SharedQueue {
             let passed = self.spans.start()..log_start;
             let spans = self.spans.within(passed.clone());
             let finished = spans.iter().filter(|span| span.state == SpanState::Finished);
-            self.totals.removed +=
-                length(&passed) - finished.map(|span| length(&span.offsets)).sum::<u64>();
+            let removed = length(&passed) - finished.map(|span| length(&span.offsets)).sum::<u64>();
+            self.totals.removed += removed;
+            self.notices.post(NoticeKind::Removed, passed.start, removed);
             self.move_start(log_start);
             // The group's lag follows from the stored start. That start must not pass a letter that waits.
             if self.dead.is_empty() {
@@ -39,13 +41,13 @@ impl SharedQueue {
         }
     }
 
-    /// The monotonic time at which [`SharedQueue::advance`] has something to do.
+    /// The monotonic time at which [`SharedQueue::advance`] or [`SharedQueue::take_notices`] has something to do.
     pub fn deadline_ms(&self) -> Option<i64> {
         let delay = self.spans.next_time(SpanTimer::Delay).map(|due_ms| {
             self.now.monotonic_ms + due_ms.saturating_sub(self.now.wall_ms).min(WALL_CHECK_MS)
         });
         let others = [SpanTimer::Lock, SpanTimer::Rest].map(|timer| self.spans.next_time(timer));
-        others.into_iter().chain([delay]).flatten().min()
+        others.into_iter().chain([delay, self.notices.due_ms()]).flatten().min()
     }
 
     /// Takes back the records of a session that has ended. Their delivery counts, so that a record that kills its

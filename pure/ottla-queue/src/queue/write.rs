@@ -7,6 +7,7 @@ use ottla_protocol::messages::write_share_group_state_request::{PartitionData, S
 
 use super::{SharedQueue, length};
 use crate::dead_letters::{DeadRange, DeathCause};
+use crate::notices::NoticeKind;
 use crate::spans::{LockHolder, SpanState};
 
 /// Kafka's numbers for the stored states.
@@ -100,6 +101,15 @@ impl SharedQueue {
         })
     }
 
+    /// The count of given-up records to store with the write under way. 0 if that write gives up none.
+    pub fn given_up_to_store(&self) -> u64 {
+        let dying = self.writing.iter().flatten().filter(|change| change.cause.is_some());
+        match dying.map(|change| length(&change.offsets)).sum() {
+            0 => 0,
+            more => self.given_up.saturating_add(more),
+        }
+    }
+
     /// Puts the changes of the write under way into force, or undoes them.
     pub fn end_write(&mut self, is_stored: bool) {
         for change in self.writing.take().unwrap_or_default() {
@@ -121,7 +131,8 @@ impl SharedQueue {
     }
 
     fn apply(&mut self, SpanChange { offsets, count, state, cause, .. }: SpanChange) {
-        if cause.is_some() {
+        if let Some(cause) = cause {
+            self.notices.post(NoticeKind::GivenUp(cause), offsets.start, length(&offsets));
             self.given_up += length(&offsets);
             self.totals.dead += length(&offsets);
         }

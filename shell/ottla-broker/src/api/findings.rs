@@ -59,5 +59,8 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "dead letters cannot be written, and their share groups will stall",
         &mut node.queues.letter_faults().into_iter(),
     );
+    for (problem, places) in node.queues.problems() {
+        add(problem, &mut places.into_iter());
+    }
     findings
 }

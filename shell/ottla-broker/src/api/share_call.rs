@@ -1,13 +1,17 @@
 //! The parts that ShareFetch and ShareAcknowledge have in common: the first checks, acknowledgements, and the leaders
 //! that an answer names.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_env::Env;
+use ottla_client::share::additions::LeaseField;
+use ottla_env::{Env, MonoTime};
 use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
-use ottla_queue::{AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionKey};
+use ottla_queue::{
+    AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionKey, ShareTurn,
+};
 
 use super::access::RequestAccess;
 use super::context::RequestContext;
@@ -19,6 +23,9 @@ use crate::partition::registry::HostedPartition;
 
 /// The length of a UUID as text.
 const MEMBER_ID_CHARS_MAX: usize = 36;
+
+/// The leader and its epoch in an answer that names none. Kafka sends 0 and 0, which franz-go takes for a move to broker 0.
+pub(super) const NO_LEADER: (i32, i32) = (-1, -1);
 
 const NOT_LOADED: QueueRefusal = QueueRefusal::new(
     ErrorCode::UnknownTopicOrPartition,
@@ -69,6 +76,20 @@ impl<'a, E: Env> ShareCall<'a, E> {
         Ok(topic.partition(self.node, index)?)
     }
 
+    /// The turn of a request that belongs to no session, and may lock records until `deadline`.
+    pub(super) fn lease(
+        &self,
+        lease: LeaseField,
+        mut partitions: Vec<SessionPartition>,
+        deadline: MonoTime,
+    ) -> Result<ShareTurn, ErrorCode> {
+        let mut seen = BTreeSet::new();
+        partitions.retain(|partition| seen.insert(*partition));
+        self.node.queues.lease(&self.key.group, deadline)?;
+        let holder = LockHolder(lease.number | LockHolder::LEASED);
+        Ok(ShareTurn { holder, partitions, is_final: false })
+    }
+
     /// Hands all acknowledgements to their queues, without waiting. They hold even if the client leaves at once.
     pub(super) fn acknowledge(
         &self,
@@ -100,7 +121,7 @@ impl<'a, E: Env> ShareCall<'a, E> {
         }
         let image = self.node.metadata.image();
         let state = image.topics.by_id(topic_id).and_then(|topic| topic.partitions.get(&index));
-        let (id, epoch) = state.map_or((-1, -1), |state| (state.leader, state.leader_epoch));
+        let (id, epoch) = state.map_or(NO_LEADER, |state| (state.leader, state.leader_epoch));
         if addresses.iter().all(|known| known.id != id) {
             let broker = image.brokers.get(id);
             addresses.extend(

@@ -1,6 +1,6 @@
 //! The share sessions of this node, and a queue for each share group and partition that they fetch from (ADR 45).
 //!
-//! A queue is loaded by its first fetch. It ends with this node's leadership, or with the group's last session here: an
+//! A queue is loaded by its first fetch. It ends with this node's leadership, or with the group's last session or lease here: an
 //! operator may change the offsets of an empty group, and nobody tells the leader. The session of a stalled worker
 //! keeps a queue loaded, so a worker that arrives has it confirmed first.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ottla_coordinator::ShareStateKey;
-use ottla_env::{Env, Task};
+use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::{
     QueueCounts, QueueRefusal, QueueTotals, SessionPartition, ShareSessionKey, ShareSessionTable,
@@ -30,10 +30,12 @@ use crate::meters::Counter;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 mod keeper;
+mod leases;
 mod led;
 mod letters;
 mod pauses;
 mod read;
+mod reports;
 mod settings;
 
 pub(crate) use led::{LedQueue, PendingAck};
@@ -65,6 +67,8 @@ pub(crate) struct QueueDriver<E: Env> {
 
 struct QueueTable<E: Env> {
     sessions: ShareSessionTable,
+    /// The groups with leases, and the time until which their queues stay.
+    leased: BTreeMap<Str, MonoTime>,
     by_group: BTreeMap<Str, BTreeMap<SessionPartition, Arc<LedQueue<E>>>>,
     /// Queues whose keeper runs.
     count: usize,
@@ -98,6 +102,7 @@ impl<E: Env> QueueDriver<E> {
             producer: NodeProducer::new(handles, registry, metadata),
             table: Mutex::new(QueueTable {
                 sessions,
+                leased: BTreeMap::new(),
                 by_group,
                 count: 0,
                 settings,
@@ -202,7 +207,7 @@ impl<E: Env> QueueDriver<E> {
             queue.configure(&settings);
             return Ok(Arc::clone(queue));
         }
-        if !table.sessions.has_group(group) {
+        if !table.is_used(group) {
             // Another connection has closed the session. Nothing would end the new queue.
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
@@ -289,10 +294,18 @@ impl<E: Env> QueueTable<E> {
 
     fn close(&mut self, key: &ShareSessionKey) {
         let Some(holder) = self.sessions.close(key) else { return };
-        let was_last = !self.sessions.has_group(&key.group);
         for queue in self.by_group.get(&key.group).into_iter().flat_map(BTreeMap::values) {
-            queue.release_all(holder, was_last);
+            queue.release_all(holder, !self.is_used(&key.group));
         }
+    }
+
+    fn is_used(&self, group: &Str) -> bool {
+        self.sessions.has_group(group) || self.leased.contains_key(group)
+    }
+
+    fn retire_if_unused(&self, group: &Str) {
+        let queues = self.by_group.get(group).filter(|_| !self.is_used(group));
+        queues.into_iter().flat_map(BTreeMap::values).for_each(|queue| queue.retire());
     }
 }
 

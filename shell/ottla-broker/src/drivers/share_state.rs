@@ -103,7 +103,7 @@ impl CoordinatedTopic for ShareStates {
         _earlier: &MetadataImage,
     ) {
         let mut topics: BTreeSet<Uuid> =
-            live.read(|shard| shard.states().map(|(key, _)| key.topic_id).collect()).await;
+            live.read(|shard| shard.keys().map(|key| key.topic_id).collect()).await;
         let image = driver.metadata.image();
         topics.retain(|id| image.topics.by_id(*id).is_none());
         // An image from before this leadership may lack topics that the last coordinator knew.

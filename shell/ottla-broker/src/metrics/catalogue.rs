@@ -351,11 +351,13 @@ catalogue! {
         QUEUE_RECORDS: Gauge[group, topic, state] = "ottla_queue_records";
         /// Unfinished records with a failed delivery.
         QUEUE_RETRIED: Gauge[group, topic] = "ottla_queue_retried_records";
+        /// Records that the group has given up: rejected, failed at their last delivery, or past their time to live.
+        QUEUE_GIVEN_UP: Gauge[group, topic] = "ottla_queue_given_up_records";
         /// Records that were delivered, accepted, released, rejected, renewed, timed_out, or given up as dead.
         QUEUE_EVENTS: Counter[event] = "ottla_queue_events_total";
         /// Unfinished records that retention or DeleteRecords has removed.
         QUEUE_REMOVED: Counter[] = "ottla_queue_removed_records_total";
-        /// Headers with a time that was no number.
+        /// Headers with a time that cannot be read.
         QUEUE_UNREADABLE: Counter[] = "ottla_queue_unreadable_headers_total";
         /// Delays that were shortened to fit the topic's retention.
         QUEUE_SHORTENED: Counter[] = "ottla_queue_shortened_delays_total";

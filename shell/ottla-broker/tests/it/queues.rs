@@ -212,6 +212,51 @@ fn the_latest_offset_is_stored_before_any_record_is_delivered() {
     });
 }
 
+#[test]
+fn a_refusal_names_no_leader_and_the_count_of_given_up_records_outlasts_a_restart() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST]).await;
+        produce(&node, &[("k", None); 3]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        ann.fetch(&[]).await;
+        ann.fetch(&[(1, 2, REJECT)]).await;
+        let posted = ann.post(&[(1, 1, ACCEPT)]).await;
+        let PartitionData { acknowledge_error_code, current_leader: leader, .. } =
+            ann.answer(posted).await;
+        assert_eq!((acknowledge_error_code, leader.leader_id, leader.leader_epoch), (121, -1, -1));
+        drop(ann);
+        node.broker.shutdown().await;
+
+        let node = place.start(&[]).await;
+        let mut bob = QueueWorker::new(&node, "bob").await;
+        bob.request.max_wait_ms = 5000;
+        bob.fetch(&[]).await;
+        assert_eq!(counts(&node).await[0].dead, 2);
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn health_reports_a_delay_that_retention_cuts() {
+    on_sim(async |place| {
+        let node = place.start(&[]).await;
+        prepare(&node, &[EARLIEST, ("ottla.share.delay.header", "at")]).await;
+        produce(&node, &[("next month", Some(30 * 86_400_000))]).await;
+        let mut ann = QueueWorker::new(&node, "ann").await;
+        assert_eq!(ann.fetch(&[]).await, []);
+        let unknown_tagged_fields = vec![NodeFinding::field(&[])];
+        let health = DescribeLogDirsRequest { unknown_tagged_fields, ..Default::default() };
+        let health = node.connect().await.call(4, &health).await.unknown_tagged_fields;
+        let [finding] = &NodeFinding::among(&health).unwrap()[..] else { panic!("{health:?}") };
+        assert_eq!(
+            (finding.problem.contains("retention.ms"), &*finding.place),
+            (true, "jobs-0 of work:ers")
+        );
+        node.broker.shutdown().await;
+    });
+}
+
 /// KAFKA-19476. Method: a read with a later leader epoch makes the share coordinator reject this leader's writes.
 #[test]
 fn an_acknowledgement_fails_if_it_cannot_be_stored() {

@@ -1,10 +1,10 @@
 //! Share groups (KIP-932): list, describe, and change start offsets. [`Admin::delete_group`] deletes them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::Str;
 use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -13,14 +13,21 @@ use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShar
 use ottla_protocol::messages::share_group_describe_response::Member;
 use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
+use ottla_protocol::{Str, Uuid};
 
-use super::{Admin, GroupListing};
+use super::{Admin, ConfigChange, GroupListing, Resource};
 use crate::client::CoordinatorKind;
 use crate::error::{Error, Result};
 use crate::offsets;
+use crate::share::additions;
 use crate::topic_partition::TopicPartition;
+
+/// The group's key for the pause after a failed delivery.
+pub const SHARE_BACKOFF_KEY: &str = "ottla.share.retry.backoff.ms";
+/// The first pause in a group that Ottla's own workers create. Without one, a short outage uses up all deliveries.
+pub const SHARE_BACKOFF_USUAL: Duration = Duration::from_secs(1);
 
 /// A share group in detail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +65,9 @@ pub struct ShareGroupOffset {
     pub leader_epoch: Option<i32>,
     /// The records that are not finished (KIP-1226). `None` before the first fetch, and from brokers before 4.2.
     pub lag: Option<i64>,
+    /// The records that were rejected, failed at their last delivery or outlived their time to live, since the start
+    /// offset was last set. `None` from Apache Kafka.
+    pub given_up: Option<u64>,
 }
 
 impl<E: Env> Admin<E> {
@@ -131,6 +141,7 @@ impl<E: Env> Admin<E> {
                     start: (one.start_offset >= 0).then_some(one.start_offset),
                     leader_epoch: (one.leader_epoch >= 0).then_some(one.leader_epoch),
                     lag: (one.lag >= 0).then_some(one.lag),
+                    given_up: additions::given_up_among(&one.unknown_tagged_fields),
                 };
                 found.insert(TopicPartition::new(&topic.topic_name, one.partition_index), offset);
             }
@@ -178,6 +189,72 @@ impl<E: Env> Admin<E> {
         let topics = answered.await?.0.responses;
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+    }
+
+    /// Gives a share group state in the partitions of a topic that lack it, and creates the group if it is missing. They
+    /// start at their first record, unless the group sets `share.auto.offset.reset`. Unlike a change of offsets, this
+    /// works while the group has members: it joins for a moment.
+    ///
+    /// # Errors
+    /// The coordinator's answer.
+    #[doc(hidden)]
+    pub async fn start_share_group(
+        &self,
+        group: &Str,
+        topic: &Str,
+        partitions: usize,
+    ) -> Result<()> {
+        let has_state = async || {
+            let offsets = self.share_group_offsets(group).await?;
+            Ok::<_, Error>(offsets.keys().filter(|one| one.topic == *topic).count() >= partitions)
+        };
+        if has_state().await? {
+            return Ok(());
+        }
+        let mut id = [0; 16];
+        self.client.env().fill_random(&mut id);
+        let beat = async |member_epoch| {
+            let request = ShareGroupHeartbeatRequest {
+                group_id: group.clone(),
+                member_id: Str::from(Uuid::from_random(id).to_string()),
+                member_epoch,
+                subscribed_topic_names: (member_epoch == 0).then(|| vec![topic.clone()]),
+                unknown_tagged_fields: additions::from_beginning(),
+                ..Default::default()
+            };
+            let doing = || format!("join share group \"{group}\"");
+            let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+                check(response.error_code, doing, &response.error_message)
+            });
+            answered.await.map(drop)
+        };
+        let joined = async {
+            let mut backoff = self.client.backoff();
+            loop {
+                beat(0).await?;
+                if has_state().await? {
+                    return Ok(());
+                }
+                let (code, doing) =
+                    (ErrorCode::CoordinatorNotAvailable, format!("start share group \"{group}\""));
+                backoff.wait(Error::answer(code.code(), doing, None)).await?;
+            }
+        };
+        let joined = joined.await;
+        let _or_its_session_expires = beat(-1).await;
+        joined
+    }
+
+    /// Sets the pause after a record's first failed delivery. Zero means none. Apache Kafka has no such setting.
+    ///
+    /// # Errors
+    /// Those of [`Admin::alter_configs`].
+    pub async fn set_share_group_backoff(&self, group: &Str, pause: Duration) -> Result<()> {
+        let change = ConfigChange::Set(
+            Str::from_static(SHARE_BACKOFF_KEY),
+            pause.as_millis().to_string().into(),
+        );
+        self.alter_configs(&Resource::Group(group.clone()), &[change], false).await
     }
 
     /// Deletes the state of a share group in some topics, and returns the result for each. The group must have no members.

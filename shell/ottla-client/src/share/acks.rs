@@ -5,12 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::ShareAcknowledgeResponse;
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 
 use super::record::{AckOutcome, LockedRecord, ShareAck, SharePartitionId};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
 
 /// Acknowledgements by partition, each in the order of the calls.
@@ -34,9 +35,20 @@ pub(super) const GAP: i8 = 0;
 
 impl QueuedAck {
     pub(super) fn of(record: &LockedRecord, ack: ShareAck) -> QueuedAck {
-        let asked = Some((TopicPartition::new(&record.topic, record.partition), ack));
-        let range = (record.offset, record.offset);
-        QueuedAck { asked, ..QueuedAck::unseen(range, ack as i8, record.origin.lock) }
+        let partition = TopicPartition::new(&record.topic, record.partition);
+        QueuedAck::at(partition, record.offset, ack, record.origin.lock)
+    }
+
+    pub(super) fn at(
+        partition: TopicPartition,
+        offset: i64,
+        ack: ShareAck,
+        lock: u64,
+    ) -> QueuedAck {
+        QueuedAck {
+            asked: Some((partition, ack)),
+            ..QueuedAck::unseen((offset, offset), ack as i8, lock)
+        }
     }
 
     pub(super) fn unseen((first, last): (i64, i64), code: i8, lock: u64) -> QueuedAck {
@@ -142,12 +154,26 @@ impl AckQueue {
     }
 }
 
+/// The result of each partition in an answer, for [`AckQueue::settle`].
+pub(super) fn results_of(
+    answer: &ShareAcknowledgeResponse,
+) -> impl Fn(SharePartitionId) -> Result<()> {
+    let answers = BTreeMap::from_iter(answer.responses.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
+    }));
+    move |partition| {
+        let (code, message) = answers
+            .get(&partition)
+            .map_or((-1, None), |one| (one.error_code, one.error_message.as_deref()));
+        Error::check(code, || "acknowledge the record".to_owned(), message)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_protocol::Uuid;
 
     use super::*;
-    use crate::error::Error;
 
     /// Each entry has offset, type and lock.
     fn queue(acks: &[(i64, i8, u64)]) -> AckQueue {

@@ -1,6 +1,5 @@
 //! The consumer's reactions to the answers of leaders.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,8 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
-use super::record::LockOrigin;
+use super::acks::{QueuedAck, results_of};
+use super::record::{LockOrigin, ShareAck};
 use super::session::{LeaderSession, SessionTrouble};
 use super::{ShareConsumer, acquired};
 use crate::connection::Connection;
@@ -66,6 +66,21 @@ impl<E: Env> ShareConsumer<E> {
         self.outcomes.drain(..self.outcomes.len().saturating_sub(OUTCOMES_KEPT_MAX));
     }
 
+    /// Gives back the records of a late fetch that have waited here for half of their lock. Their work could not begin in
+    /// time.
+    pub(super) fn release_stale(&mut self) {
+        let (now, Some(lock)) = (self.client.env().now(), self.lock_duration) else { return };
+        while let Some(record) = self.records.pop_front_if(|one| one.origin.until < now + lock / 2)
+        {
+            let LockOrigin { broker, partition, lock, .. } = record.origin;
+            let ack =
+                QueuedAck::unseen((record.offset, record.offset), ShareAck::Release as i8, lock);
+            if let Some(session) = self.sessions.get_mut(&broker) {
+                session.acks.push(partition, ack);
+            }
+        }
+    }
+
     fn take_records(
         &mut self,
         broker: i32,
@@ -76,6 +91,9 @@ impl<E: Env> ShareConsumer<E> {
         (session.request, session.connection) = (None, Some(connection));
         self.serial += 1;
         let (before, mut trouble) = (self.records.len(), None);
+        let lock =
+            Duration::from_millis(u64::try_from(answer.acquisition_lock_timeout_ms).unwrap_or(0));
+        let (session_number, until) = (session.number, self.client.env().now() + lock);
         for topic in &answer.responses {
             for one in &topic.partitions {
                 let partition = (topic.topic_id, one.partition_index);
@@ -84,8 +102,13 @@ impl<E: Env> ShareConsumer<E> {
                 trouble = Error::check(one.error_code, doing, one.error_message.as_deref())
                     .err()
                     .or(trouble);
-                let origin =
-                    LockOrigin { broker, session: session.number, partition, lock: self.serial };
+                let origin = LockOrigin {
+                    broker,
+                    session: session_number,
+                    partition,
+                    lock: self.serial,
+                    until,
+                };
                 let picked = acquired::pick(name, one, origin);
                 if let Some(fault) = picked.fault {
                     let code = ErrorCode::CorruptMessage;
@@ -101,10 +124,8 @@ impl<E: Env> ShareConsumer<E> {
         }
         let has_records = self.records.len() > before;
         self.empty_fetches = if has_records { 0 } else { self.empty_fetches.saturating_add(1) };
-        if let (true, Ok(ms @ 1..)) =
-            (has_records, u64::try_from(answer.acquisition_lock_timeout_ms))
-        {
-            self.lock_duration = Some(Duration::from_millis(ms));
+        if has_records && !lock.is_zero() {
+            self.lock_duration = Some(lock);
         }
         // One partition that fails must not slow down the others of its leader.
         if has_records || trouble.is_none() {
@@ -120,19 +141,8 @@ impl<E: Env> ShareConsumer<E> {
     fn take_outcomes(&mut self, broker: i32, answer: &ShareAcknowledgeResponse) {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         session.request = None;
-        let topics = answer.responses.iter();
-        let answers: BTreeMap<_, _> = topics
-            .flat_map(|topic| {
-                topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
-            })
-            .collect();
         let sent = std::mem::take(&mut session.sent);
-        self.outcomes.extend(session.acks.settle(sent, |partition| {
-            let (code, message) = answers
-                .get(&partition)
-                .map_or((-1, None), |one| (one.error_code, one.error_message.as_deref()));
-            Error::check(code, || "acknowledge the record".to_owned(), message)
-        }));
+        self.outcomes.extend(session.acks.settle(sent, results_of(answer)));
     }
 
     /// The locks of the session are gone, or out of reach. The next fetch opens another one.

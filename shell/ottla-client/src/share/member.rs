@@ -10,8 +10,8 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::ShareConsumerOptions;
 use super::record::SharePartitionId;
+use super::{ShareConsumerOptions, additions};
 use crate::client::{Client, CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
 
@@ -79,7 +79,9 @@ impl<E: Env> ShareMembership<E> {
     /// The subscribed topics, and the assigned partitions.
     pub(super) fn assignment(&self) -> (Vec<Str>, Arc<BTreeSet<SharePartitionId>>) {
         let standing = self.member.standing.lock();
-        (standing.topics.iter().cloned().collect(), standing.assigned.clone())
+        let assigned =
+            if standing.topics.is_empty() { Arc::default() } else { standing.assigned.clone() };
+        (standing.topics.iter().cloned().collect(), assigned)
     }
 
     pub(super) fn take_failure(&self) -> Option<Error> {
@@ -173,6 +175,10 @@ impl<E: Env> BeatingMember<E> {
         let request = ShareGroupHeartbeatRequest {
             rack_id: self.options.rack.clone().filter(|_| topics.is_some()),
             subscribed_topic_names: topics,
+            unknown_tagged_fields: match self.options.starts_at_beginning {
+                true => additions::from_beginning(),
+                false => Vec::new(),
+            },
             ..self.request(epoch)
         };
         let target = Target::Broker(coordinator);
@@ -222,7 +228,7 @@ impl<E: Env> BeatingMember<E> {
         let coordinator = {
             let mut standing = self.standing.lock();
             (standing.epoch, standing.assigned) = (0, Arc::default());
-            standing.coordinator.take()
+            standing.coordinator
         };
         let Some(coordinator) = coordinator else { return };
         let (target, request) = (Target::Broker(coordinator), self.request(LEAVE));
@@ -236,6 +242,8 @@ impl<E: Env> BeatingMember<E> {
             let _ =
                 self.client.call(Target::Broker(found), self.lane, &request, Duration::ZERO).await;
         }
+        // This comes last: if `close` cancels this call, it must send the request again.
+        self.standing.lock().coordinator = None;
     }
 
     fn request(&self, member_epoch: i32) -> ShareGroupHeartbeatRequest {

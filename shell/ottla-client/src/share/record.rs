@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use ottla_env::MonoTime;
 use ottla_protocol::Uuid;
 
 use crate::consumer::ConsumedRecord;
@@ -69,4 +70,6 @@ pub(super) struct LockOrigin {
     pub(super) partition: SharePartitionId,
     /// Records with the same number were locked together, so they expire together.
     pub(super) lock: u64,
+    /// About the end of the first lock.
+    pub(super) until: MonoTime,
 }

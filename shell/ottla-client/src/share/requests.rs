@@ -43,6 +43,7 @@ impl<E: Env> ShareConsumer<E> {
                 };
                 let (broker, answers) = (*broker, self.answer_sender.clone());
                 session.sent = sent;
+                session.expect_answer(self.client.env().now(), Duration::ZERO);
                 session.request = Some(self.client.env().spawn("share-acknowledge", async move {
                     let answer =
                         connection.call(&request, Duration::ZERO).await.and_then(|answer| {
@@ -72,7 +73,15 @@ impl<E: Env> ShareConsumer<E> {
         });
         let mut wait = self.options.fetch_max_wait;
         if self.options.acquire_mode == ShareAcquireMode::RecordLimit {
-            if self.sessions.values().any(LeaderSession::is_fetching) {
+            // A leader that hangs must not pause the partitions of the others.
+            for (broker, session) in self.sessions.iter().filter(|(_, one)| one.request.is_some()) {
+                if session.overdue_at <= now {
+                    by_leader.remove(broker);
+                } else {
+                    next = next.min(session.overdue_at);
+                }
+            }
+            if self.sessions.values().any(|one| one.is_fetching() && now < one.overdue_at) {
                 return next;
             }
             // The leaders take turns and share the wait. None waits until all of them have had nothing.
@@ -86,6 +95,8 @@ impl<E: Env> ShareConsumer<E> {
         }
         for (broker, partitions) in by_leader {
             self.send_fetch(broker, partitions, limit, wait.min(deadline - now));
+            let overdue_at = self.sessions.get(&broker).map(|session| session.overdue_at);
+            next = overdue_at.filter(|at| *at > now).map_or(next, |at| at.min(next));
         }
         next
     }
@@ -177,6 +188,7 @@ impl<E: Env> ShareConsumer<E> {
             ..Default::default()
         };
         (session.partitions, self.last_asked) = (partitions, broker);
+        session.expect_answer(self.client.env().now(), wait);
         let (client, lane, known) = (self.client.clone(), self.lane, session.connection.clone());
         let fetching = async move {
             let connection = match known {

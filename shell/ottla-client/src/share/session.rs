@@ -12,6 +12,9 @@ use super::acks::AckQueue;
 use super::record::SharePartitionId;
 use crate::connection::Connection;
 
+/// The time that a leader may take beyond the wait of a fetch.
+const PATIENCE: Duration = Duration::from_secs(1);
+
 /// Partitions with the names of their topics.
 pub(super) type NamedPartitions = BTreeMap<SharePartitionId, Str>;
 
@@ -28,6 +31,8 @@ pub(super) struct LeaderSession<E: Env> {
     /// The request under way, and its acknowledgements.
     pub(super) request: Option<Task>,
     pub(super) sent: AckQueue,
+    /// From then on, the request under way keeps no other leader from being asked.
+    pub(super) overdue_at: MonoTime,
     pub(super) trouble: Option<SessionTrouble>,
 }
 
@@ -49,6 +54,7 @@ impl<E: Env> LeaderSession<E> {
             acks: AckQueue::default(),
             request: None,
             sent: AckQueue::default(),
+            overdue_at: MonoTime(0),
             trouble: None,
         }
     }
@@ -59,6 +65,12 @@ impl<E: Env> LeaderSession<E> {
 
     pub(super) fn is_fetching(&self) -> bool {
         self.request.is_some() && self.sent.is_empty()
+    }
+
+    /// Notes the begin of a request for which the leader may take `wait`.
+    pub(super) fn expect_answer(&mut self, now: MonoTime, wait: Duration) {
+        self.overdue_at =
+            now + wait + if self.trouble.is_some() { PATIENCE / 10 } else { PATIENCE };
     }
 
     /// Returns the epoch for a request. It wraps to 1, because 0 opens a session.

@@ -138,6 +138,27 @@ fn every_record_is_accepted_while_leaders_change() {
 }
 
 #[test]
+fn a_silent_leader_does_not_pause_the_partitions_of_the_others() {
+    World::run(7, 3, async |world| {
+        queue(world, 3, 20).await;
+        let mut consumer = worker(world, ShareAcquireMode::RecordLimit);
+        let [first] = take(&mut consumer).await;
+        let cluster = world.client().topics(&["jobs".into()], false).await.unwrap();
+        world.silence(cluster.leader("jobs", first.partition).unwrap().0);
+        consumer.accept(first);
+        let (deadline, mut accepted) = (world.env.now() + 5 * SECOND, 0);
+        while world.env.now() < deadline {
+            for record in consumer.poll_up_to(1, SECOND / 10).await.unwrap() {
+                consumer.accept(record);
+            }
+            accepted +=
+                consumer.take_ack_outcomes().iter().filter(|one| one.result.is_ok()).count();
+        }
+        assert_eq!(accepted, 40);
+    });
+}
+
+#[test]
 fn markers_are_finished_without_the_application() {
     World::run(5, 1, async |world| {
         let admin = queue(world, 1, 0).await;

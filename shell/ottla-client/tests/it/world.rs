@@ -110,6 +110,11 @@ impl World {
         });
     }
 
+    /// Cuts the clients off from one node. The other nodes still reach it, so it keeps its partitions.
+    pub(crate) fn silence(&self, id: i32) {
+        self.sim.cut(CLIENT, name(id));
+    }
+
     /// Stops the tasks of the clients for this time, as SIGSTOP does.
     pub(crate) async fn freeze_clients(&self, time: Duration) {
         self.sim.pause(CLIENT);

@@ -11,7 +11,7 @@ use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
 use super::position::Position;
-use super::{ClusterFlags, CommandResult, Failure, Format, table};
+use super::{ClusterFlags, CommandResult, Failure, Format, queue, table};
 use crate::exit::Exit;
 use crate::output;
 
@@ -148,7 +148,46 @@ fn committed(row: &PartitionLag) -> Option<i64> {
 
 async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult {
     let names: Vec<Str> = flags.groups.iter().map(Str::from).collect();
-    let described = admin.describe_groups(&names).await.into_iter();
+    let described = match describe_consumers(admin, &names).await {
+        Err(failure) if failure.is(ErrorCode::GroupIdNotFound) => {
+            describe_each(admin, &names).await?
+        }
+        described => described?,
+    };
+    let (texts, objects): (Vec<_>, Vec<_>) = described.into_iter().unzip();
+    output::print(&match flags.output {
+        Format::Text => texts.join("\n"),
+        Format::Json if objects.len() > 1 => format!("{:#}\n", Value::from(objects)),
+        Format::Json => objects.iter().map(|object| format!("{object:#}\n")).collect(),
+        Format::Jsonl => objects.iter().map(|object| format!("{object}\n")).collect(),
+    });
+    Ok(Exit::Done)
+}
+
+/// Like [`describe_consumers`] for groups of which some may be share groups.
+async fn describe_each(admin: &Admin<OsEnv>, names: &[Str]) -> CommandResult<Vec<(String, Value)>> {
+    let mut described = Vec::new();
+    for name in names {
+        match describe_consumers(admin, std::slice::from_ref(name)).await {
+            Err(missing) if missing.is(ErrorCode::GroupIdNotFound) => {
+                let Ok(group) = admin.describe_share_group(name).await else { return Err(missing) };
+                let report = queue::show::report(admin, group).await?;
+                let mut object = report.json();
+                object["lag"] = object["unfinished"].clone();
+                described.push((report.text(), object));
+            }
+            one => described.extend(one?),
+        }
+    }
+    Ok(described)
+}
+
+/// Each group as text and as JSON.
+async fn describe_consumers(
+    admin: &Admin<OsEnv>,
+    names: &[Str],
+) -> CommandResult<Vec<(String, Value)>> {
+    let described = admin.describe_groups(names).await.into_iter();
     let (kinds, groups): (Vec<_>, Vec<_>) = described.collect::<Result<_, _>>()?;
     let lags = admin.group_lags(&groups).await?;
     let all = || kinds.iter().zip(&groups).zip(&lags);
@@ -168,13 +207,7 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeGroup) -> CommandResult 
     }
     let texts = all().map(|((kind, one), rows)| described_text(kind, one, rows));
     let objects = all().map(|((kind, one), rows)| described_json(kind, one, rows));
-    output::print(&match flags.output {
-        Format::Text => texts.collect::<Vec<_>>().join("\n"),
-        Format::Json if groups.len() > 1 => format!("{:#}\n", objects.collect::<Value>()),
-        Format::Json => objects.map(|object| format!("{object:#}\n")).collect(),
-        Format::Jsonl => objects.map(|object| format!("{object}\n")).collect(),
-    });
-    Ok(Exit::Done)
+    Ok(texts.zip(objects).collect())
 }
 
 fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {
@@ -289,7 +322,7 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
 }
 
 /// `topic` means all of its partitions, `topic:3` one of them.
-async fn named_partitions(
+pub(super) async fn named_partitions(
     admin: &Admin<OsEnv>,
     names: &[String],
 ) -> CommandResult<Vec<TopicPartition>> {

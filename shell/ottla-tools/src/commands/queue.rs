@@ -9,10 +9,13 @@ use ottla_protocol::Str;
 use super::CommandResult;
 use crate::exit::Exit;
 
-mod show;
+pub(super) mod show;
 mod originals;
 mod redrive;
+mod reset;
 mod start;
+mod setup;
+mod tally;
 mod work;
 
 /// `ottla queue ...`
@@ -25,12 +28,14 @@ pub enum QueueCommand {
     Describe(show::DescribeQueue),
     /// Run a command for each record of a topic, with the record on its standard input.
     ///
-    /// Exit code 0 accepts the record, 65 rejects it, and any other gives it back for another try. Start as many workers as
-    /// you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
+    /// Exit code 0 accepts the record, 65 rejects it, and any other gives it back for another try, until the
+    /// group gives it up. Start as many workers as you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
     /// OTTLA_QUEUE_OFFSET and OTTLA_QUEUE_DELIVERY. Ctrl-C waits for running commands; a second one kills them.
     Work(work::WorkFlags),
     /// Send a share group's dead letters back to their topics. The next run sends only new ones.
     Redrive(redrive::RedriveFlags),
+    /// Move a share group's start: later records run again, and earlier ones are skipped. Stop its workers first.
+    Reset(reset::ResetFlags),
 }
 
 pub fn run(command: &QueueCommand) -> Exit {
@@ -47,6 +52,9 @@ pub fn run(command: &QueueCommand) -> Exit {
         QueueCommand::Redrive(flags) => {
             flags.connection.run(|client| redrive::run(Admin::new(client), flags))
         }
+        QueueCommand::Reset(flags) => {
+            flags.connection.run(|client| reset::run(Admin::new(client), flags))
+        }
     }
 }
 
@@ -55,12 +63,15 @@ const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
 
 /// The settings that were made for this group.
 async fn own_settings(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Vec<(Str, Str)>> {
-    let entries = admin.describe_configs(&Resource::Group(group.clone())).await?;
+    Ok(own_among(admin.describe_configs(&Resource::Group(group.clone())).await?))
+}
+
+fn own_among(entries: Vec<ConfigEntry>) -> Vec<(Str, Str)> {
     let is_own = |entry: &ConfigEntry| entry.source == ottla_client::admin::ConfigSource::Group;
     let own = entries.into_iter().filter(is_own);
     let mut settings = Vec::from_iter(own.filter_map(|entry| Some((entry.name, entry.value?))));
     settings.sort();
-    Ok(settings)
+    settings
 }
 
 /// The value of a setting, unless it is empty.

@@ -10,6 +10,7 @@ mod client;
 mod console;
 mod doors;
 mod events;
+mod queues;
 mod records;
 mod rights;
 

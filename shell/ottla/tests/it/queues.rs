@@ -34,7 +34,7 @@ fn the_exit_code_decides_and_a_dead_letter_comes_back_once() {
 65 1
 1 1
 1 2
-1 accepted, 2 released, 1 rejected, 0 not confirmed
+1 accepted, 1 released, 1 rejected, 0 not confirmed, 1 given up
 dead letters to send back: 2
 dead letters sent back: 1
 dead letters sent back: 1
@@ -99,7 +99,7 @@ c 1
 fn a_command_that_cannot_run_costs_one_delivery() {
     prints(
         r#"printf 'a\nb\n' | ottla produce jobs
-        ottla queue work jobs -- ./missing || echo $?
+        ottla queue work jobs --backoff 0 -- ./missing || echo $?
         ottla queue work jobs -- sh -c ./missing || echo $?
         ottla queue work missing -- true || echo $?
         ottla queue redrive jobs-workers || echo $?
@@ -136,5 +136,75 @@ fn a_group_that_began_at_the_end_gets_the_jobs_of_an_added_partition() {
         echo new | ottla produce jobs -p 1
         ottla queue work jobs --from end --exit -- cat 2> /dev/null"#,
         "new",
+    );
+}
+
+#[test]
+fn a_job_that_is_given_up_is_reported_and_a_reset_runs_it_again() {
+    prints(
+        r#"setting share.delivery.count.limit=2
+        echo a | ottla produce jobs
+        ottla queue work jobs --exit -- false 2>&1 || echo $?
+        ottla group describe jobs-workers | grep 'given up\|backoff' | tr -s ' '
+        ottla queue reset jobs-workers --to beginning -o jsonl | grep -o '"after":0'
+        ottla topic delete dlq.jobs > /dev/null
+        ottla queue work jobs --dead-letters=lost -- true 2> /dev/null || echo $?
+        ottla queue work jobs --exit --backoff 0 --dead-letters -- false 2>&1 | grep kept
+        ottla consume dlq.jobs --from beginning -n 1"#,
+        "jobs-0 offset 0, delivery 1: exit status: 1; released
+jobs-0 offset 0, delivery 2: exit status: 1; given up after its last delivery, and dropped: --dead-letters would keep it
+0 accepted, 1 released, 0 rejected, 0 not confirmed, 1 given up
+error: 1 records were given up
+1
+records given up: 1; the group keeps no dead letters
+ottla.share.retry.backoff.ms 1000
+\"after\":0
+2
+jobs-0 offset 0, delivery 2: exit status: 1; given up after its last delivery, and kept as a dead letter in dlq.jobs
+a
+",
+    );
+}
+
+#[test]
+fn the_time_limit_asks_first_and_then_kills() {
+    prints(
+        r#"printf 'a\nb\n' | ottla produce jobs
+        ottla queue work jobs -n 1 --time-limit 2s -- sh -c 'trap "echo asked; exit" TERM; sleep 600 & wait' 2> /dev/null
+        ottla queue work jobs -n 1 --time-limit 1s --kill-after 10ms -- sh -c 'trap "" TERM; sleep 600' 2>&1 | tail -1"#,
+        "asked\n0 accepted, 1 released, 0 rejected, 0 not confirmed\n",
+    );
+}
+
+#[test]
+fn a_command_and_its_children_end_with_a_killed_worker() {
+    // The pipe ends only when the command and its child are gone.
+    prints(
+        r#"echo a | ottla produce jobs
+        mkfifo out
+        ottla queue work jobs -- sh -c 'sleep 600 & sleep 0.2; echo begun; wait' > out &
+        exec 3< out
+        read line <&3; kill -9 $!
+        cat <&3; echo "$line""#,
+        "begun\n",
+    );
+}
+
+#[test]
+fn a_draining_worker_leaves_its_group_and_a_new_topic_of_the_same_name_is_read_whole() {
+    prints(
+        r#"mkfifo out go
+        echo old | ottla produce jobs
+        ottla queue work jobs -- sh -c 'v=$(cat); echo $v; [ $v = old ] || read _ < go' > out 2> /dev/null &
+        exec 3< out
+        read line <&3; echo $line
+        ottla topic delete jobs > /dev/null; ottla topic create jobs > /dev/null
+        echo new | ottla produce jobs
+        read line <&3; echo $line
+        kill $!
+        until ottla queue list | grep -q Empty; do sleep 0.1; done
+        echo > go; wait $!
+        ottla queue list -o jsonl | grep -o '"unfinished":[0-9]*'"#,
+        "old\nnew\n\"unfinished\":0\n",
     );
 }

@@ -35,6 +35,8 @@ pub struct ShareBeat {
     /// In Java's format: `/127.0.0.1`.
     pub client_host: Str,
     pub times: ConsumerGroupTimes,
+    /// The member's topics start at their first record if they are new to the group.
+    pub starts_at_beginning: bool,
     pub request: ShareGroupHeartbeatRequest,
 }
 

@@ -63,7 +63,8 @@ pub(super) fn heartbeat(
     response.member_epoch = current.epoch;
     response.heartbeat_interval_ms = beat.times.heartbeat_interval_ms;
 
-    let (missing, mut job) = (draft.missing(&image), None);
+    let own = draft.group.members.get(&member_id).filter(|_| beat.starts_at_beginning);
+    let (missing, mut job) = (draft.missing(&image, own.map(|own| &*own.profile.topics)), None);
     if !missing.is_empty() {
         // The member comes back as soon as its partitions can be there. The pauses double while the job lasts.
         let age_ms = groups.share_jobs.age_ms(&draft.id, step.now);

@@ -103,8 +103,12 @@ impl ShareJobs {
 impl ShareDraft {
     /// The subscribed partitions that have no state. A topic that is new to the group starts where
     /// `share.auto.offset.reset` says. A partition that was added to a known topic starts at 0, or its first records
-    /// would be skipped (KAFKA-20742).
-    pub(super) fn missing(&self, image: &MetadataImage) -> StartOffsets {
+    /// would be skipped (KAFKA-20742). So do the topics in `whole`.
+    pub(super) fn missing(
+        &self,
+        image: &MetadataImage,
+        whole: Option<&BTreeSet<Str>>,
+    ) -> StartOffsets {
         let topics = self.group.subscriptions.keys().filter_map(|name| image.topics.get(name));
         let missing = topics.filter_map(|topic| {
             let ready = self.group.topics.initialized.get(&topic.id);
@@ -114,7 +118,8 @@ impl ShareDraft {
             if planted(Plant::ShareStaysInitializing) && self.group.topics.has(&topic.id) {
                 return None;
             }
-            let start_offset = if ready.is_some() { 0 } else { -1 };
+            let is_whole = whole.is_some_and(|names| names.contains(&topic.name));
+            let start_offset = if ready.is_some() || is_whole { 0 } else { -1 };
             let lacking = topic
                 .partitions
                 .iter()

@@ -1,9 +1,10 @@
 //! Back-off, delays, order by key, time to live and the form of dead letters.
 
-use ottla_protocol::records::{Compression, Record, records};
+use ottla_protocol::records::{Compression, Record, batches, records};
 
 use super::*;
 use crate::dead_letters::{DeadLetterBatch, DeathCause};
+use crate::notices::{NoticeKind, QueueLimit};
 use crate::rules::{RetryBackoff, TimeRule};
 
 fn by_header() -> TimeRule {
@@ -57,8 +58,8 @@ fn a_million_waiting_records_hold_up_no_other() {
 #[test]
 fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
     let delay = TimeRule { after_ms: Some(200), ..by_header() };
-    let mut bench = QueueBench::new(QueueRules { delay, ..Default::default() });
-    bench.delay_max_ms = Some(900);
+    let mut bench =
+        QueueBench::new(QueueRules { delay, delay_max_ms: Some(900), ..Default::default() });
     let packed = BatchOptions { compression: Compression::Zstd, ..Default::default() };
     bench.produce_as(packed, &[at(i64::MAX), (None, Some("soon".into())), at(100), at(i64::MIN)]);
     for (pause, offset) in [(0, 3), (100, 2), (100, 1), (700, 0)] {
@@ -67,6 +68,73 @@ fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
     }
     let totals = bench.queue.take_totals();
     assert_eq!((totals.unreadable, totals.shortened), (1, 1));
+    let notice = |kind, offset| QueueNotice { kind, records: 1, offset };
+    let notices = [notice(NoticeKind::Shortened, 0), notice(NoticeKind::Unreadable, 1)];
+    assert_eq!(bench.queue.take_notices(false), notices);
+}
+
+#[test]
+fn a_longer_retention_gives_a_shortened_delay_its_time_back() {
+    let rules = QueueRules { delay: by_header(), delay_max_ms: Some(900), ..Default::default() };
+    let mut bench = QueueBench::new(rules.clone());
+    bench.produce(&[at(5000)]);
+    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_shortened_delays()), (vec![], true));
+    bench.queue.configure(&QueueRules { delay_max_ms: None, ..rules });
+    bench.pass(4999);
+    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_shortened_delays()), (vec![], false));
+    bench.pass(1);
+    assert_eq!(bench.fetch(ANN, 1), [(0, 0, 1)]);
+}
+
+#[test]
+fn records_that_are_given_up_are_counted_and_summed_up_in_notices() {
+    let mut bench = QueueBench::of(QueueRules::default(), &[4]);
+    bench.queue.resume_given_up(10);
+    bench.fetch(ANN, 4);
+    let notice = |offset, records| {
+        vec![QueueNotice { kind: NoticeKind::GivenUp(DeathCause::Rejected), records, offset }]
+    };
+    for (offset, notices) in [(0, notice(0, 1)), (1, vec![]), (2, vec![])] {
+        bench.begin_ack(ANN, offset, offset, REJECT).unwrap();
+        bench.queue.begin_write().unwrap();
+        assert_eq!(bench.queue.given_up_to_store(), 11 + offset as u64);
+        bench.queue.end_write(true);
+        assert_eq!(bench.queue.take_notices(false), notices);
+    }
+    bench.pass(bench.queue.deadline_ms().unwrap());
+    assert_eq!((bench.queue.take_notices(false), bench.queue.counts().dead), (notice(1, 2), 13));
+}
+
+#[test]
+fn scattered_records_come_in_one_fetch_and_without_their_neighbours() {
+    let time_to_live = TimeRule { header: None, after_ms: Some(60_000) };
+    let mut bench =
+        QueueBench::new(QueueRules { delay: by_header(), time_to_live, ..Default::default() });
+    for _ in 0..5 {
+        bench.produce(&[vec![at(5000); 999], vec![at(100)]].concat());
+    }
+    assert_eq!(bench.fetch(ANN, 9), []);
+    bench.pass(100);
+    let due = [999, 1999, 2999, 3999, 4999];
+    assert_eq!(bench.fetch(ANN, 9), due.map(|offset| (offset, offset, 1)));
+    let sent = batches(&bench.sent).map(Result::unwrap).flat_map(|(header, bytes)| {
+        records(&header, &bytes, 1 << 20).unwrap().map(|record| record.unwrap().offset)
+    });
+    assert_eq!(sent.collect::<Vec<_>>(), due);
+}
+
+#[test]
+fn more_failed_records_than_one_snapshot_has_hold_up_no_other() {
+    let backoff = Some(RetryBackoff { first_ms: 900_000, multiplier: 1.0, max_ms: 900_000 });
+    let mut bench = QueueBench::of(QueueRules { backoff, ..Default::default() }, &[1000; 44]);
+    bench.queue.allow_ranges(2_400_000);
+    for first in (0..44_000).step_by(1000) {
+        assert_eq!(bench.fetch(ANN, 1000), [(first, first + 999, 1)]);
+        let answers = AckRange { first, last: first + 999, types: [RELEASE, ACCEPT].repeat(500) };
+        bench.queue.acknowledge(ANN, &[answers]).unwrap();
+        bench.store();
+    }
+    assert_eq!((bench.queue.counts().backing_off, bench.queue.limit(45_000)), (22_000, None));
 }
 
 #[test]
@@ -89,6 +157,7 @@ fn near_the_limit_of_stored_ranges_only_records_whose_ranges_join_are_served() {
     };
     let early = accept_all(&mut bench);
     assert!((32_000..=34_000).contains(&early), "{early}");
+    assert_eq!(bench.queue.limit(bench.log_end), Some(QueueLimit::StoredRanges));
     bench.pass(5000);
     assert_eq!(early + accept_all(&mut bench), 72_000);
 }
@@ -118,9 +187,10 @@ fn a_full_node_pauses_the_scan() {
         bench.produce(&vec![[at(100), at(200)]; 250].concat());
     }
     bench.produce(&[(None, None)]);
-    bench.queue.pause_scan(true);
+    bench.queue.set_node_full(true);
     assert_eq!(bench.fetch(ANN, 1), []);
-    bench.queue.pause_scan(false);
+    assert_eq!(bench.queue.limit(bench.log_end), Some(QueueLimit::Memory));
+    bench.queue.set_node_full(false);
     assert_eq!(bench.fetch(ANN, 1), [(10_000, 10_000, 1)]);
 }
 

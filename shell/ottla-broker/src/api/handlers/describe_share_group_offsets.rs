@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::share::additions;
 use ottla_coordinator::group::share::command::{ShareGroupAnswer, ShareGroupCommand};
 use ottla_coordinator::share_state::records::StoredShare;
 use ottla_coordinator::{ShareStateKey, StateOperation};
@@ -121,6 +122,7 @@ async fn describe<E: Env>(
                         start_offset: progress.start_offset,
                         leader_epoch: *leader_epoch,
                         lag,
+                        unknown_tagged_fields: additions::given_up(progress.given_up),
                         ..none
                     }
                 }

@@ -1,6 +1,7 @@
 //! ShareAcknowledge (key 79): v1-2. Accepts, releases or rejects records that a member of a share group holds (KIP-932),
 //! and answers once the share coordinator has stored that. v2 also renews locks (KIP-1222). Epoch -1 closes the session.
 
+use ottla_client::share::additions::LeaseField;
 use ottla_env::Env;
 use ottla_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
@@ -11,7 +12,7 @@ use ottla_queue::AckRange;
 
 use crate::api::context::RequestContext;
 use crate::api::nodes::NodeAddress;
-use crate::api::share_call::{AcksByPartition, ShareCall, by_topic, error_of};
+use crate::api::share_call::{AcksByPartition, NO_LEADER, ShareCall, by_topic, error_of};
 use crate::node::Node;
 
 pub(crate) async fn handle<E: Env>(
@@ -34,7 +35,12 @@ async fn answer<E: Env>(
     let names = (request.group_id, request.member_id);
     let call = ShareCall::begin(node, context, ApiKey::ShareAcknowledge, names)?;
     let epoch = request.share_session_epoch;
-    let turn = node.queues.with_sessions(|sessions| sessions.resume(&call.key, epoch, &[], &[]))?;
+    let turn = match LeaseField::among(&request.unknown_tagged_fields) {
+        Some(lease) => call.lease(lease, Vec::new(), node.env.now())?,
+        None => {
+            node.queues.with_sessions(|sessions| sessions.resume(&call.key, epoch, &[], &[]))?
+        }
+    };
     let mut acks = AcksByPartition::new();
     for topic in request.topics {
         for partition in topic.partitions {
@@ -54,7 +60,7 @@ async fn answer<E: Env>(
     for (id, outcome) in outcomes {
         let (error_code, error_message) = error_of(outcome.wait().await);
         let (leader_id, leader_epoch) =
-            call.leader(id, error_code, &mut addresses).unwrap_or_default();
+            call.leader(id, error_code, &mut addresses).unwrap_or(NO_LEADER);
         let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
         let partition_index = id.1;
         let answer = PartitionData {

@@ -5,9 +5,11 @@
 //! - The answer has whole batches, and lists the offsets in them that the member holds.
 //! - v2 can limit the records exactly (KIP-1206), and renew locks (KIP-1222).
 //! - As in Kafka, the leader does not ask whether the member belongs to the group.
+//! - A request with the tagged field of a lease belongs to no session (ADR 45).
 
 use bytes::Bytes;
 use indexmap::IndexMap;
+use ottla_client::share::additions::LeaseField;
 use ottla_env::Env;
 use ottla_protocol::messages::share_fetch_request::FetchTopic;
 use ottla_protocol::messages::share_fetch_response::{
@@ -19,7 +21,7 @@ use ottla_queue::{AckRange, SessionPartition, ShareTurn};
 
 use crate::api::context::RequestContext;
 use crate::api::nodes::NodeAddress;
-use crate::api::share_call::{AcksByPartition, ShareCall, by_topic, error_of};
+use crate::api::share_call::{AcksByPartition, NO_LEADER, ShareCall, by_topic, error_of};
 use crate::api::throttle::RequestThrottle;
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
@@ -63,7 +65,12 @@ async fn answer<E: Env>(
         wants.limit_bytes((allowance.limit * ANSWER_SECONDS).ceil() as usize);
     }
     let (mut added, acks) = split(std::mem::take(&mut request.topics));
-    let turn = match admit(&call, &request, connection, &added, !acks.is_empty()) {
+    let lease = LeaseField::among(&request.unknown_tagged_fields);
+    let admitted = match lease {
+        Some(lease) => call.lease(lease, std::mem::take(&mut added), wants.deadline),
+        None => admit(&call, &request, connection, &added, !acks.is_empty()),
+    };
+    let turn = match admitted {
         Err(full @ ErrorCode::ShareSessionLimitReached) => {
             // The client asks again at once.
             tokio::select! {
@@ -82,7 +89,11 @@ async fn answer<E: Env>(
     if turn.is_final {
         node.queues.close(&call.key);
     }
-    gather::confirm_queues(&call).await;
+    match lease {
+        Some(lease) if lease.confirms => gather::prepare_queues(&call, &turn.partitions).await,
+        Some(_) => {}
+        None => gather::confirm_arrivals(&call).await,
+    }
     let mut answers = IndexMap::new();
     if !request.is_renew_ack {
         let fetched = gather::gather(&call, &turn, &wants, phase).await;
@@ -172,11 +183,9 @@ fn respond<E: Env>(
     let mut addresses = Vec::new();
     for (id, answer) in &mut answers {
         let codes = [answer.error_code, answer.acknowledge_error_code];
-        if let Some(leader) =
-            codes.into_iter().find_map(|code| call.leader(*id, code, &mut addresses))
-        {
-            (answer.current_leader.leader_id, answer.current_leader.leader_epoch) = leader;
-        }
+        let leader = codes.into_iter().find_map(|code| call.leader(*id, code, &mut addresses));
+        (answer.current_leader.leader_id, answer.current_leader.leader_epoch) =
+            leader.unwrap_or(NO_LEADER);
     }
     let topic = |(topic_id, partitions)| ShareFetchableTopicResponse {
         topic_id,

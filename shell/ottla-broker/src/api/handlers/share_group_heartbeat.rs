@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::share::additions;
 use ottla_coordinator::ConsumerGroupTimes;
 use ottla_coordinator::group::share::command::{ShareBeat, ShareGroupAnswer, ShareGroupCommand};
 use ottla_env::Env;
@@ -51,10 +52,13 @@ async fn beat<E: Env>(
     };
     let (client_id, client_host) =
         (Str::copy_from(context.client_id()), Str::from(context.client_host()));
+    let starts_at_beginning = additions::is_from_beginning(&request.unknown_tagged_fields)
+        && !image.configs.group(&group).contains_key("share.auto.offset.reset");
     let command = ShareGroupCommand::Heartbeat(Box::new(ShareBeat {
         client_id,
         client_host,
         times,
+        starts_at_beginning,
         request,
     }));
     let (ShareGroupAnswer::Heartbeat(response), ended) =

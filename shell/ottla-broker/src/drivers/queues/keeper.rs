@@ -14,7 +14,9 @@ use ottla_queue::{DeadRange, QueueRefusal, SharedQueue};
 use tokio::sync::watch;
 
 use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
-use super::{QueueDriver, letters};
+use super::{QueueDriver, letters, reports};
+use crate::drivers::share_state::link::RestoredShare;
+use crate::drivers::warning_pause::WarningPause;
 use crate::partition::watchers::{Sight, Waiter};
 
 /// Pause before a write that follows a failed one.
@@ -44,7 +46,10 @@ pub(super) async fn keep<E: Env>(
         _ = has_stopped.wait_for(|has_stopped| *has_stopped) => {}
     }
     queue.end(NOT_LEADER);
-    queue.step(|state| state.unwritten.clear());
+    queue.step(|state| {
+        state.unwritten.clear();
+        reports::log_notices(&queue, state, true);
+    });
     driver.forget(&queue);
 }
 
@@ -58,10 +63,10 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
             group = %key.group,
             partition = %queue.partition.log.id(),
             "a share group has no state for a partition, and gets none of its records; if this lasts, stop the \
-             group's workers and run `kafka-share-groups --reset-offsets`"
+             group's workers and run `ottla queue reset`"
         );
     }
-    let stored = stored?;
+    let RestoredShare { state: stored, given_up, ranges_max } = stored?;
     let (state_epoch, mut start_offset) = (stored.state_epoch, stored.start_offset);
     if start_offset < 0 {
         start_offset = first_offset(queue).await?;
@@ -75,17 +80,20 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
                 delivery_complete_count: 0,
                 ..Default::default()
             };
-            driver.link.write(key, write).await.map_err(|refusal| refusal.code)?;
+            driver.link.write(key, write, 0).await.map_err(|refusal| refusal.code)?;
         }
     }
     let pauses = driver.table.lock().pauses.take(key);
     queue.step(|state| {
-        let (rules, now) = (state.settings.rules.clone(), queue.time());
+        let (rules, now) = (queue.rules(&state.settings), queue.time());
         let mut machine = SharedQueue::restore(rules, now, start_offset, &stored.state_batches);
+        machine.allow_ranges(ranges_max);
+        machine.resume_given_up(given_up);
         machine.resume_pauses(&pauses);
         machine.advance(now, queue.partition.log.offsets().log_start);
         state.machine = Some(machine);
     });
+    queue.has_loaded.send_replace(true);
     Ok(state_epoch)
 }
 
@@ -121,12 +129,23 @@ struct QueueKeeper<'a, E: Env> {
     /// Dead letters on their way. Ends with their ranges, and the number that were written.
     letters: Errand<'a, (Vec<DeadRange>, u64)>,
     alarm: Option<E::Sleep>,
+    limit_warning: WarningPause,
 }
 
 impl<'a, E: Env> QueueKeeper<'a, E> {
     fn new(driver: &'a QueueDriver<E>, queue: &'a LedQueue<E>, state_epoch: i32) -> Self {
         let (write, acks, letters, alarm) = (None, Vec::new(), None, None);
-        Self { driver, queue, state_epoch, write, acks, has_write_failed: false, letters, alarm }
+        Self {
+            driver,
+            queue,
+            state_epoch,
+            write,
+            acks,
+            has_write_failed: false,
+            letters,
+            alarm,
+            limit_warning: WarningPause::new(),
+        }
     }
 
     async fn run(mut self) {
@@ -160,13 +179,15 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
         if is_over && self.has_write_failed && self.write.is_none() {
             return None;
         }
+        reports::log_notices(queue, state, false);
+        reports::log_limit(queue, state, &self.limit_warning);
         let machine = state.machine.as_mut()?;
         if let Some(write) = machine.begin_write() {
             self.acks = std::mem::take(&mut state.unwritten);
             if state.trust == QueueTrust::Doubted {
                 state.trust = QueueTrust::Tested;
             }
-            self.write = Some(Box::pin(self.send(write)));
+            self.write = Some(Box::pin(self.send(write, machine.given_up_to_store())));
         }
         if state.ended.is_some() {
             // The next leader finds them in the stored state.
@@ -193,6 +214,7 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
     fn send(
         &self,
         write: PartitionData,
+        given_up: u64,
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<'a, E> {
         let Self { driver, queue, state_epoch, has_write_failed, .. } = *self;
         let (partition, leader_epoch) = (queue.key.partition, queue.leader_epoch);
@@ -201,7 +223,7 @@ impl<'a, E: Env> QueueKeeper<'a, E> {
             if has_write_failed {
                 queue.env.sleep(WRITE_PAUSE).await;
             }
-            let written = driver.link.write(&queue.key, write).await;
+            let written = driver.link.write(&queue.key, write, given_up).await;
             if let Err(refusal) = &written
                 && driver.warnings.is_over(&queue.env)
             {

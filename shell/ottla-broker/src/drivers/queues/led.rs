@@ -11,7 +11,8 @@ use ottla_coordinator::ShareStateKey;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_queue::{
-    AckRange, LockHolder, QueueCounts, QueueRefusal, QueueTime, QueueTotals, SharedQueue,
+    AckRange, LockHolder, QueueCounts, QueueRefusal, QueueRules, QueueTime, QueueTotals,
+    SharedQueue,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
@@ -30,6 +31,8 @@ pub(crate) struct LedQueue<E: Env> {
     pub(super) keeper: Notify,
     /// Closed once the keeper has ended.
     alive: watch::Receiver<()>,
+    /// True once the machine is built, or the queue has ended.
+    pub(super) has_loaded: watch::Sender<bool>,
     /// Held by the fetch that reads, so that two never read the same offsets. It has the bytes that an offset took in the
     /// last read.
     pub(super) reader: tokio::sync::Mutex<usize>,
@@ -76,7 +79,7 @@ struct TrackedShare {
     node: Arc<AtomicUsize>,
 }
 
-/// Scans pause while the queues of a node track so many ranges and records. Each takes about 100 bytes.
+/// Queues take in no further records while those of a node track so many ranges and records. Each takes about 100 bytes.
 const NODE_TRACKED_MAX: usize = 4_000_000;
 
 impl TrackedShare {
@@ -151,7 +154,25 @@ impl<E: Env> LedQueue<E> {
         });
         let (sender, alive) = watch::channel(());
         let (partition, keeper, reader) = (Arc::clone(partition), Notify::new(), 256.into());
-        (Arc::new(Self { env, key, partition, leader_epoch, state, keeper, alive, reader }), sender)
+        let has_loaded = watch::Sender::new(false);
+        (
+            Arc::new(Self {
+                env,
+                key,
+                partition,
+                leader_epoch,
+                state,
+                keeper,
+                alive,
+                has_loaded,
+                reader,
+            }),
+            sender,
+        )
+    }
+
+    pub(crate) async fn loaded(&self) {
+        drop(self.has_loaded.subscribe().wait_for(|has_loaded| *has_loaded).await);
     }
 
     pub(crate) fn acknowledge(&self, holder: LockHolder, ranges: &[AckRange]) -> PendingAck {
@@ -220,9 +241,23 @@ impl<E: Env> LedQueue<E> {
         if !Arc::ptr_eq(&self.state.lock().settings, settings) {
             self.step(|state| {
                 state.settings = Arc::clone(settings);
-                state.machine.iter_mut().for_each(|machine| machine.configure(&settings.rules));
+                state
+                    .machine
+                    .iter_mut()
+                    .for_each(|machine| machine.configure(&self.rules(settings)));
             });
         }
+    }
+
+    pub(super) fn rules(&self, settings: &QueueSettings) -> QueueRules {
+        QueueRules { delay_max_ms: self.delay_max_ms(&settings.rules), ..settings.rules.clone() }
+    }
+
+    /// Retention must not delete a record that still waits.
+    fn delay_max_ms(&self, rules: &QueueRules) -> Option<i64> {
+        let config = rules.delay.is_on().then(|| self.partition.log.config())?;
+        let deletes = config.cleanup_policy.delete && config.retention_ms >= 0;
+        deletes.then(|| config.retention_ms - config.retention_ms / 10)
     }
 
     pub(super) fn settings(&self) -> Arc<QueueSettings> {
@@ -240,9 +275,16 @@ impl<E: Env> LedQueue<E> {
         }
     }
 
+    /// The group's last lease has ended.
+    pub(super) fn retire(&self) {
+        self.step(|state| state.is_retired = true);
+        self.keeper.notify_one();
+    }
+
     /// Refuses all further requests. The keeper still stores the changes so far.
     pub(super) fn end(&self, refusal: QueueRefusal) {
         self.step(|state| state.ended = state.ended.or(Some(refusal)));
+        self.has_loaded.send_replace(true);
     }
 
     /// Ends this queue for a successor, which must wait until the result is closed.
@@ -288,8 +330,11 @@ impl<E: Env> LedQueue<E> {
         let reads_committed = state.settings.reads_committed;
         state.upper = if reads_committed { offsets.last_stable } else { offsets.high_watermark };
         if let Some(machine) = &mut state.machine {
+            if machine.rules().delay_max_ms != self.delay_max_ms(&state.settings.rules) {
+                machine.configure(&self.rules(&state.settings));
+            }
             machine.advance(self.time(), offsets.log_start);
-            machine.pause_scan(state.tracked.set(machine.tracked()));
+            machine.set_node_full(state.tracked.set(machine.tracked()));
         }
     }
 }

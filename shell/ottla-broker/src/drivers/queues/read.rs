@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
-use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueStep};
+use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueRules, QueueStep};
 
 use super::led::LedQueue;
 use super::settings::QueueSettings;
@@ -66,19 +66,23 @@ impl<E: Env> LedQueue<E> {
             if reading.is_empty() {
                 return Ok(TakeOutcome::Stuck);
             }
-            if examines {
-                reading = self.examine(reading, &settings).await?;
+            let rules = examines.then(|| self.rules(&settings));
+            if let Some(rules) = rules.clone() {
+                reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
             }
             let acquired = self.step(|state| {
                 let Some(machine) = state.serving()? else { return Ok(Vec::new()) };
-                let QueueStep::Scan(offsets) = step else {
+                let (QueueStep::Scan(offsets), Some(rules)) = (step, &rules) else {
                     return Ok::<_, QueueRefusal>(machine.acquire(holder, &terms, &reading));
                 };
-                machine.scan(offsets.start, &reading, &settings.rules);
+                machine.scan(offsets.start, &reading, rules);
                 Ok(Vec::new())
             })?;
             if !acquired.is_empty() {
-                return Ok(TakeOutcome::Records(reading.records_of(&acquired), acquired));
+                return Ok(TakeOutcome::Records(
+                    reading.records_of(&acquired, settings.rules.reorders()),
+                    acquired,
+                ));
             }
         }
         Ok(TakeOutcome::Nothing)
@@ -163,15 +167,16 @@ impl<E: Env> LedQueue<E> {
     async fn examine(
         &self,
         mut reading: LogReading,
-        settings: &Arc<QueueSettings>,
+        rules: QueueRules,
+        is_scan: bool,
     ) -> Result<LogReading, ErrorCode> {
-        // Retention must not delete a record that still waits.
-        let config = self.partition.log.config();
-        let deletes = config.cleanup_policy.delete && config.retention_ms >= 0;
-        let delay_max_ms = deletes.then(|| config.retention_ms - config.retention_ms / 10);
-        let (settings, is_heavy) = (Arc::clone(settings), reading.is_heavy());
+        let is_heavy = reading.is_heavy();
         let examine = move || {
-            reading.examine(&settings.rules, delay_max_ms);
+            if is_scan {
+                reading.examine(&rules)
+            } else {
+                reading.examine_wanted(&rules)
+            }
             reading
         };
         match is_heavy {

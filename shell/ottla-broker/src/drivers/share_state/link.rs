@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use ottla_client::Connection;
 use ottla_coordinator::share_state::wire::{self, ShareStateRequest, StateAnswers};
-use ottla_coordinator::{ShareStateKey, StateAnswer, StateOperation, StateQuestion};
+use ottla_coordinator::{
+    RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareStateKey, StateAnswer, StateOperation, StateQuestion,
+};
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
@@ -36,6 +38,14 @@ pub(crate) struct ShareStateLink<E: Env> {
     pub(crate) peers: Arc<BrokerConnections<E>>,
 }
 
+/// The stored state of one queue.
+pub(crate) struct RestoredShare {
+    pub(crate) state: read_share_group_state_response::PartitionResult,
+    pub(crate) given_up: u64,
+    /// The ranges that its coordinator stores at most.
+    pub(crate) ranges_max: usize,
+}
+
 impl<E: Env> ShareStateLink<E> {
     pub(crate) fn new(
         own_id: i32,
@@ -50,11 +60,14 @@ impl<E: Env> ShareStateLink<E> {
         &self,
         key: &ShareStateKey,
         leader_epoch: i32,
-    ) -> Result<read_share_group_state_response::PartitionResult, Refusal> {
-        let mut result =
-            wire::read_result(&self.ask_one(key, StateOperation::Read { leader_epoch }).await?);
-        result.partition = key.partition;
-        Ok(result)
+    ) -> Result<RestoredShare, Refusal> {
+        let stored = self.ask_one(key, StateOperation::Read { leader_epoch }).await?;
+        let ranges_max = if stored.is_narrow { RECORD_RANGES_MAX } else { STATE_RANGES_MAX };
+        Ok(RestoredShare {
+            state: wire::read_result(&stored),
+            given_up: stored.progress.given_up,
+            ranges_max,
+        })
     }
 
     /// Returns when the write is committed. The caller has read the state.
@@ -62,8 +75,13 @@ impl<E: Env> ShareStateLink<E> {
         &self,
         key: &ShareStateKey,
         write: write_share_group_state_request::PartitionData,
+        given_up: u64,
     ) -> Result<(), Refusal> {
-        self.ask_one(key, wire::write_operation(&write, true)).await.map(drop)
+        let mut operation = wire::write_operation(&write, true);
+        if let StateOperation::Write { progress, .. } = &mut operation {
+            progress.given_up = given_up;
+        }
+        self.ask_one(key, operation).await.map(drop)
     }
 
     async fn ask_one(&self, key: &ShareStateKey, operation: StateOperation) -> StateAnswer {

@@ -38,11 +38,18 @@ pub(super) async fn totals(
         let shown = reports.as_ref()?.iter().flatten().filter(|one| topics.contains(&one.topic_id));
         i64::try_from(shown.map(count).fold(0, u64::saturating_add)).ok()
     };
+    // The leaders forget a group without workers, but the share coordinators keep this count.
+    let offsets =
+        call.env.timeout(ANSWER_MAX, admin.share_group_offsets(&group.listing.group)).await;
+    let given_up = offsets.ok().and_then(Result::ok).and_then(|offsets| {
+        i64::try_from(offsets.values().filter_map(|one| one.given_up).fold(0, u64::saturating_add))
+            .ok()
+    });
     Ok(ShareGroupTotals {
         waiting: sum(QueueCounts::waiting).into(),
         held: sum(|one| one.held).into(),
         retried: sum(|one| one.retried).into(),
-        dead: sum(|one| one.dead).into(),
+        dead: given_up.into(),
     })
 }
 

@@ -66,7 +66,7 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
 }
 
 /// All that is shown of one group.
-struct QueueReport {
+pub(in super::super) struct QueueReport {
     group: ShareGroupDescription,
     offsets: ShareOffsets,
     /// Held, waiting and retried records. Only a leader of Ottla tells them.
@@ -77,25 +77,32 @@ struct QueueReport {
 }
 
 pub(super) async fn describe(admin: Admin<OsEnv>, flags: &DescribeQueue) -> CommandResult {
-    let name = Str::from(&flags.group);
-    let group = admin.describe_share_group(&name).await?;
-    let offsets = admin.share_group_offsets(&name).await?;
-    // The rest needs further rights, and must not hide the group.
-    let warn = |failure: Failure| output::complain(&format!("warning: {}", failure.text()));
-    let settings = super::own_settings(&admin, &name).await.map_err(warn).unwrap_or_default();
-    let mut dead_letters = None;
-    if let Some(topic) = super::setting(&settings, super::DEAD_LETTER_KEY) {
-        let count = count_dead_letters(&admin, &name, &topic).await.map_err(warn).ok();
-        dead_letters = Some((topic, count));
-    }
-    let live = live_counts(&admin, &name, &offsets).await.map_err(warn).unwrap_or_default();
-    let report = QueueReport { group, offsets, live, settings, dead_letters };
+    let report =
+        report(&admin, admin.describe_share_group(&Str::from(&flags.group)).await?).await?;
     output::print(&match flags.output {
         Format::Text => report.text(),
         Format::Json => format!("{:#}\n", report.json()),
         Format::Jsonl => format!("{}\n", report.json()),
     });
     Ok(Exit::Done)
+}
+
+pub(in super::super) async fn report(
+    admin: &Admin<OsEnv>,
+    group: ShareGroupDescription,
+) -> CommandResult<QueueReport> {
+    let name = group.group.clone();
+    let offsets = admin.share_group_offsets(&name).await?;
+    // The rest needs further rights, and must not hide the group.
+    let warn = |failure: Failure| output::complain(&format!("warning: {}", failure.text()));
+    let settings = super::own_settings(admin, &name).await.map_err(warn).unwrap_or_default();
+    let mut dead_letters = None;
+    if let Some(topic) = super::setting(&settings, super::DEAD_LETTER_KEY) {
+        let count = count_dead_letters(admin, &name, &topic).await.map_err(warn).ok();
+        dead_letters = Some((topic, count));
+    }
+    let live = live_counts(admin, &name, &offsets).await.map_err(warn).unwrap_or_default();
+    Ok(QueueReport { group, offsets, live, settings, dead_letters })
 }
 
 async fn live_counts(
@@ -159,7 +166,7 @@ impl QueueReport {
         counts
     }
 
-    fn text(&self) -> String {
+    pub(in super::super) fn text(&self) -> String {
         let ShareGroupDescription { group, state, coordinator, members, .. } = &self.group;
         let mut text = format!(
             "share group {}, state {state}, coordinator {coordinator}, members {}, unfinished {}\n",
@@ -169,6 +176,11 @@ impl QueueReport {
         );
         if let Some((topic, count)) = &self.dead_letters {
             text += &format!("dead letters in {}: {}\n", shown(topic), number(*count));
+        }
+        if let Some(records @ 1..) = total_given_up(&self.offsets) {
+            let fate =
+                if self.dead_letters.is_some() { "" } else { "; the group keeps no dead letters" };
+            text += &format!("records given up: {records}{fate}\n");
         }
         let mut section = |header: &[&str], rows: Vec<Vec<String>>| {
             if !rows.is_empty() {
@@ -209,7 +221,7 @@ impl QueueReport {
         text
     }
 
-    fn json(&self) -> Value {
+    pub(in super::super) fn json(&self) -> Value {
         let counts = self.members_by_partition();
         let partitions = self.offsets.iter().map(|(one, offset)| {
             let [held, waiting, retried] =
@@ -222,6 +234,7 @@ impl QueueReport {
                 "held": held,
                 "waiting": waiting,
                 "retried": retried,
+                "given_up": offset.given_up,
                 "members": counts.get(one).unwrap_or(&0),
             })
         });
@@ -240,9 +253,11 @@ impl QueueReport {
         let dead_letters = self.dead_letters.as_ref();
         json!({
             "group": &*self.group.group,
+            "type": "share",
             "state": &*self.group.state,
             "coordinator": self.group.coordinator,
             "unfinished": total_lag(&self.offsets),
+            "given_up": total_given_up(&self.offsets),
             "dead_letters": dead_letters.map(|(topic, count)| json!({ "topic": &**topic, "count": count })),
             "partitions": Value::from_iter(partitions),
             "members": Value::from_iter(members),
@@ -256,6 +271,10 @@ fn total_lag(offsets: &ShareOffsets) -> Option<i64> {
     offsets.values().filter_map(|offset| offset.lag).reduce(i64::saturating_add)
 }
 
-fn number(number: Option<impl ToString>) -> String {
+fn total_given_up(offsets: &ShareOffsets) -> Option<u64> {
+    offsets.values().filter_map(|offset| offset.given_up).reduce(u64::saturating_add)
+}
+
+pub(super) fn number(number: Option<impl ToString>) -> String {
     number.map_or("-".to_owned(), |number| number.to_string())
 }

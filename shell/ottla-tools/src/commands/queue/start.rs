@@ -9,30 +9,38 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::super::position::{self, Position};
 use super::super::{CommandResult, consume};
+use super::setup::WorkerSettings;
 use crate::output::{self, shown};
 
 /// Gives the group a start offset in each partition where it has none. Kafka's default would skip the records that wait
-/// already.
+/// already. Returns whether partitions that the broker starts later shall begin at their first record.
 pub(super) async fn set_missing(
     admin: &Admin<OsEnv>,
     (group, topic): (&Str, &Str),
     from: Option<Position>,
-) -> CommandResult<()> {
+    settings: Option<&WorkerSettings>,
+) -> CommandResult<bool> {
     let missing = without_start(admin, group, topic).await?;
     if missing.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     // A partition that was added since the group began has no old records to skip.
     let is_new = missing.len() == partitions(admin, topic).await?.len();
     let from = from.filter(|_| is_new);
-    if from.is_none() {
-        let settings = match super::own_settings(admin, group).await {
-            Err(failure) if failure.is(ErrorCode::GroupAuthorizationFailed) => Vec::new(),
-            settings => settings?,
-        };
-        if super::setting(&settings, "share.auto.offset.reset").is_some() {
-            return Ok(());
+    match settings {
+        _ if from.is_some() => {}
+        None => {
+            output::complain(&format!(
+                "warning: this worker may not read the settings of group {}, so the broker chooses its start in {topic}: \
+                 the group's share.auto.offset.reset, or else the beginning in Ottla and the end in Apache Kafka",
+                shown(group)
+            ));
+            return Ok(true);
         }
+        Some(settings) if super::setting(&settings.own, "share.auto.offset.reset").is_some() => {
+            return Ok(true);
+        }
+        Some(_) => {}
     }
     let (from, now_ms) = (from.unwrap_or(Position::Beginning), admin.client().env().wall_ms());
     let mut starts =
@@ -41,20 +49,26 @@ pub(super) async fn set_missing(
     let missing = BTreeSet::from_iter(without_start(admin, group, topic).await?);
     starts.retain(|one, _| missing.contains(one));
     if starts.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     match admin.set_share_group_offsets(group, &starts).await {
         Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
             // Usually another worker has started at the same moment, and has set them.
-            if !without_start(admin, group, topic).await?.is_empty() {
-                output::complain(&format!(
-                    "warning: group {} has members, so it begins in {topic} where its share.auto.offset.reset says",
-                    shown(group)
-                ));
+            if without_start(admin, group, topic).await?.is_empty() {
+                return Ok(true);
             }
-            Ok(())
+            let default = if from == Position::Beginning {
+                ", and without that setting Ottla begins at the first record"
+            } else {
+                ""
+            };
+            output::complain(&format!(
+                "warning: group {} has members, so it begins in {topic} where its share.auto.offset.reset says{default}",
+                shown(group)
+            ));
+            Ok(from == Position::Beginning)
         }
-        set => Ok(set?),
+        set => Ok(set.map(|()| true)?),
     }
 }
 
@@ -89,7 +103,10 @@ pub(super) async fn is_finished(
     Ok(doubtful.iter().all(|(one, start)| *start >= ends[one]))
 }
 
-async fn partitions(admin: &Admin<OsEnv>, topic: &Str) -> CommandResult<Vec<TopicPartition>> {
+pub(super) async fn partitions(
+    admin: &Admin<OsEnv>,
+    topic: &Str,
+) -> CommandResult<Vec<TopicPartition>> {
     let topics = std::slice::from_ref(topic);
     admin.client().topics(topics, false).await?;
     consume::partitions(admin.client(), topics, &[])

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use ottla_client::{
-    AckOutcome, Admin, LockedRecord, ShareAck, ShareAcquireMode, ShareConsumer,
-    ShareConsumerOptions,
-};
-use ottla_env::os::{OsEnv, ShutdownSignals, Signal, run_job, shutdown_signal};
+use ottla_client::{Admin, LockedRecord, ShareAcquireMode, ShareConsumer, ShareConsumerOptions};
+use ottla_env::os::{JobRunner, JobTimeLimit, OsEnv, ShutdownSignals, Signal, shutdown_signal};
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::Str;
 use tokio::sync::mpsc;
 
 use super::super::position::Position;
 use super::super::{ClusterFlags, CommandResult, Failure, record_json};
+use super::setup::{self, WorkerSettings};
 use super::start;
+use super::tally::AckTally;
 use crate::exit::Exit;
 use crate::output::{self, shown};
 use crate::units;
@@ -44,10 +44,20 @@ pub struct WorkFlags {
     /// Exit codes that reject a record, separated by commas.
     #[arg(long, value_name = "CODES", default_value = "65", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..=255))]
     reject_on: Vec<i32>,
-    /// Kill a command after this time, and give its record back.
+    /// Send a command SIGTERM after this time, and give its record back.
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
     time_limit: Option<Duration>,
-    /// Stop when the group has finished all records instead of waiting for more.
+    /// Send SIGKILL so long after the SIGTERM of --time-limit.
+    #[arg(long, value_name = "SECONDS", default_value = "10s", value_parser = units::seconds)]
+    kill_after: Duration,
+    /// Set the group's pause after a record's first failure; each further pause is twice as long. A new group gets 1s.
+    #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
+    backoff: Option<Duration>,
+    /// Keep the records that the group gives up in a topic, which is created if it is missing. By default dlq.TOPIC.
+    #[arg(long, value_name = "TOPIC", require_equals = true)]
+    dead_letters: Option<Option<String>>,
+    /// Stop when the group has finished all records instead of waiting for more. The exit code is 1 if a record failed at
+    /// its last delivery, and the group keeps no dead letters.
     #[arg(short, long)]
     exit: bool,
     /// Stop after running the command this many times.
@@ -75,13 +85,21 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 /// Exit codes of a shell that cannot run a program. Going on would use up the tries of every record.
 const CANNOT_RUN: [i32; 2] = [126, 127];
 
+/// The worker reads the group's settings again at a failure, if they are older than this.
+const SETTINGS_AGE_MAX: Duration = Duration::from_secs(10);
+/// Time limit for a request that only improves a message.
+const ASIDE_MAX: Duration = Duration::from_secs(2);
+
 pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult {
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-workers")));
-    start::set_missing(&admin, (&group, &topic), flags.from).await?;
-    let mut signals = shutdown_signal()?;
+    let settings = prepare(&admin, (&group, &topic), flags).await?;
     let mut options = ShareConsumerOptions::new(&group);
     options.acquire_mode = ShareAcquireMode::RecordLimit;
+    options.starts_at_beginning =
+        start::set_missing(&admin, (&group, &topic), flags.from, settings.as_ref()).await?;
+    let given_up_before = given_up(&admin, &group, &topic).await;
+    let mut signals = shutdown_signal()?;
     let mut consumer = ShareConsumer::new(admin.client().clone(), options);
     consumer.subscribe([&topic]);
     let (end_sender, mut ends) = mpsc::unbounded_channel();
@@ -89,34 +107,72 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
     let mut worker = CommandWorker {
         flags,
         renew_at: env.now(),
+        settings_at: env.now(),
         env,
         admin,
         group,
         topic,
+        settings,
         consumer,
+        runner: Arc::new(JobRunner::start()),
         running: BTreeMap::new(),
         end_sender,
         started: 0,
-        must_commit: false,
+        has_left: false,
         tally: AckTally::default(),
         ending: None,
     };
     worker.work(&mut signals, &mut ends).await;
-    let CommandWorker { consumer, mut tally, ending, .. } = worker;
     tokio::select! {
         biased;
-        outcomes = consumer.close() => tally.count(&outcomes),
-        _ = signals.next() => return Ok(Exit::Interrupted),
+        ending = worker.finish(given_up_before) => ending,
+        _ = signals.next() => Ok(Exit::Interrupted),
     }
-    let AckTally { accepted, released, rejected, unconfirmed } = tally;
-    output::complain(&format!(
-        "{accepted} accepted, {released} released, {rejected} rejected, {unconfirmed} not confirmed"
-    ));
-    ending.unwrap_or(Ok(Exit::Done))
+}
+
+/// Makes the settings that the flags ask for. Returns the group's settings, if the worker may read them.
+async fn prepare(
+    admin: &Admin<OsEnv>,
+    (group, topic): (&Str, &Str),
+    flags: &WorkFlags,
+) -> CommandResult<Option<WorkerSettings>> {
+    start::partitions(admin, topic).await?;
+    let settings = WorkerSettings::read(admin, group).await?;
+    if let Some(named) = &flags.dead_letters {
+        setup::set_dead_letters(admin, (group, topic), settings.as_ref(), named.as_deref()).await?;
+    }
+    if let Some(pause) = flags.backoff {
+        setup::set_backoff(admin, group, settings.as_ref(), pause).await?;
+    } else if admin.share_group_offsets(group).await?.is_empty() {
+        setup::set_usual_backoff(admin, group, settings.as_ref()).await?;
+    }
+    if flags.dead_letters.is_some() {
+        WorkerSettings::read(admin, group).await
+    } else {
+        Ok(settings)
+    }
+}
+
+/// The records of the topic that the group has given up, if the brokers tell that in time.
+async fn given_up(admin: &Admin<OsEnv>, group: &Str, topic: &Str) -> Option<u64> {
+    let offsets = admin
+        .client()
+        .env()
+        .timeout(ASIDE_MAX, admin.share_group_offsets(group))
+        .await
+        .ok()?
+        .ok()?;
+    Some(
+        offsets
+            .iter()
+            .filter(|(one, _)| one.topic == *topic)
+            .filter_map(|(_, offset)| offset.given_up)
+            .sum(),
+    )
 }
 
 /// The number of a job, and how its command ended: `None` at the time limit.
-type CommandEnd = (usize, Option<io::Result<ExitStatus>>);
+type CommandEnd = (usize, io::Result<Option<ExitStatus>>);
 
 struct CommandWorker<'a> {
     flags: &'a WorkFlags,
@@ -124,24 +180,21 @@ struct CommandWorker<'a> {
     admin: Admin<OsEnv>,
     group: Str,
     topic: Str,
+    /// `None` if the worker may not read them.
+    settings: Option<WorkerSettings>,
+    settings_at: MonoTime,
     consumer: ShareConsumer<OsEnv>,
+    runner: Arc<JobRunner>,
     running: BTreeMap<usize, (LockedRecord, Task)>,
     /// Each running job sends one message.
     end_sender: mpsc::UnboundedSender<CommandEnd>,
     started: usize,
     renew_at: MonoTime,
-    must_commit: bool,
+    /// The worker takes no more records, and has left its partitions to the others.
+    has_left: bool,
     tally: AckTally,
     /// Set when no further record may be taken.
     ending: Option<CommandResult>,
-}
-
-#[derive(Default)]
-struct AckTally {
-    accepted: u64,
-    released: u64,
-    rejected: u64,
-    unconfirmed: u64,
 }
 
 impl CommandWorker<'_> {
@@ -160,7 +213,7 @@ impl CommandWorker<'_> {
                     }
                     self.stop(signal);
                 }
-                Some(end) = ends.recv() => self.settle(end),
+                Some(end) = ends.recv() => self.settle(end).await,
                 () = env.sleep_until(self.renew_at), if !self.running.is_empty() => self.renew(),
                 stepped = self.step() => match stepped {
                     Err(Failure::Client(error)) if error.is_retriable() => {
@@ -181,14 +234,16 @@ impl CommandWorker<'_> {
 
     /// Commits, or takes records. It may be cancelled at any moment.
     async fn step(&mut self) -> CommandResult<()> {
-        if self.must_commit {
-            self.tally.count(&self.consumer.commit().await);
-            self.must_commit = false;
+        self.tally.count(&self.consumer.take_ack_outcomes());
+        if self.ending.is_some() || self.flags.num.is_some_and(|most| self.started >= most) {
+            return self.drain().await;
         }
         let (free, is_idle) = (self.free_places(), self.running.is_empty());
         if free == 0 {
+            self.tally.count(&self.consumer.commit().await);
             return std::future::pending().await;
         }
+        // The poll sends the acknowledgements. A commit would wait for a leader that hangs.
         let wait = if is_idle && !self.flags.exit { IDLE_POLL } else { BUSY_POLL };
         let records = self.consumer.poll_up_to(free, wait).await?;
         if is_idle
@@ -205,6 +260,18 @@ impl CommandWorker<'_> {
         Ok(())
     }
 
+    /// Keeps the locks of the running commands, and gives everything else to the other workers.
+    async fn drain(&mut self) -> CommandResult<()> {
+        if !std::mem::replace(&mut self.has_left, true) {
+            self.consumer.unsubscribe();
+        }
+        // A fetch may have been under way. An error concerns only records that this worker does not want.
+        for record in self.consumer.poll(IDLE_POLL).await.unwrap_or_default() {
+            self.give_back(record, "this worker stops");
+        }
+        Ok(())
+    }
+
     fn begin(&mut self, record: LockedRecord) {
         let input = match self.flags.input {
             JobInput::Value => record.value.clone().unwrap_or_default(),
@@ -217,52 +284,74 @@ impl CommandWorker<'_> {
             ("OTTLA_QUEUE_OFFSET", record.offset.to_string()),
             ("OTTLA_QUEUE_DELIVERY", record.delivery_count().to_string()),
         ];
-        let (command, limit) = (self.flags.command.clone(), self.flags.time_limit);
-        let (env, ends, number) = (self.env.clone(), self.end_sender.clone(), self.started);
+        let limit =
+            self.flags.time_limit.map(|run| JobTimeLimit { run, grace: self.flags.kill_after });
+        let (command, runner) = (self.flags.command.clone(), Arc::clone(&self.runner));
+        let (ends, number) = (self.end_sender.clone(), self.started);
         let task = self.env.spawn("queue-job", async move {
-            let job = run_job(&command[0], &command[1..], &variables, &input);
-            let ended = match limit {
-                Some(limit) => env.timeout(limit, job).await.ok(),
-                None => Some(job.await),
-            };
-            let _ = ends.send((number, ended));
+            let _ = ends.send((number, runner.run(&command, &variables, &input, limit).await));
         });
         self.started += 1;
         self.running.insert(number, (record, task));
     }
 
-    fn settle(&mut self, (number, ended): CommandEnd) {
+    async fn settle(&mut self, (number, ended): CommandEnd) {
         let Some((record, _)) = self.running.remove(&number) else { return };
-        self.must_commit = true;
-        let program = self.flags.command[0].to_string_lossy();
-        let code = ended.as_ref().and_then(|ended| ended.as_ref().ok()?.code());
+        let code = ended.as_ref().ok().and_then(|status| status.as_ref()?.code());
         let cause = match &ended {
-            Some(Ok(status)) if status.success() => return self.consumer.accept(record),
-            Some(Ok(status)) => status.to_string(),
-            Some(Err(error)) => error.to_string(),
-            None => "killed at the time limit".to_owned(),
+            Ok(Some(status)) if status.success() => return self.consumer.accept(record),
+            Ok(Some(status)) => status.to_string(),
+            Ok(None) => "killed at the time limit".to_owned(),
+            Err(error) => error.to_string(),
         };
-        let place = format!(
-            "{}-{} offset {}, delivery {}",
-            record.topic,
-            record.partition,
-            record.offset,
-            record.delivery_count()
-        );
+        self.refresh_settings().await;
         if code.is_some_and(|code| self.flags.reject_on.contains(&code)) {
-            output::complain(&format!("{place}: {cause}; rejected"));
+            output::complain(&format!("{}: {cause}; rejected{}", place(&record), self.fate()));
             return self.consumer.reject(record);
         }
-        output::complain(&format!("{place}: {cause}; released"));
-        self.consumer.release(record);
-        if matches!(ended, Some(Err(_))) || code.is_some_and(|code| CANNOT_RUN.contains(&code)) {
+        self.give_back(record, &cause);
+        if ended.is_err() || code.is_some_and(|code| CANNOT_RUN.contains(&code)) {
+            let program = self.flags.command[0].to_string_lossy();
             self.ending = Some(Err(Failure::Other(format!("cannot run {program}: {cause}"))));
+        }
+    }
+
+    /// Releases a record, and says whether it will come again.
+    fn give_back(&mut self, record: LockedRecord, cause: &str) {
+        let verdict = match self.settings.as_ref().and_then(|settings| settings.delivery_limit) {
+            Some(limit) if record.delivery_count() >= limit => {
+                self.tally.expect_end(&record);
+                &format!("given up after its last delivery{}", self.fate())
+            }
+            Some(_) => "released",
+            None => "released, or given up if this was its last delivery",
+        };
+        output::complain(&format!("{}: {cause}; {verdict}", place(&record)));
+        self.consumer.release(record);
+    }
+
+    /// The end of a sentence about a record that is given up.
+    fn fate(&self) -> String {
+        match self.settings.as_ref().map(WorkerSettings::dead_letter_topic) {
+            Some(Some(topic)) => format!(", and kept as a dead letter in {}", shown(&topic)),
+            Some(None) => ", and dropped: --dead-letters would keep it".to_owned(),
+            None => String::new(),
+        }
+    }
+
+    async fn refresh_settings(&mut self) {
+        if self.settings.is_some() && self.env.now().since(self.settings_at) >= SETTINGS_AGE_MAX {
+            if let Ok(Ok(settings)) =
+                self.env.timeout(ASIDE_MAX, WorkerSettings::read(&self.admin, &self.group)).await
+            {
+                self.settings = settings;
+            }
+            self.settings_at = self.env.now();
         }
     }
 
     fn renew(&mut self) {
         self.running.values_mut().for_each(|(record, _)| self.consumer.renew(record));
-        self.must_commit = true;
         self.plan_renewal();
     }
 
@@ -285,29 +374,43 @@ impl CommandWorker<'_> {
             task.abort();
             // The command must be dead before another worker gets its record.
             let _stopped = task.await;
-            self.consumer.release(record);
+            self.give_back(record, "killed");
         }
         self.ending = Some(Ok(Exit::Interrupted));
     }
-}
 
-impl AckTally {
-    fn count(&mut self, outcomes: &[AckOutcome]) {
-        for AckOutcome { partition, offset, ack, result, .. } in outcomes {
-            match (result, ack) {
-                (Ok(()), ShareAck::Accept) => self.accepted += 1,
-                (Ok(()), ShareAck::Release) => self.released += 1,
-                (Ok(()), ShareAck::Reject) => self.rejected += 1,
-                (Ok(()), _) => {}
-                (Err(error), _) => {
-                    self.unconfirmed += u64::from(*ack != ShareAck::Renew);
-                    let error = error.to_string();
-                    output::complain(&format!(
-                        "warning: {partition} offset {offset} may be delivered again: {}",
-                        shown(&error)
-                    ));
-                }
+    /// Leaves the group, and prints the summary. A run with an end fails if it has dropped a record.
+    async fn finish(self, given_up_before: Option<u64>) -> CommandResult {
+        let CommandWorker {
+            flags, admin, group, topic, settings, consumer, mut tally, ending, ..
+        } = self;
+        tally.count(&consumer.close().await);
+        output::complain(&tally.summary());
+        let in_group = given_up(&admin, &group, &topic).await.zip(given_up_before);
+        let others = in_group.map_or(0, |(now, before)| {
+            now.saturating_sub(before + tally.rejected + tally.given_up)
+        });
+        if others > 0 {
+            output::complain(&format!(
+                "warning: group {} has given up {others} further records meanwhile",
+                shown(&group)
+            ));
+        }
+        let dropped = match &settings {
+            Some(settings) if settings.dead_letter_topic().is_some() => 0,
+            Some(settings) if settings.delivery_limit.is_some() => tally.given_up,
+            _ => others,
+        };
+        match ending.unwrap_or(Ok(Exit::Done)) {
+            Ok(Exit::Done) if dropped > 0 && (flags.exit || flags.num.is_some()) => {
+                Err(Failure::Other(format!("{dropped} records were given up")))
             }
+            ending => ending,
         }
     }
+}
+
+fn place(record: &LockedRecord) -> String {
+    let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+    format!("{topic}-{partition} offset {offset}, delivery {}", record.delivery_count())
 }

@@ -123,6 +123,22 @@ fn a_stream_ends_when_its_caller_loses_the_right() {
     node.file_with("audit", "GET /topics/{topic}/events");
 }
 
+#[test]
+fn a_queue_needs_the_right_to_read_its_group_and_its_topic() {
+    let node = start(None);
+    let (admin, worker) = (user(&node, "admin"), user(&node, "nobody"));
+    node.create_topic(&admin, "t", 1);
+    write_numbers(&admin, "t", 0..1, 1);
+    let take = || worker.send("POST", "/queues/g/take", r#"{"topic":"t"}"#);
+    allow(&node, "nobody", "ALLOW", "READ", ("group", "g"));
+    assert_eq!(take().refusal(), 40301);
+    allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
+    let body = json!({"accept": [take().expect(200)["jobs"][0]["id"]]}).to_string();
+    allow(&node, "nobody", "DENY", "READ", ("topic", "t"));
+    assert_eq!(worker.send("POST", "/queues/g/acknowledge", &body).refusal(), 40301);
+    admin.send("POST", "/queues/g/acknowledge", &body).expect(200);
+}
+
 fn start(join: Option<&WebNode>) -> WebNode {
     start_with(join, "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 }

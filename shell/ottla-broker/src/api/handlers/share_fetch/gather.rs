@@ -80,12 +80,33 @@ pub(super) struct SharedPartitionFetch<E: Env> {
 }
 
 /// Ends the queues whose offsets were changed before this worker came, so that its fetch loads them again.
-pub(super) async fn confirm_queues<E: Env>(call: &ShareCall<'_, E>) {
+pub(super) async fn confirm_arrivals<E: Env>(call: &ShareCall<'_, E>) {
     let node = call.node;
     let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
     let timeout_ms = node.config.get().share.min_session_timeout_ms;
     let arrivals =
         node.queues.with_sessions(|sessions| sessions.arrivals(&call.key, now_ms, timeout_ms));
+    confirm(call, arrivals).await;
+}
+
+/// Confirms the queues of a lease, and loads those that are missing. A take without a wait would find nothing in them.
+pub(super) async fn prepare_queues<E: Env>(
+    call: &ShareCall<'_, E>,
+    partitions: &[SessionPartition],
+) {
+    let node = call.node;
+    let preparing = async {
+        confirm(call, partitions.to_vec()).await;
+        let queue = |id: &_| node.queues.queue(&call.key.group, &call.partition(*id).ok()?).ok();
+        for queue in Vec::from_iter(partitions.iter().filter_map(queue)) {
+            queue.loaded().await;
+        }
+    };
+    let _ready_or_not = node.env.timeout(CONFIRM_MAX + CONFIRM_MAX / 2, preparing).await;
+}
+
+async fn confirm<E: Env>(call: &ShareCall<'_, E>, arrivals: Vec<SessionPartition>) {
+    let node = call.node;
     let loaded = |id| node.queues.loaded(&call.key.group, &call.partition(id).ok()?).ok()?;
     let checks: Vec<_> =
         arrivals.into_iter().filter_map(loaded).map(|queue| (queue.confirm(), queue)).collect();

@@ -1,0 +1,85 @@
+//! Some records of a batch, in the form that the log cleaner leaves: the same header, and gaps between the offsets.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::records::compression::Compression;
+use crate::records::crc::crc32c;
+use crate::records::header::{
+    ATTRIBUTES_AT, BATCH_HEADER_SIZE, BatchHeader, CRC_AT, LENGTH_OVERHEAD,
+};
+use crate::records::varint::VarintReader;
+
+/// The batch with only the records in `wanted`, whose ranges are in order. `None` if the batch is compressed, has
+/// markers, or is damaged: a new checksum must not hide that.
+pub fn excerpt(header: &BatchHeader, batch: &[u8], wanted: &[Range<i64>]) -> Option<Bytes> {
+    if header.compression() != Ok(Compression::None) || header.is_control() {
+        return None;
+    }
+    header.verify_crc(batch).ok()?;
+    let has_gaps = i64::from(header.records_count) != header.next_offset() - header.base_offset;
+    let (mut kept, mut records_count) = (vec![0; BATCH_HEADER_SIZE], 0);
+    let (mut reader, mut ranges) = (VarintReader::new(batch, BATCH_HEADER_SIZE), wanted);
+    for index in 0..header.records_count {
+        let from = reader.position();
+        let length = usize::try_from(reader.varint().ok()?).ok()?;
+        let record = reader.take(length).ok()?;
+        let delta = if has_gaps { offset_delta(record)? } else { index };
+        let offset = header.base_offset + i64::from(delta);
+        while let [first, later @ ..] = ranges
+            && first.end <= offset
+        {
+            ranges = later;
+        }
+        let [next, ..] = ranges else { break };
+        if next.start <= offset {
+            kept.extend_from_slice(&batch[from..reader.position()]);
+            records_count += 1;
+        }
+    }
+    let batch_length = i32::try_from(kept.len() - LENGTH_OVERHEAD).ok()?;
+    let header = BatchHeader { batch_length, records_count, ..*header };
+    kept[..BATCH_HEADER_SIZE].copy_from_slice(&header.to_bytes());
+    let crc = crc32c(&kept[ATTRIBUTES_AT..]);
+    kept[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+    Some(kept.into())
+}
+
+fn offset_delta(record: &[u8]) -> Option<i32> {
+    let mut reader = VarintReader::new(record, 0);
+    let (_attributes, _timestamp) = (reader.i8().ok()?, reader.varlong().ok()?);
+    reader.varint().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::{BatchBuilder, BatchOptions, Record, records};
+
+    fn read(batch: &Bytes) -> Vec<Record> {
+        let header = BatchHeader::parse(batch).unwrap();
+        header.verify_crc(batch).unwrap();
+        records(&header, batch, 1 << 20).unwrap().map(Result::unwrap).collect()
+    }
+
+    #[test]
+    fn an_excerpt_has_the_wanted_records_unchanged_and_a_damaged_batch_has_none() {
+        let mut builder =
+            BatchBuilder::new(BatchOptions { base_offset: 100, ..Default::default() });
+        for number in 0..200_u8 {
+            builder.push(number.into(), None, Some(&vec![number; number.into()]), &[]);
+        }
+        let mut batch = builder.build();
+        // The second excerpt is taken from a batch with gaps.
+        for wanted in [[0..103, 150..151, 290..400], [102..120, 151..291, 299..300]] {
+            let mut expected = read(&batch);
+            expected.retain(|one| wanted.iter().any(|range| range.contains(&one.offset)));
+            batch = excerpt(&BatchHeader::parse(&batch).unwrap(), &batch, &wanted).unwrap();
+            assert_eq!(read(&batch), expected);
+        }
+        let mut damaged = batch.to_vec();
+        damaged[200] ^= 1;
+        assert_eq!(excerpt(&BatchHeader::parse(&batch).unwrap(), &damaged, &[]), None);
+    }
+}

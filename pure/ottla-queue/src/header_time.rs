@@ -1,0 +1,73 @@
+//! The time in a header of a record.
+
+use time::format_description::well_known::{Iso8601, Rfc3339};
+use time::{Date, OffsetDateTime, PrimitiveDateTime};
+
+/// Milliseconds since 1970 of a number, or of a date and time in ISO 8601. Without a zone that is UTC.
+pub(crate) fn time_ms(text: &str) -> Option<i64> {
+    let text = text.trim();
+    if let Ok(number) = text.parse() {
+        return Some(of_number(number));
+    }
+    match text.parse::<f64>() {
+        Ok(seconds) if SECONDS.contains(&(seconds as i64)) => Some((seconds * 1e3).ceil() as i64),
+        Ok(number) => number.is_finite().then(|| of_number(number as i64)),
+        Err(_) => of_date(text),
+    }
+}
+
+/// From 2001 on, each unit has numbers of its own for thousands of years.
+const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
+const MICROS_FROM: i64 = 1_000_000_000_000_000;
+const NANOS_FROM: i64 = 1_000_000_000_000_000_000;
+
+fn of_number(number: i64) -> i64 {
+    match number {
+        NANOS_FROM.. => number / 1_000_000,
+        MICROS_FROM.. => number / 1000,
+        _ if SECONDS.contains(&number) => number * 1000,
+        _ => number,
+    }
+}
+
+fn of_date(text: &str) -> Option<i64> {
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok().or_else(|| {
+        // Java's `ZonedDateTime` adds the zone's name in brackets, and SQL has a space for the T.
+        let text = text.split('[').next()?.replacen(' ', "T", 1);
+        let whole = OffsetDateTime::parse(&text, &Iso8601::PARSING).ok();
+        let local = || PrimitiveDateTime::parse(&text, &Iso8601::PARSING).ok();
+        let day = || Date::parse(&text, &Iso8601::PARSING).ok().filter(|_| !text.contains('T'));
+        whole.or_else(|| Some(local().or_else(|| Some(day()?.midnight()))?.assume_utc()))
+    })?;
+    i64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::time_ms;
+
+    #[test]
+    fn every_usual_form_means_the_same_time() {
+        for text in [
+            "1798761600000",
+            " 1798761600 ",
+            "1798761600.0",
+            "1798761600000000",
+            "1798761600000000000",
+            "1.7987616E12",
+            "2027-01-01",
+            "2027-01-01T00:00Z",
+            "2027-01-01T00:00:00.000Z",
+            "2027-01-01 00:00:00",
+            "2026-12-31T19:00:00-05:00",
+            "2027-01-01T01:00+01:00[Europe/Paris]",
+            "20270101T000000Z",
+        ] {
+            assert_eq!(time_ms(text), Some(1_798_761_600_000), "{text}");
+        }
+        assert_eq!(time_ms("1798761600.25"), Some(1_798_761_600_250));
+        for text in ["", "soon", "NaN", "inf", "2027-02-30", "2027-01-01T25:00:00Z"] {
+            assert_eq!(time_ms(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Fetches without a session, for workers that call over HTTP. Their locks outlast the connection, so a group's queues stay
+//! loaded for a while after each such request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::QueueDriver;
+
+/// The queues stay so long after the last lock can have ended. Loading them again means reading their waiting records.
+const LINGER: Duration = Duration::from_secs(60);
+
+impl<E: Env> QueueDriver<E> {
+    /// Keeps the group's queues loaded for a request that may lock records until `deadline`.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED if as many groups have leases as there may be sessions.
+    pub(crate) fn lease(
+        self: &Arc<Self>,
+        group: &Str,
+        deadline: MonoTime,
+    ) -> Result<(), ErrorCode> {
+        let lock = Duration::from_millis(self.lock_ms(group).unsigned_abs().into());
+        let (until, leased) = (deadline + lock + LINGER, &mut self.table.lock().leased);
+        if let Some(known) = leased.get_mut(group) {
+            *known = until.max(*known);
+            return Ok(());
+        }
+        if leased.len() >= usize::try_from(self.config.get().share.max_share_sessions).unwrap_or(0)
+        {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        leased.insert(group.detach(), until);
+        drop(self.env.spawn("queue lease", Arc::clone(self).end_lease(group.detach(), until)));
+        Ok(())
+    }
+
+    async fn end_lease(self: Arc<Self>, group: Str, mut until: MonoTime) {
+        let mut has_stopped = self.has_stopped.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                _ = has_stopped.wait_for(|has_stopped| *has_stopped) => return,
+                () = self.env.sleep_until(until) => {}
+            }
+            let table = &mut *self.table.lock();
+            match table.leased.get(&group) {
+                Some(later) if *later > until => until = *later,
+                _ => {
+                    table.leased.remove(&group);
+                    return table.retire_if_unused(&group);
+                }
+            }
+        }
+    }
+}

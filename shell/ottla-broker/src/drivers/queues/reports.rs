@@ -1,0 +1,76 @@
+//! Tells people of records that will never run, or not at their time: in the node's log, and in `ottla cluster health`.
+
+use ottla_env::Env;
+use ottla_queue::{DeathCause, NoticeKind, QueueLimit, QueueNotice};
+
+use super::QueueDriver;
+use super::led::{LedQueue, LedState};
+use crate::drivers::warning_pause::WarningPause;
+
+pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_last: bool) {
+    let Some(machine) = &mut state.machine else { return };
+    let fate = match state.settings.rules.has_dead_letters {
+        true => "they become dead letters",
+        false => "they are dropped, because the group has no topic for dead letters",
+    };
+    for QueueNotice { kind, records, offset } in machine.take_notices(is_last) {
+        let text = match kind {
+            NoticeKind::GivenUp(cause) => {
+                let cause = match cause {
+                    DeathCause::Rejected => "a worker has rejected",
+                    DeathCause::DeliveryLimit => "failed at their last delivery",
+                    DeathCause::TimeToLive => "outlived their time to live",
+                };
+                &format!("a share group has given up records that {cause}; {fate}")
+            }
+            NoticeKind::Removed => {
+                "retention or DeleteRecords has removed records that a share group has not finished"
+            }
+            NoticeKind::Unreadable => {
+                "a share group ignores headers whose time it cannot read; write ISO 8601, or a number since 1970"
+            }
+            NoticeKind::Shortened => {
+                "a share group shortens delays, because retention would delete their records first; raise the \
+                 topic's retention.ms"
+            }
+        };
+        let (group, partition) = (&queue.key.group, queue.partition.log.id());
+        tracing::warn!(%group, %partition, records, first_offset = offset, "{text}");
+    }
+}
+
+pub(super) fn log_limit<E: Env>(queue: &LedQueue<E>, state: &LedState, pause: &WarningPause) {
+    if let Some(limit) = limit_of(state).filter(|_| pause.is_over(&queue.env)) {
+        let (group, partition) = (&queue.key.group, queue.partition.log.id());
+        tracing::warn!(%group, %partition, limit, "{AT_LIMIT}");
+    }
+}
+
+const AT_LIMIT: &str =
+    "waiting records of share groups hold up ready ones: add partitions, brokers or workers";
+const SHORTENED: &str =
+    "delayed records of share groups will run early: raise the topic's retention.ms";
+
+fn limit_of(state: &LedState) -> Option<&'static str> {
+    Some(match state.machine.as_ref()?.limit(state.upper)? {
+        QueueLimit::StoredRanges => "the stored state is full",
+        QueueLimit::Memory => "the memory for waiting records is full",
+        QueueLimit::Keys => "too many records wait for their keys",
+    })
+}
+
+impl<E: Env> QueueDriver<E> {
+    /// Problems, each with the queues that have it.
+    pub(crate) fn problems(&self) -> [(&'static str, Vec<String>); 2] {
+        let (mut limited, mut shortened) = (Vec::new(), Vec::new());
+        for queue in self.all() {
+            let place = || format!("{} of {}", queue.partition.log.id(), queue.key.group);
+            queue.step(|state| {
+                limited.extend(limit_of(state).map(|limit| format!("{} ({limit})", place())));
+                let is_short = state.machine.as_ref().is_some_and(|one| one.has_shortened_delays());
+                shortened.extend(is_short.then(place));
+            });
+        }
+        [(AT_LIMIT, limited), (SHORTENED, shortened)]
+    }
+}

@@ -1,0 +1,193 @@
+//! Takes and acknowledges records without a share session, for a server that acts for workers who come and go. One node
+//! may take a record and another acknowledge it (ADR 45).
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use ottla_protocol::{ErrorCode, Request, Str, Uuid};
+
+use super::acks::{AckQueue, QueuedAck, results_of};
+use super::acquired;
+use super::additions::LeaseField;
+use super::record::{AckOutcome, LockOrigin, LockedRecord, ShareAck};
+use crate::client::{Client, Lane, Target};
+use crate::error::{Error, Result};
+use crate::topic_partition::TopicPartition;
+
+/// Connections for one call at a time: a broker answers the requests of a connection in order.
+pub struct LeaseLine<E: Env> {
+    client: Client<E>,
+    lane: Lane,
+}
+
+/// The locks of one take in one topic, at one leader. Any number will do that other takes are unlikely to have.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShareLease {
+    pub broker: i32,
+    pub group: Str,
+    pub topic: Str,
+    pub topic_id: Uuid,
+    pub number: u32,
+}
+
+/// The limits of one take.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaseTerms {
+    pub records_max: i32,
+    pub bytes_max: i32,
+    pub wait: Duration,
+    /// The leader first checks that nobody has changed the group's offsets.
+    pub confirms: bool,
+}
+
+/// The answer to a take.
+#[derive(Debug, Default)]
+pub struct LeasedRecords {
+    pub records: Vec<LockedRecord>,
+    pub lock_ms: i32,
+    /// The error of one partition. Others may have given records.
+    pub trouble: Option<Error>,
+}
+
+/// A lease has no member, but the requests need a name.
+const MEMBER_ID: Str = Str::from_static("lease");
+/// An epoch that continues a session. A leader that knows no leases refuses it, and so locks nothing.
+const EPOCH: i32 = 1;
+
+impl<E: Env> LeaseLine<E> {
+    pub fn new(client: Client<E>) -> Self {
+        LeaseLine { lane: client.new_lane(), client }
+    }
+
+    /// Locks records of these partitions. An earlier partition is asked first.
+    ///
+    /// # Errors
+    /// If the leader cannot be reached, or refuses the whole request.
+    pub async fn take(
+        &self,
+        lease: &ShareLease,
+        partitions: &[i32],
+        terms: LeaseTerms,
+    ) -> Result<LeasedRecords> {
+        let partition = |&partition_index| FetchPartition { partition_index, ..Default::default() };
+        let partitions = partitions.iter().map(partition).collect();
+        let request = ShareFetchRequest {
+            group_id: Some(lease.group.clone()),
+            member_id: Some(MEMBER_ID),
+            share_session_epoch: EPOCH,
+            max_wait_ms: i32::try_from(terms.wait.as_millis()).unwrap_or(i32::MAX),
+            min_bytes: 1,
+            max_bytes: terms.bytes_max,
+            max_records: terms.records_max,
+            batch_size: terms.records_max,
+            share_acquire_mode: 1,
+            topics: vec![FetchTopic { topic_id: lease.topic_id, partitions, ..Default::default() }],
+            unknown_tagged_fields: lease.field(terms.confirms).fields(),
+            ..Default::default()
+        };
+        let answer = self.call(lease, &request, terms.wait).await?;
+        lease.check(answer.error_code, answer.error_message.as_deref())?;
+        let mut taken =
+            LeasedRecords { lock_ms: answer.acquisition_lock_timeout_ms, ..Default::default() };
+        let mut gaps = AckQueue::default();
+        for one in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+            let (partition, until) =
+                ((lease.topic_id, one.partition_index), self.client.env().now());
+            let origin = LockOrigin { broker: lease.broker, session: 0, partition, lock: 0, until };
+            let picked = acquired::pick(&lease.topic, one, origin);
+            let doing = || format!("fetch from {}-{}", lease.topic, one.partition_index);
+            let fault = picked.fault.map(|fault| {
+                Error::answer(ErrorCode::CorruptMessage.code(), doing(), Some(&fault.to_string()))
+            });
+            let refusal = Error::check(one.error_code, doing, one.error_message.as_deref()).err();
+            taken.trouble = fault.or(refusal).or(taken.trouble);
+            taken.records.extend(picked.records);
+            picked.acks.into_iter().for_each(|ack| gaps.push(partition, ack));
+        }
+        // After a failure their locks expire, and the next take finds the gaps again.
+        self.send(lease, gaps).await;
+        Ok(taken)
+    }
+
+    /// Returns one outcome for each partition, offset and acknowledgement. One expired lock does not spoil the others.
+    pub async fn acknowledge(
+        &self,
+        lease: &ShareLease,
+        acks: &[(i32, i64, ShareAck)],
+    ) -> Vec<AckOutcome> {
+        let mut queue = AckQueue::default();
+        for (lock, &(partition, offset, ack)) in (0..).zip(acks) {
+            let asked = TopicPartition::new(&lease.topic, partition);
+            queue.push((lease.topic_id, partition), QueuedAck::at(asked, offset, ack, lock));
+        }
+        self.send(lease, queue).await
+    }
+
+    async fn send(&self, lease: &ShareLease, mut queue: AckQueue) -> Vec<AckOutcome> {
+        let mut outcomes = Vec::new();
+        while !queue.is_empty() {
+            let sent = queue.take_request();
+            let request = ShareAcknowledgeRequest {
+                group_id: Some(lease.group.clone()),
+                member_id: Some(MEMBER_ID),
+                share_session_epoch: EPOCH,
+                is_renew_ack: sent.has_renewal_first(),
+                topics: sent.topics(),
+                unknown_tagged_fields: lease.field(false).fields(),
+            };
+            let answer = self.call(lease, &request, Duration::ZERO).await.and_then(|answer| {
+                lease.check(answer.error_code, answer.error_message.as_deref()).map(|()| answer)
+            });
+            match answer {
+                Ok(answer) => outcomes.extend(queue.settle(sent, results_of(&answer))),
+                Err(error) => {
+                    let failed = Err(error);
+                    outcomes.extend(sent.end(&failed).chain(queue.end(&failed)));
+                    break;
+                }
+            }
+        }
+        outcomes
+    }
+
+    async fn call<R: Request>(
+        &self,
+        lease: &ShareLease,
+        request: &R,
+        patience: Duration,
+    ) -> Result<R::Response> {
+        if !self.client.cluster().brokers.contains_key(&lease.broker) {
+            self.client.request_metadata(Some(&[]), false).await?;
+        }
+        let answer =
+            self.client.call(Target::Broker(lease.broker), self.lane, request, patience).await;
+        if answer.is_err() {
+            // The broker may have come back at another address.
+            let _next_call_fails_too = self.client.request_metadata(Some(&[]), false).await;
+        }
+        answer
+    }
+}
+
+impl<E: Env> Drop for LeaseLine<E> {
+    fn drop(&mut self) {
+        self.client.close_lane(self.lane);
+    }
+}
+
+impl ShareLease {
+    fn field(&self, confirms: bool) -> LeaseField {
+        LeaseField { number: self.number, confirms }
+    }
+
+    fn check(&self, code: i16, message: Option<&str>) -> Result<()> {
+        if code == ErrorCode::ShareSessionNotFound.code() {
+            let (api, address) = ("ShareFetch".to_owned(), format!("broker {}", self.broker));
+            let reason = "queues over HTTP need this release of Ottla on every broker".to_owned();
+            return Err(Error::Unsupported { api, address, reason });
+        }
+        Error::check(code, || format!("use share group \"{}\"", self.group), message)
+    }
+}

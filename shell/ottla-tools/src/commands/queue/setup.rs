@@ -1,0 +1,147 @@
+//! Reads the settings of a worker's group, and sets its back-off and its dead letters.
+
+use std::time::Duration;
+
+use ottla_client::Admin;
+use ottla_client::admin::{
+    ConfigChange, ConfigEntry, NewTopic, Resource, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL,
+};
+use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::super::{CommandResult, Failure};
+use super::{DEAD_LETTER_KEY, setting};
+use crate::output::{self, shown};
+
+/// The settings of a group, for a worker that may read them.
+pub(super) struct WorkerSettings {
+    pub(super) own: Vec<(Str, Str)>,
+    pub(super) delivery_limit: Option<i16>,
+}
+
+const TAKES_LETTERS_KEY: &str = "errors.deadletterqueue.group.enable";
+const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
+/// A new topic for dead letters takes batches so much larger than its source's, for the headers of a letter.
+const HEADER_ROOM: i32 = 64 << 10;
+
+impl WorkerSettings {
+    /// `None` if the worker lacks the right.
+    pub(super) async fn read(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Option<Self>> {
+        let entries = match admin.describe_configs(&Resource::Group(group.clone())).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                return Ok(None);
+            }
+            entries => entries?,
+        };
+        let delivery_limit = number_in(&entries, "share.delivery.count.limit");
+        Ok(Some(WorkerSettings { own: super::own_among(entries), delivery_limit }))
+    }
+
+    pub(super) fn dead_letter_topic(&self) -> Option<Str> {
+        setting(&self.own, DEAD_LETTER_KEY)
+    }
+}
+
+/// Gives a new group a back-off, unless it has one. The worker can do without, so a refusal is only a warning.
+pub(super) async fn set_usual_backoff(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+) -> CommandResult<()> {
+    let cause = match settings {
+        Some(settings) if setting(&settings.own, SHARE_BACKOFF_KEY).is_some() => return Ok(()),
+        None => "this worker may not read its settings".to_owned(),
+        Some(_) => match admin.set_share_group_backoff(group, SHARE_BACKOFF_USUAL).await {
+            Err(error) if error.code().is_some() && !error.is_retriable() => {
+                Failure::from(error).text()
+            }
+            set => return Ok(set?),
+        },
+    };
+    output::complain(&format!(
+        "warning: cannot give group {} a back-off, so a failed record may use up its deliveries at once: {cause}",
+        shown(group)
+    ));
+    Ok(())
+}
+
+/// Carries out `--backoff`.
+pub(super) async fn set_backoff(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+    pause: Duration,
+) -> CommandResult<()> {
+    let known = settings.and_then(|settings| setting(&settings.own, SHARE_BACKOFF_KEY));
+    if known.is_none_or(|known| *known != pause.as_millis().to_string()) {
+        admin.set_share_group_backoff(group, pause).await?;
+    }
+    Ok(())
+}
+
+/// Carries out `--dead-letters`. It changes nothing if the group has such a topic already, and no other is named.
+pub(super) async fn set_dead_letters(
+    admin: &Admin<OsEnv>,
+    (group, source): (&Str, &Str),
+    settings: Option<&WorkerSettings>,
+    named: Option<&str>,
+) -> CommandResult<()> {
+    let known = settings.and_then(WorkerSettings::dead_letter_topic);
+    if known.is_some() && named.is_none_or(|named| known.as_deref() == Some(named)) {
+        return Ok(());
+    }
+    let topic = named.map_or_else(|| Str::from(format!("dlq.{source}")), Str::copy_from);
+    check_prefix(admin, &topic).await?;
+    let pair = |key: &'static str, value: &str| (Str::from_static(key), Str::copy_from(value));
+    let source = admin.describe_configs(&Resource::Topic(source.clone())).await?;
+    let bytes =
+        number_in::<i32>(&source, MESSAGE_BYTES_KEY).map(|bytes| bytes.saturating_add(HEADER_ROOM));
+    let mut configs = vec![pair(TAKES_LETTERS_KEY, "true")];
+    configs.extend(bytes.map(|bytes| pair(MESSAGE_BYTES_KEY, &bytes.to_string())));
+    let set = |(key, value)| ConfigChange::Set(key, value);
+    match admin.create_topic(&NewTopic { configs, ..NewTopic::new(&topic) }, false).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            let change = set(pair(TAKES_LETTERS_KEY, "true"));
+            admin.alter_configs(&Resource::Topic(topic.clone()), &[change], false).await?;
+        }
+        created => drop(created?),
+    }
+    let changes = [
+        pair(DEAD_LETTER_KEY, &topic),
+        pair("errors.deadletterqueue.copy.record.enable", "true"),
+        pair("ottla.share.dead.letters.keep.headers", "true"),
+    ];
+    let (changes, group) = (changes.map(set), Resource::Group(group.clone()));
+    match admin.alter_configs(&group, &changes, false).await {
+        // Apache Kafka does not know the last key.
+        Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
+            Ok(admin.alter_configs(&group, &changes[..2], false).await?)
+        }
+        altered => Ok(altered?),
+    }
+}
+
+/// The brokers accept any name, and then write no letter to a topic without their prefix.
+async fn check_prefix(admin: &Admin<OsEnv>, topic: &str) -> CommandResult<()> {
+    const PREFIX_KEY: &str = "errors.deadletterqueue.topic.name.prefix";
+    let broker = admin.client().cluster().brokers.keys().next().copied();
+    let prefix = match admin.describe_configs(&Resource::Broker(broker)).await {
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
+        entries => value_in(&entries?, PREFIX_KEY).cloned(),
+    };
+    match prefix {
+        Some(prefix) if !topic.starts_with(&*prefix) => Err(Failure::Input(format!(
+            "the name of a topic for dead letters must begin with {0}: write --dead-letters={0}NAME",
+            shown(&prefix)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn value_in<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a Str> {
+    entries.iter().find(|entry| entry.name == name)?.value.as_ref()
+}
+
+fn number_in<T: std::str::FromStr>(entries: &[ConfigEntry], name: &str) -> Option<T> {
+    value_in(entries, name)?.parse().ok()
+}

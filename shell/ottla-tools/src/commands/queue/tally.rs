@@ -1,0 +1,56 @@
+//! Counts the answers of a worker, and reports the records that were given up.
+
+use std::collections::BTreeSet;
+
+use ottla_client::{AckOutcome, LockedRecord, ShareAck};
+
+use crate::output::{self, shown};
+
+#[derive(Default)]
+pub(super) struct AckTally {
+    accepted: u64,
+    released: u64,
+    pub(super) rejected: u64,
+    unconfirmed: u64,
+    /// Records that failed at their last delivery.
+    pub(super) given_up: u64,
+    /// Partition and offset of those whose release is under way.
+    dying: BTreeSet<(i32, i64)>,
+}
+
+impl AckTally {
+    /// The release of this record is its end.
+    pub(super) fn expect_end(&mut self, record: &LockedRecord) {
+        self.dying.insert((record.partition, record.offset));
+    }
+
+    pub(super) fn count(&mut self, outcomes: &[AckOutcome]) {
+        for AckOutcome { partition, offset, ack, result, .. } in outcomes {
+            let is_last =
+                *ack == ShareAck::Release && self.dying.remove(&(partition.partition, *offset));
+            match (result, ack) {
+                (Ok(()), ShareAck::Accept) => self.accepted += 1,
+                (Ok(()), ShareAck::Release) if is_last => self.given_up += 1,
+                (Ok(()), ShareAck::Release) => self.released += 1,
+                (Ok(()), ShareAck::Reject) => self.rejected += 1,
+                (Ok(()), _) => {}
+                (Err(error), _) => {
+                    self.unconfirmed += u64::from(*ack != ShareAck::Renew);
+                    let error = error.to_string();
+                    output::complain(&format!(
+                        "warning: {partition} offset {offset} may be delivered again: {}",
+                        shown(&error)
+                    ));
+                }
+            }
+        }
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let AckTally { accepted, released, rejected, unconfirmed, given_up, .. } = self;
+        let end = if *given_up > 0 { format!(", {given_up} given up") } else { String::new() };
+        format!(
+            "{accepted} accepted, {released} released, {rejected} rejected, {unconfirmed} not confirmed{end}"
+        )
+    }
+}
