@@ -57,6 +57,8 @@ mod proxy;
 
 mod events;
 
+mod queues;
+
 mod console;
 
 mod openapi;

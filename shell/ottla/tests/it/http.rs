@@ -12,7 +12,11 @@ mod client;
 mod console;
 mod doors;
 mod events;
+<<<<<<< HEAD
 mod fields;
+=======
+mod queues;
+>>>>>>> queue
 mod records;
 mod rights;
 
