@@ -1,4 +1,5 @@
-"""Tests `ottla mirror` as real processes: kills of all three parts, a second instance, logins, and the mirror in a node.
+"""Tests `ottla mirror` as real processes: kills of all three parts, a second instance, logins, rights, a slow link, and
+the steps of docs/guide/mirror.md.
 
 usage: python3 conformance/mirror.py BINARY [--rounds N] [--seed N] [--kafka VERSION]
 
@@ -25,7 +26,8 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "harness" / "python"))
+REPOSITORY = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
 from harness import (
     LIMIT_SECONDS,
@@ -39,7 +41,7 @@ from harness import (
 )
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
-SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}
 
 
 class Mirror(Node):
@@ -49,6 +51,11 @@ class Mirror(Node):
 
     def command(self) -> list[str]:
         return [ottla_binary(), "mirror", f"--with-parent={os.getpid()}", *self.words.split()]
+
+
+class LoneRegistry(Node):
+    def command(self) -> list[str]:
+        return [os.path.abspath(ottla_binary()), "schema-registry-start"]
 
 
 def ottla(words: str, text: str = "", code: int = 0) -> str:
@@ -218,12 +225,149 @@ def logins_and_nodes(folder: Path) -> None:
     print("logins and nodes: 100 records are equal after three mirrors")
 
 
+def follow_guide(heading: str, folder: Path, **variables: str) -> None:
+    """Runs each line after "$ " in a section of the guide. It must print the lines below it."""
+    section = (REPOSITORY / "docs/guide/mirror.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    blocks = "".join(re.findall(r"^```console\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
+    steps = re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", blocks, re.MULTILINE)
+    assert steps, heading
+    for command, expected in steps:
+        line = ["bash", "-c", f'ottla() {{ "$OTTLA" "$@"; }}; {command}']
+        known = os.environ | variables | {"OTTLA": str(Path(ottla_binary()).resolve())}
+        done = subprocess.run(line, cwd=folder, env=known, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
+        # The bytes depend on the times of the records.
+        found, wanted = (re.sub(r"records, [\d.]+ K?B", "records", text) for text in (done.stdout, expected))
+        assert (done.returncode, found) == (0, wanted), f"$ {command}\n{done.stdout}{done.stderr}"
+
+
+def add_schema(folder: Path, registry: str) -> None:
+    schema = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
+    (folder / "order.avsc").write_text(json.dumps(schema))
+    ottla(f"schema add orders-value {folder}/order.avsc --registry {registry}")
+
+
+def orders(first: int, count: int) -> str:
+    return "".join(f'{{"id":{number}}}\n' for number in range(first, first + count))
+
+
+def fill_shop(cluster: str, registry: str) -> None:
+    """Orders with a schema in transactions, a compacted topic, a group and a queue."""
+    for topic in ("orders", "jobs", "customers -c cleanup.policy=compact"):
+        ottla(f"topic create {topic} -p 1 -b {cluster} --timeout {LIMIT_SECONDS}")
+    for turn in range(4):
+        ottla(f"produce orders --schema --transactional-id shop -b {cluster} --registry {registry}", orders(turn * 25, 25))
+    ottla(f"produce customers -K : -b {cluster}", "ann:1\nbob:1\nann:2\n")
+    ottla(f"produce jobs -b {cluster}", "".join(f"{number}\n" for number in range(10)))
+    ottla(f"consume orders -g billing -n 90 -f x -b {cluster}")
+    ottla(f"queue work jobs -n 6 -b {cluster} -- true")
+
+
+def assert_shop_goes_on(cluster: str, registry: str) -> None:
+    assert ottla(f"consume orders -g billing --decode -e -b {cluster} --registry {registry}") == orders(90, 10)
+    assert ottla(f"queue work jobs --exit -b {cluster} -- cat") == "6789"
+
+
+def guide(folder: Path) -> None:
+    http = [f"http://{address}" for address in free_addresses(3)]
+    listens = [{"ottla.http.listen": url.removeprefix("http://")} for url in http]
+    with node(folder / "old", listens[0]) as old, node(folder / "new", listens[1]) as new:
+        add_schema(folder, http[0])
+        fill_shop(old.address, http[0])
+        follow_guide("Migration", folder, OLD=old.address, NEW=new.address)
+        assert_shop_goes_on(new.address, http[1])
+    with node(folder / "standby") as standby:
+        keys = {"ottla.mirror.to": standby.address, "ottla.mirror.topics": ".*", "ottla.mirror.groups": ".*"}
+        with node(folder / "primary", keys) as primary:
+            both = {"PRIMARY": primary.address, "STANDBY": standby.address}
+            ottla(f"produce orders -b {primary.address}", orders(0, 100))
+            ottla(f"consume orders -g billing -n 98 -b {primary.address}")
+            until("the group is in the standby", lambda: "billing" in ottla(f"group list -b {standby.address}"))
+            follow_guide("Disaster recovery", folder, **both)
+            primary.kill()
+            follow_guide("Failover", folder, **both)
+            primary.settings = {key: value for key, value in primary.settings.items() if key not in keys}
+            primary.start()
+            follow_guide("The way back", folder, **both)
+    print("guide: migration, disaster recovery, failover and the way back work as written")
+
+
+def rights(folder: Path) -> None:
+    """A denied right is a fault, and never a deleted topic or a missing setting."""
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}
+    with node(folder / "guarded", acls) as source, node(folder / "open", acls) as target:
+        words, at = f"mirror --from {source.address} --to {target.address}", f"-b {source.address}"
+        ottla(f"produce t {at}", "1\n")
+        ottla(f"acl allow * --operation all --topic t --topic _schemas {at}")
+        ottla(f"quota set --for-user ann producer_byte_rate=1000 {at}")
+        ottla(f"{words} t --exit --acls --quotas")
+        for kind in ("acl", "quota"):
+            assert ottla(f"{kind} list -b {target.address}") == ottla(f"{kind} list {at}")
+        denials = [("describe --topic t", 4), ("describe-configs --topic t", 1), ("describe --topic _schemas", 1), ("read --topic t", 1)]
+        for denial, code in denials:
+            ottla(f"acl deny ANONYMOUS --operation {denial} {at}")
+            assert "AUTHORIZATION_FAILED" in ottla(f"{words} t --exit", code=code), denial
+            assert "FAULT" in ottla(f"{words} t --dry-run", code=1), denial
+            ottla(f"acl delete ANONYMOUS {at}")
+    print("rights: ACLs and quotas arrive, and each denial fails the copy and the dry run")
+
+
+@contextlib.contextmanager
+def throttled(near: str, far: str, bytes_per_second: int) -> Iterator[None]:
+    """Passes connections on. Each direction of each has this rate."""
+
+    def pump(source: socket.socket, sink: socket.socket) -> None:
+        with contextlib.suppress(OSError), source, sink:
+            while data := source.recv(4096):
+                time.sleep(len(data) / bytes_per_second)
+                sink.sendall(data)
+
+    def serve() -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                ends = (server.accept()[0], socket.create_connection(("127.0.0.1", int(far.split(":")[1]))))
+                for pair in (ends, ends[::-1]):
+                    threading.Thread(target=pump, args=pair, daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", int(near.split(":")[1]))) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        yield
+
+
+def slow_link(folder: Path) -> None:
+    """A whole batch may need longer than a transaction may take, so it is committed in parts."""
+    near, far = free_addresses(2)
+    listeners = {"listeners": f"PLAINTEXT://{far}", "advertised.listeners": f"PLAINTEXT://{near}"}
+    with node(folder / "remote") as edge, throttled(near, far, 25_000), node(folder / "middle", listeners):
+        ottla(f"produce t --linger 1000 -b {edge.address}", ("x" * 999 + "\n") * 70)
+        assert ottla(f"mirror --from {edge.address} --to {near} t --exit").startswith("copied 70 records")
+        markers = int(ottla(f"consume t -e --from -2 -f %o\\n -b {near}").split()[-1]) - 69
+        assert markers >= 1, markers
+    print("slow link: a large batch is committed in parts")
+
+
+def migrate_from_kafka(folder: Path, kafka: str) -> None:
+    """The guide's migration. Then `verify` must find one changed record."""
+    first, second = free_addresses(2)
+    lone = {"SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": kafka, "SCHEMA_REGISTRY_LISTENERS": f"http://{first}"}
+    with LoneRegistry(folder / "registry", variables=lone).launch(), node(folder / "migrated", {"ottla.http.listen": second}) as own:
+        until("the registry answers", lambda: urllib.request.urlopen(f"http://{first}/subjects", timeout=LIMIT_SECONDS).status == 200)
+        add_schema(folder, f"http://{first}")
+        fill_shop(kafka, f"http://{first}")
+        follow_guide("Migration", folder, OLD=kafka, NEW=own.address)
+        assert_shop_goes_on(own.address, f"http://{second}")
+        ottla(f"produce customers -K : -b {own.address}", "bob:changed\n")
+        assert "differs" in ottla(f"mirror verify --from {kafka} --to {own.address} .*", code=1)
+    print("migration from Kafka: verify passes, and fails after one record has changed")
+
+
 def with_kafka(folder: Path, version: str) -> None:
     address, controller = free_addresses(2)
-    single = {f"{topic}.replication.factor": 1 for topic in ("offsets.topic", "transaction.state.log")}
-    settings = {**voter_settings(0, [address], [controller]), **SMALL, **single, "transaction.state.log.min.isr": 1}
+    single = {f"{topic}.replication.factor": 1 for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}
+    least = {f"{topic}.min.isr": 1 for topic in ("transaction.state.log", "share.coordinator.state.topic")}
+    settings = {**voter_settings(0, [address], [controller]), **SMALL, **single, **least}
     with KafkaNode(folder / "kafka", settings, binary=kafka_jars("server", version)).launch(), node(folder / "ottla") as own:
         until("Kafka listens", lambda: socket.create_connection(("127.0.0.1", int(address.split(":")[1]))).close() is None)
+        migrate_from_kafka(folder, address)
         ottla(f"topic create t -p 3 -c retention.ms=123456789 -b {address} --timeout {LIMIT_SECONDS}")
         for turn, codec in enumerate(CODECS):
             ottla(f"produce t -K : -Z -H codec={codec} -z {codec} -b {address}", lines(turn * 4000, 4000))
@@ -232,7 +376,7 @@ def with_kafka(folder: Path, version: str) -> None:
         ottla(f"mirror t -g readers --exit --from {address} --to {own.address}")
         count = assert_copied(address, own.address, "t")
         back = f"--from {own.address} --to {address} --prefix back. t -g readers"
-        assert ottla(f"mirror {back} --exit").startswith("copied 0 records"), "Kafka still has the original"
+        assert "delete that one first" in ottla(f"mirror {back} --exit", code=1)
         ottla(f"topic delete t -b {address}")
         until("Kafka has deleted the topic", lambda: not re.search(r"^t\b", ottla(f"topic list -b {address}"), re.MULTILINE))
         with Mirror(folder / "mirror", f"{back} --rate 200KB").launch() as mirror:
@@ -242,8 +386,8 @@ def with_kafka(folder: Path, version: str) -> None:
         assert assert_copied(own.address, address, "t", "back.t") == count
         assert "123456789" in ottla(f"topic describe back.t -o json -b {address}")
         rest = ottla(f"consume back.t -g readers -e -f %k\\n -b {address}").split()
-        assert set(read + rest) == {record["key"] for record in records(own.address, "t")} and len(rest) < count
-        print(f"Kafka {version} to Ottla and back: {count} records are equal; a group reads {len(read) + len(rest) - count} of them twice")
+        assert set(read + rest) == {record["key"] for record in records(own.address, "t")} and len(read + rest) == count
+        print(f"Kafka {version} to Ottla and back: {count} records are equal, and a group reads each once")
 
 
 def main() -> None:
@@ -260,7 +404,8 @@ def main() -> None:
                 with_kafka(Path(name), flags.kafka)
             else:
                 kills(Path(name), flags.rounds, random.Random(flags.seed))
-                logins_and_nodes(Path(name))
+                for check in (logins_and_nodes, guide, rights, slow_link):
+                    check(Path(name))
         except BaseException:
             for log in Path(name).glob("*/node.log"):
                 print(f"--- {log.parent.name}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
 use ottla_env::{Disk, Env};
+use ottla_protocol::findings::NodeFinding;
 use ottla_registry::SchemaRegistry;
 
 use crate::callers::CallerGateway;
@@ -183,6 +184,11 @@ impl<E: Env> Broker<E> {
     /// Lets clients read and change the levels of this log. Only the first call has an effect.
     pub fn attach_loggers(&self, loggers: Box<dyn crate::Loggers>) {
         let _first_stays = self.node.loggers.set(loggers);
+    }
+
+    /// Adds the problems of a mirror to `ottla cluster health` and the console. Only the first call has an effect.
+    pub fn attach_mirror(&self, findings: Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>) {
+        let _first_stays = self.node.mirror_findings.set(findings);
     }
 
     /// Gives this node the registry with which it validates records. Only the first call has an effect.

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
+use ottla_protocol::findings::NodeFinding;
 use ottla_registry::SchemaRegistry;
 
 use crate::drivers::NodeHandles;
@@ -40,6 +41,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) meters: Arc<NodeMeters>,
     /// Empty if the program that runs this node keeps its log to itself.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
+    /// The problems of the mirror that runs beside this node, if there is one.
+    pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<SchemaRegistry>>,
     pub(crate) telemetry: ClientTelemetry,

@@ -50,6 +50,8 @@ struct ResponseWaiters {
     state: Mutex<WaitingState>,
     /// Set when the connection has failed. The writer stops then.
     ended: watch::Sender<bool>,
+    /// Bytes of answers, also of one that is not complete yet.
+    arrived_bytes: AtomicUsize,
 }
 
 struct WaitingState {
@@ -171,6 +173,7 @@ impl<E: Env> Connection<E> {
         let waiting = Arc::new(ResponseWaiters {
             state: Mutex::new(WaitingState { callers: BTreeMap::new(), failed: None }),
             ended: watch::Sender::new(false),
+            arrived_bytes: AtomicUsize::new(0),
         });
         let (frames, queue) = mpsc::channel(FRAMES_QUEUED_MAX);
         let writing = write_frames(writer, queue, waiting.clone(), address.clone());
@@ -314,6 +317,10 @@ impl<E: Env> Connection<E> {
         (self.sent_bytes.swap(0, Ordering::Relaxed), self.received_bytes.swap(0, Ordering::Relaxed))
     }
 
+    pub(crate) fn arrived_bytes(&self) -> usize {
+        self.waiting.arrived_bytes.load(Ordering::Relaxed)
+    }
+
     /// Sends a request that has no answer (produce with acks 0).
     pub(crate) async fn send_only<R: Request>(&self, request: &R) -> Result<()> {
         let version = self.version_of::<R>()?;
@@ -337,7 +344,7 @@ impl<E: Env> Connection<E> {
     }
 
     /// Fails the connection after a timeout: further requests on it would hardly be answered in time.
-    fn timed_out(&self, name: &str, after: Duration) -> Error {
+    pub(crate) fn timed_out(&self, name: &str, after: Duration) -> Error {
         let error = Error::Timeout { doing: format!("{name} to {}", self.address), after };
         self.waiting.fail(error.clone());
         self.reader.abort();
@@ -538,7 +545,7 @@ async fn read_frames<R: AsyncRead + Unpin>(
     address: Arc<str>,
 ) {
     loop {
-        match read_frame(&mut reader, &address).await {
+        match read_frame(&mut reader, &address, &waiting.arrived_bytes).await {
             Ok((correlation, body)) => waiting.deliver(correlation, body),
             Err(error) => return waiting.fail(error),
         }
@@ -548,6 +555,7 @@ async fn read_frames<R: AsyncRead + Unpin>(
 async fn read_frame<R: AsyncRead + Unpin>(
     reader: &mut R,
     address: &Arc<str>,
+    arrived_bytes: &AtomicUsize,
 ) -> Result<(i32, Bytes)> {
     const STEP: usize = 1 << 20;
     let lost = |error| connection_lost(address, &error);
@@ -562,9 +570,16 @@ async fn read_frame<R: AsyncRead + Unpin>(
     // Memory grows with the bytes received, not with the announced length.
     let mut body = BytesMut::with_capacity(length.min(STEP));
     while body.len() < length {
-        let have = body.len();
+        let mut have = body.len();
         body.resize(have + (length - have).min(STEP), 0);
-        reader.read_exact(&mut body[have..]).await.map_err(lost)?;
+        while have < body.len() {
+            let count = reader.read(&mut body[have..]).await.map_err(lost)?;
+            if count == 0 {
+                return Err(lost(std::io::ErrorKind::UnexpectedEof.into()));
+            }
+            arrived_bytes.fetch_add(count, Ordering::Relaxed);
+            have += count;
+        }
     }
     let correlation = i32::from_be_bytes([body[0], body[1], body[2], body[3]]);
     Ok((correlation, body.freeze()))

@@ -19,6 +19,7 @@ mod topic_partition;
 pub mod connection;
 pub mod cluster;
 pub mod client;
+mod slow_link;
 pub mod partitioner;
 pub mod offsets;
 pub mod producer;

@@ -30,6 +30,7 @@ pub struct BatchRelay<E: Env> {
     /// The partitions of the open transaction.
     joined: BTreeSet<TopicPartition>,
     has_committed: bool,
+    patience: Duration,
 }
 
 /// Why batches were not written.
@@ -62,7 +63,13 @@ impl<E: Env> BatchRelay<E> {
             sequences: BTreeMap::new(),
             joined: BTreeSet::new(),
             has_committed: false,
+            patience: Duration::ZERO,
         })
+    }
+
+    /// Gives later writes this much time beyond the request timeout, for large batches on a slow link.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = patience;
     }
 
     /// Writes batches in order, and begins a transaction if none is open. Returns the base offset of each. A batch must
@@ -208,7 +215,7 @@ impl<E: Env> BatchRelay<E> {
             let (connection, request) = (connections[leader].clone(), self.request(batches));
             let version = self.link.produce_version(&connection)?;
             calls.push(async move {
-                connection.call_in_turn(&request, version, Duration::ZERO, None).await
+                connection.call_in_turn(&request, version, self.patience, None).await
             });
         }
         let answers = overlapped(calls).await;

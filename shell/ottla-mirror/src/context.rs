@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicI32;
+use std::time::Duration;
 
-use ottla_client::{Admin, Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::{Env, MonoTime, Task};
+use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::Notify;
 
 use crate::options::MirrorOptions;
@@ -23,6 +25,31 @@ pub(crate) struct MirrorContext<E: Env> {
 }
 
 impl<E: Env> MirrorContext<E> {
+    pub(crate) fn new(source: Client<E>, target: Client<E>, options: MirrorOptions) -> Self {
+        MirrorContext {
+            env: source.env().clone(),
+            source,
+            target,
+            options,
+            progress: MirrorProgress::default(),
+            outdated: Notify::new(),
+            fetch_bytes: AtomicI32::new(FETCH_BYTES_MIN),
+        }
+    }
+
+    /// The mirror's name, once the source has answered.
+    pub(crate) fn name(&self) -> String {
+        // A cluster's id may be any text.
+        let legal = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
+        let id = self
+            .source
+            .cluster()
+            .cluster_id
+            .as_ref()
+            .map(|id| id.chars().take(200).map(legal).collect());
+        self.options.name.clone().or(id).unwrap_or_else(|| "default".to_owned())
+    }
+
     pub(crate) fn now(&self) -> MonoTime {
         self.env.now()
     }
@@ -48,6 +75,34 @@ pub(crate) async fn offsets<E: Env>(
     let found = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
     // The names in an answer would keep all of its bytes alive.
     Ok(partitions.iter().filter_map(|one| Some((one.clone(), found.get(one)?.offset))).collect())
+}
+
+pub(crate) async fn offset<E: Env>(
+    client: &Client<E>,
+    of: &TopicPartition,
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<i64> {
+    let found = offsets(client, std::slice::from_ref(of), spec, isolation).await?;
+    found
+        .into_values()
+        .next()
+        .ok_or_else(|| Error::answer(-1, format!("find an offset of {of}"), None))
+}
+
+/// A topic that the mirror may not see is an error, and not a missing one.
+pub(crate) async fn has_topic<E: Env>(client: &Client<E>, name: &Str) -> Result<bool> {
+    let cluster = client.metadata(Some(std::slice::from_ref(name))).await?;
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    match cluster.topics.get(name).map(|topic| topic.error_code).filter(|code| *code != unknown) {
+        Some(code) => Error::check(code, || format!("find topic \"{name}\""), None).map(|()| true),
+        None => Ok(false),
+    }
+}
+
+/// The pause after a look at a cluster. On a slow link it grows, so that most of the time is left for records.
+pub(crate) fn pause_after(usual: Duration, took: Duration) -> Duration {
+    (took * 8).clamp(usual, usual * 12)
 }
 
 /// The size of a fetch begins small, so that no request times out on a slow link.

@@ -17,6 +17,16 @@ pub enum MirrorError {
 
 pub(crate) type MirrorResult<T = ()> = Result<T, MirrorError>;
 
+impl MirrorError {
+    /// The answer or the failure of a cluster.
+    pub fn cause(&self) -> Option<&Error> {
+        match self {
+            MirrorError::Source(error) | MirrorError::Target(error) => Some(error),
+            MirrorError::Replaced(_) | MirrorError::Incomplete(_) => None,
+        }
+    }
+}
+
 impl fmt::Display for MirrorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,136 +1,340 @@
 //! Gives groups in the target the translated offsets that they have in the source.
 //!
-//! It leaves a group alone while that has members in the target. It moves an offset back only if the mirror had set it,
-//! and the group has gone back in the source.
+//! It leaves a group alone while that has members in the target. It moves no offset past a record of another writer. It
+//! moves an offset back only if the mirror had set it, and the group has gone back in the source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::admin::Resource;
 use ottla_client::offsets::Committed;
-use ottla_client::{Admin, CoordinatorKind, Error, Lane, Result, Target, TopicPartition};
+use ottla_client::{Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::messages::OffsetCommitRequest;
-use ottla_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::context::MirrorContext;
+use crate::context::{MirrorContext, offset, pause_after};
+use crate::error::MirrorError::{Source, Target};
+use crate::error::MirrorResult;
+use crate::foreign::ForeignOffsets;
+use crate::group_offsets::{OffsetsOfGroup, SourceGroup};
+use crate::offset_map::ForgottenRuns;
 use crate::progress::Obstacle;
+use crate::refine::refine;
+use crate::route::CopyRoute;
+use crate::settings;
+use crate::state_topic::{NOTES, StateEntry, StateTable};
+use crate::walk::first_record;
 
-/// The offset in the source and its translation, by partition of the target. There is none before the first copy.
-type Translations = BTreeMap<TopicPartition, (i64, Option<i64>)>;
+pub(crate) struct GroupTranslator {
+    /// Has the offsets that the mirror has set. Their metadata is the group's own, so it cannot carry a mark.
+    notes: StateTable,
+    /// The offsets of each group that need no further request to the target.
+    settled: BTreeMap<Str, Vec<GroupPlace>>,
+    /// Records of other writers at which a group waits.
+    barriers: BTreeSet<(TopicPartition, i64)>,
+}
 
-pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>) -> Infallible {
-    let mut settled = BTreeMap::new();
+/// A group's offset in one partition of the source, and all that the mirror knows about its copy.
+#[derive(PartialEq, Eq)]
+pub(crate) struct GroupPlace {
+    pub(crate) route: Arc<CopyRoute>,
+    offset: i64,
+    metadata: Str,
+    /// By the map. `None` before the first copy.
+    translated: Option<i64>,
+    forgotten: Option<ForgottenRuns>,
+    foreign: ForeignOffsets,
+}
+
+/// The changes that a group needs in the target.
+#[derive(Default)]
+pub(crate) struct GroupMoves {
+    pub(crate) offsets: OffsetsOfGroup,
+    /// The source's offset for each of them.
+    origins: BTreeMap<TopicPartition, i64>,
+    /// Why the group will read records again.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The value of a note `group/TOPIC/GROUP`: the offsets in the source and in the target, by partition.
+type NotedOffsets = BTreeMap<i32, (i64, i64)>;
+
+pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> Infallible {
+    let (mut translator, mut pause) = (GroupTranslator::new(state), GROUPS_EVERY);
     for round in 0_u64.. {
-        context.env.sleep(GROUPS_EVERY).await;
+        context.env.sleep(std::mem::replace(&mut pause, GROUPS_EVERY)).await;
         // The target may have lost or expired offsets that have not changed in the source.
         if round % ROUNDS_REMEMBERED == 0 {
-            settled.clear();
+            translator.settled.clear();
         }
-        let is_target_up = context.progress.lock().totals.is_target_up;
-        if is_target_up && let Err(error) = translate_all(context, &mut settled).await {
-            tracing::warn!(
-                "the mirror cannot translate the offsets of groups, and tries again: {error}"
-            );
+        let (is_target_up, began) = (context.progress.lock().totals.is_target_up, context.now());
+        if !is_target_up {
+            continue;
+        }
+        match translator.translate_all(context, false).await {
+            Ok(()) => pause = pause_after(GROUPS_EVERY, context.now().since(began)),
+            Err(error) => {
+                let reason = format!("the offsets of groups cannot be translated {error}");
+                context.progress.lock().block(Obstacle::Groups, reason, context.now());
+            }
         }
     }
     std::future::pending().await
 }
 
-/// `settled` has the translations that need no further request to the target.
-pub(crate) async fn translate_all<E: Env>(
-    context: &MirrorContext<E>,
-    settled: &mut BTreeMap<Str, Translations>,
-) -> Result<()> {
-    if context.options.groups.is_empty() {
-        return Ok(());
+impl GroupTranslator {
+    pub(crate) fn new(state: &Str) -> GroupTranslator {
+        GroupTranslator::with_notes(StateTable::new(state, NOTES))
     }
-    let listed = Admin::new(context.source.clone()).list_groups().await?;
-    let chosen = listed
-        .into_iter()
-        .filter(|one| one.kind != "share" && context.options.groups.has(&one.group));
-    let groups: Vec<Str> = chosen.map(|one| one.group.detach()).collect();
-    let exists =
-        |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Group(name) if !groups.contains(name));
-    context.progress.lock().keep_obstacles(exists);
-    for group in groups {
-        let obstacle = Obstacle::Group(group.clone());
-        match translate(context, &group, settled.entry(group.clone()).or_default()).await {
-            Err(error) if error.is_retriable() => return Err(error),
-            Err(error) if error.code() != Some(ErrorCode::UnknownMemberId) => {
-                context.progress.lock().block(obstacle, error.to_string(), context.now());
+
+    pub(crate) fn with_notes(notes: StateTable) -> GroupTranslator {
+        GroupTranslator { notes, settled: BTreeMap::new(), barriers: BTreeSet::new() }
+    }
+
+    /// In the last round of a mirror, each group must arrive.
+    pub(crate) async fn translate_all<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        is_last: bool,
+    ) -> MirrorResult {
+        if context.options.groups.is_empty() {
+            return Ok(());
+        }
+        if self.notes.next == 0 {
+            self.notes.catch_up(&context.target).await.map_err(Target)?;
+        }
+        let mut groups = SourceGroup::list(&context.source).await.map_err(Source)?;
+        groups.retain(|one| context.options.groups.has(&one.name));
+        let names = BTreeSet::from_iter(groups.iter().map(|one| &one.name));
+        self.settled.retain(|name, _| names.contains(name));
+        context.progress.lock().keep_obstacles(|obstacle| match obstacle {
+            Obstacle::Group(name) => names.contains(name),
+            _ => true,
+        });
+        for group in &groups {
+            let obstacle = Obstacle::Group(group.name.clone());
+            let fault = match self.translate(context, group, is_last).await {
+                Err(fault) if fault.cause().is_some_and(|one| one.is_retriable()) => {
+                    return Err(fault);
+                }
+                // The group has moved to the target.
+                Err(Target(error))
+                    if error.code() == Some(ErrorCode::NonEmptyGroup) && !is_last =>
+                {
+                    None
+                }
+                translated => translated.err(),
+            };
+            match fault {
+                Some(fault) => {
+                    context.progress.lock().block(obstacle, fault.to_string(), context.now())
+                }
+                None => context.progress.lock().unblock(&obstacle),
             }
-            // UNKNOWN_MEMBER_ID means that the group has members in the target.
-            _ => context.progress.lock().unblock(&obstacle),
         }
+        for (pattern, fault) in unmatched(context, &groups).await? {
+            match fault {
+                _ if !is_last => {}
+                Some(fault) => {
+                    context.progress.lock().block(Obstacle::Group(pattern), fault, context.now())
+                }
+                None => tracing::warn!(
+                    "no group of the source that the mirror may describe matches \"{pattern}\""
+                ),
+            }
+        }
+        context.progress.lock().unblock(&Obstacle::Groups);
+        Ok(())
     }
-    Ok(())
-}
 
-async fn translate<E: Env>(
-    context: &MirrorContext<E>,
-    group: &Str,
-    settled: &mut Translations,
-) -> Result<()> {
-    let in_source = Admin::new(context.source.clone()).group_offsets(group).await?;
-    let mut wanted = Translations::new();
-    for (partition, Committed { offset, .. }) in in_source {
-        if let Some(copy) = context.progress.lock().partitions.get(&partition) {
-            wanted.insert(copy.route.target.clone(), (offset, copy.map.translate(offset)));
+    async fn translate<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        group: &SourceGroup,
+        is_last: bool,
+    ) -> MirrorResult {
+        let places = places(context, &group.offsets(&context.source).await.map_err(Source)?);
+        if places.is_empty() || self.settled.get(&group.name) == Some(&places) {
+            return Ok(());
         }
+        let configured = async {
+            let (resource, missing) =
+                (Resource::Group(group.name.clone()), group.missing_settings(context).await?);
+            settings::change(context, &resource, &missing).await.map_err(Target)
+        };
+        // Workers without their settings do less harm than workers without their offsets.
+        let configured = configured.await;
+        let mut moves = self.moves(context, group, &places).await?;
+        if is_last {
+            let copied = Vec::from_iter(places.iter().map(|place| place.route.source.clone()));
+            moves.warnings.extend(group.repeats(&context.source, &copied).await.map_err(Source)?);
+        }
+        if !moves.offsets.is_empty() {
+            group.set_offsets(&context.target, &moves.offsets).await.map_err(Target)?;
+            let entries = self.entries(&group.name, &moves);
+            self.notes.put(&context.target, &entries).await.map_err(Target)?;
+        }
+        let is_first = !self.settled.contains_key(&group.name);
+        for warning in moves.warnings.iter().filter(|_| is_first || !moves.offsets.is_empty()) {
+            tracing::warn!("group \"{}\" {warning}", group.name);
+        }
+        configured?;
+        self.settled.insert(group.name.clone(), places);
+        Ok(())
     }
-    if wanted == *settled {
-        return Ok(());
+
+    /// Reads the group in the target, and decides. It changes nothing there.
+    pub(crate) async fn moves<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        group: &SourceGroup,
+        places: &[GroupPlace],
+    ) -> MirrorResult<GroupMoves> {
+        let in_target = group.offsets(&context.target).await.map_err(Target)?;
+        let (mut moves, mut noted) = (GroupMoves::default(), BTreeMap::new());
+        for place in places {
+            let at = &place.route.target;
+            let noted =
+                noted.entry(&at.topic).or_insert_with(|| self.noted(&group.name, &at.topic));
+            let existing = in_target.get(at);
+            let origin = existing.and_then(|existing| origin(existing, noted.get(&at.partition)));
+            let next = self.next_offset(context, place, (existing, origin), &mut moves.warnings);
+            if let Some((offset, metadata)) = next.await? {
+                moves.offsets.insert(at.clone(), Committed { offset, leader_epoch: -1, metadata });
+                moves.origins.insert(at.clone(), place.offset);
+            }
+        }
+        Ok(moves)
     }
-    let in_target = Admin::new(context.target.clone()).group_offsets(group).await?;
-    let mut topics = BTreeMap::<Str, Vec<OffsetCommitRequestPartition>>::new();
-    for (partition, (source, translated)) in &wanted {
-        if is_due(in_target.get(partition), *source, *translated) {
-            topics.entry(partition.topic.clone()).or_default().push(OffsetCommitRequestPartition {
-                partition_index: partition.partition,
-                // Without an offset, a consumer would begin at the end, and miss the first records.
-                committed_offset: translated.unwrap_or(0),
-                committed_metadata: Some(format!("{MARK}{source}").into()),
-                ..Default::default()
+
+    /// The offset to set, with its metadata. `origin` is the source's offset from which the mirror has set the existing one.
+    async fn next_offset<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        place: &GroupPlace,
+        (existing, origin): (Option<&Committed>, Option<i64>),
+        warnings: &mut Vec<String>,
+    ) -> MirrorResult<Option<(i64, Str)>> {
+        let at = &place.route.target;
+        let Some(mut wanted) = place.translated else {
+            if existing.is_some() {
+                return Ok(None);
+            }
+            // Without an offset, a consumer would begin at the end, and miss the first records.
+            let start =
+                offset(&context.target, at, OffsetSpec::Earliest, Isolation::ReadUncommitted);
+            return Ok(Some((start.await.map_err(Target)?, place.metadata.clone())));
+        };
+        if let Some(gap) = &place.forgotten {
+            match refine(context, &place.route, place.offset, gap).await? {
+                Some(exact) => wanted = exact,
+                None if existing.is_some_and(|one| one.offset > wanted) => {}
+                None => warnings.push(format!(
+                    "may repeat up to {} records of {at}: the mirror cannot find the copy of its next record",
+                    gap.target.end - wanted,
+                )),
+            }
+        }
+        if let Some(existing) = existing.filter(|existing| wanted <= existing.offset) {
+            let is_due = origin.is_some_and(|origin| match wanted < existing.offset {
+                true => place.offset < origin,
+                false => existing.metadata != place.metadata,
             });
+            return Ok(is_due.then(|| (wanted, place.metadata.clone())));
         }
+        let from = existing.map_or(0, |existing| existing.offset);
+        for part in place.foreign.within(&(from..wanted)) {
+            let first = match self.barriers.contains(&(at.clone(), part.start)) {
+                true => Some(part.start),
+                false => first_record(&context.target, at, part).await.map_err(Target)?,
+            };
+            if let Some(first) = first {
+                if self.barriers.len() >= BARRIERS_MAX {
+                    self.barriers.clear();
+                }
+                self.barriers.insert((at.clone(), first));
+                warnings.push(format!(
+                    "stays at offset {first} of {at} in the target, where another writer has put records that it has not read"
+                ));
+                return Ok((existing.is_none() || first > from).then(|| (first, Str::default())));
+            }
+        }
+        Ok(Some((wanted, place.metadata.clone())))
     }
-    if !topics.is_empty() {
-        commit(context, group, topics).await?;
+
+    fn noted(&self, group: &Str, topic: &Str) -> NotedOffsets {
+        let text = self.notes.entries.get(&note_key(group, topic));
+        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
-    *settled = wanted;
-    Ok(())
+
+    fn entries(&self, group: &Str, moves: &GroupMoves) -> Vec<StateEntry> {
+        let mut topics = BTreeMap::new();
+        for (at, origin) in &moves.origins {
+            let noted = topics.entry(&at.topic).or_insert_with(|| self.noted(group, &at.topic));
+            noted.insert(at.partition, (*origin, moves.offsets[at].offset));
+        }
+        let entry = |(topic, noted)| (note_key(group, topic), serde_json::to_string(&noted).ok());
+        topics.into_iter().map(entry).collect()
+    }
 }
 
-fn is_due(existing: Option<&Committed>, source: i64, translated: Option<i64>) -> bool {
-    let Some(existing) = existing else { return true };
-    let Some(translated) = translated else { return false };
-    let earlier = existing.metadata.strip_prefix(MARK).and_then(|text| text.parse::<i64>().ok());
-    translated > existing.offset || earlier.is_some_and(|earlier| source < earlier)
-}
-
-async fn commit<E: Env>(
+/// The group's offsets in the partitions that are copied.
+pub(crate) fn places<E: Env>(
     context: &MirrorContext<E>,
-    group: &Str,
-    topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>>,
-) -> Result<()> {
-    let topic =
-        |(name, partitions)| OffsetCommitRequestTopic { name, partitions, ..Default::default() };
-    let topics = topics.into_iter().map(topic).collect();
-    let request = OffsetCommitRequest { group_id: group.clone(), topics, ..Default::default() };
-    let coordinator =
-        Target::Broker(context.target.coordinator(CoordinatorKind::Group, group).await?);
-    let response =
-        context.target.call(coordinator, Lane::default(), &request, Duration::ZERO).await?;
-    let doing = || format!("set the offsets of group \"{group}\" in the target");
-    let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-    answers.try_for_each(|answer| Error::check(answer.error_code, doing, None))
+    offsets: &OffsetsOfGroup,
+) -> Vec<GroupPlace> {
+    let progress = context.progress.lock();
+    let place = |(source, committed): (&TopicPartition, &Committed)| {
+        let (partition, offset) = (progress.partitions.get(source)?, committed.offset);
+        Some(GroupPlace {
+            route: Arc::clone(&partition.route),
+            offset,
+            metadata: committed.metadata.detach(),
+            translated: partition.copy.map.translate(offset),
+            forgotten: partition.copy.map.forgotten_at(offset),
+            foreign: partition.copy.foreign.clone(),
+        })
+    };
+    offsets.iter().filter_map(place).collect()
 }
 
-/// The metadata of a translated offset. The offset in the source follows.
+/// The patterns that choose none of these groups. One that is a plain name comes with its fault.
+pub(crate) async fn unmatched<E: Env>(
+    context: &MirrorContext<E>,
+    groups: &[SourceGroup],
+) -> MirrorResult<Vec<(Str, Option<String>)>> {
+    let mut found = Vec::new();
+    for (pattern, name) in context.options.groups.unmatched(groups.iter().map(|one| &one.name)) {
+        let Some(name) = name else {
+            found.push((pattern, None));
+            continue;
+        };
+        // The list of groups lacks those that the mirror may not describe.
+        let named = SourceGroup { name, is_share: false };
+        let fault = match named.offsets(&context.source).await {
+            Err(error) if error.is_retriable() => return Err(Source(error)),
+            Err(error) => Source(error).to_string(),
+            Ok(_) => format!("the source has no group \"{}\"", named.name),
+        };
+        found.push((pattern, Some(fault)));
+    }
+    Ok(found)
+}
+
+/// The source's offset from which the mirror has set this one. `None` if a consumer has committed it.
+fn origin(existing: &Committed, noted: Option<&(i64, i64)>) -> Option<i64> {
+    let marked = existing.metadata.strip_prefix(MARK).and_then(|text| text.parse().ok());
+    marked.or(noted.filter(|(_, target)| *target == existing.offset).map(|(source, _)| *source))
+}
+
+fn note_key(group: &Str, topic: &Str) -> String {
+    format!("group/{topic}/{group}")
+}
+
+/// The metadata of an offset that release 0.3 has translated. The offset in the source follows.
 const MARK: &str = "ottla-mirror:";
 const GROUPS_EVERY: Duration = Duration::from_secs(5);
 const ROUNDS_REMEMBERED: u64 = 120;
+const BARRIERS_MAX: usize = 100_000;

@@ -2,32 +2,50 @@
 //!
 //! ```text
 //! source ─► reader (one for each leader) ─► repack ─► session ─► one transaction: copies and positions ─► target
-//!        ─► survey ─► plan: loops, topics ──────────────┘
-//!        ─► groups: committed offsets, through offset_map ─────────────────────────────────────────────►
+//!        ─► survey ─► plan: loops, schemas, topics, settings ──┘
+//!        ─► groups: committed offsets, through offset_map and refine ──────────────────────────────────►
 //! ```
+//!
+//! `inspect` makes the same decisions without a write, for a dry run and for `verify`.
 //!
 //! Modules are listed lowest first: each uses only those above it.
 
 mod options;
 mod error;
 mod offset_map;
+mod foreign;
 mod repack;
 mod route;
 mod progress;
+mod problems;
 mod metrics;
 mod context;
+mod walk;
 mod state_topic;
+mod lease;
 mod positions;
 mod loops;
+mod retention;
+mod settings;
 mod topics;
+mod schema_plan;
+mod schemas;
 mod survey;
 mod reader;
+mod refine;
+mod group_offsets;
 mod groups;
+mod access;
 mod plan;
 mod session;
+mod compare;
+mod report;
+mod inspect;
 mod mirror;
 
 pub use error::MirrorError;
+pub use inspect::{dry_run, verify};
 pub use mirror::Mirror;
 pub use options::{MirrorOptions, NameChoice};
 pub use progress::{MirrorProgress, MirrorSummary};
+pub use report::{MirrorLine, MirrorReport, MirrorVerdict};

@@ -6,12 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::cluster::Topic;
+use ottla_client::cluster::{Cluster, Topic};
 use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
 
 use crate::context::offsets;
+use crate::lease::ALIVE;
+use crate::options::MirrorOptions;
 use crate::state_topic::{NOTES, StateTable};
 
 /// The notes of the mirrors that write to this mirror's source.
@@ -38,6 +40,14 @@ impl UpstreamNotes {
         Ok(())
     }
 
+    /// Whether a mirror that has not stopped copies to this topic of the source.
+    pub(crate) fn is_fed(&self, topic: &str) -> bool {
+        let key = origin_key(topic);
+        self.0
+            .values()
+            .any(|table| table.entries.contains_key(&key) && table.entries.contains_key(ALIVE))
+    }
+
     /// The ids of a source topic and of all topics that are copied to it, directly or not.
     pub(crate) fn origins(&self, topic: &Topic) -> BTreeSet<String> {
         let key = origin_key(&topic.name);
@@ -45,6 +55,40 @@ impl UpstreamNotes {
         let upstream = notes.flat_map(|note| serde_json::from_str::<Vec<String>>(note)).flatten();
         upstream.chain((!topic.id.is_zero()).then(|| topic.id.to_string())).collect()
     }
+}
+
+/// The topics of the target by their ids.
+pub(crate) struct TargetTopicIds<'a>(BTreeMap<String, &'a Str>);
+
+impl<'a> TargetTopicIds<'a> {
+    pub(crate) fn new(target: &'a Cluster) -> Self {
+        let topics = target.topics.values().filter(|one| one.error_code == 0);
+        TargetTopicIds(topics.map(|one| (one.id.to_string(), &one.name)).collect())
+    }
+
+    /// The topic of the target from which the records of `topic` come. `copy` is the name that it would get there.
+    pub(crate) fn original(
+        &self,
+        topic: &Topic,
+        origins: &BTreeSet<String>,
+        copy: &Str,
+    ) -> Option<&'a Str> {
+        let own_id = topic.id.to_string();
+        // Within one cluster, a topic may be copied to another name.
+        origins
+            .iter()
+            .find_map(|id| self.0.get(id).copied().filter(|at| *id != own_id || *at == copy))
+    }
+}
+
+/// Why a topic is left out, and whether the user must have expected its records: on the way back from a failover it has
+/// some that its original lacks.
+pub(crate) fn loop_fault(options: &MirrorOptions, topic: &Str, original: &Str) -> (String, bool) {
+    let reason = format!(
+        "topic \"{topic}\" is left out: its records come from topic \"{original}\" of the target; to copy it back, \
+         delete that one first"
+    );
+    (reason, options.topics.spells(topic) || options.target_name(topic) == *original)
 }
 
 pub(crate) fn origin_key(topic: &str) -> String {

@@ -32,6 +32,7 @@ impl MirrorProgress {
             ),
             ("source_up", "1 while the source works.", Some(all.is_source_up.into())),
             ("target_up", "1 while the target works.", Some(all.is_target_up.into())),
+            ("standby", "1 while another instance copies.", Some(all.is_standby.into())),
         ];
         let mut page = String::new();
         for (name, help, value) in rows {

@@ -1,24 +1,23 @@
 //! A mirror from its start to its end: one session after the other, beside the tasks that watch the source.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI32;
 use std::time::Duration;
 
-use ottla_client::cluster::Cluster;
 use ottla_client::{Client, Error};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
-use crate::context::{FETCH_BYTES_MIN, MirrorContext, OwnedTask};
+use crate::context::{MirrorContext, OwnedTask};
 use crate::error::{MirrorError, MirrorResult};
-use crate::groups;
-use crate::options::MirrorOptions;
+use crate::groups::{self, GroupTranslator};
+use crate::options::{MirrorOptions, NameRefusal};
 use crate::plan::RoutePlanner;
 use crate::progress::{MirrorProgress, MirrorSide};
 use crate::session::MirrorInstance;
+use crate::state_topic::state_topic;
 use crate::survey::{self, SourceView};
+use crate::{access, lease};
 
 /// A running mirror. Dropping it ends it at once, as a kill would.
 pub struct Mirror {
@@ -31,16 +30,8 @@ pub struct Mirror {
 impl Mirror {
     /// Starts to copy. Neither cluster has to be reachable yet. The options must have passed [`MirrorOptions::check`].
     pub fn start<E: Env>(source: Client<E>, target: Client<E>, options: MirrorOptions) -> Mirror {
-        let (env, progress) = (source.env().clone(), MirrorProgress::default());
-        let context = Arc::new(MirrorContext {
-            env: env.clone(),
-            source,
-            target,
-            options,
-            progress: progress.clone(),
-            outdated: Notify::new(),
-            fetch_bytes: AtomicI32::new(FETCH_BYTES_MIN),
-        });
+        let context = Arc::new(MirrorContext::new(source, target, options));
+        let (env, progress) = (context.env.clone(), context.progress.clone());
         let ((stop, mut stopping), (report, ended)) = (watch::channel(false), oneshot::channel());
         let task = env.spawn("mirror", async move {
             let running = Box::pin(run(&context, stopping.clone()));
@@ -54,7 +45,11 @@ impl Mirror {
                 ended = running => ended,
                 () = overdue => Ok(()),
             };
-            context.progress.lock().note_ended();
+            {
+                let mut progress = context.progress.lock();
+                progress.note_ended();
+                progress.end_reason = ended.as_ref().err().map(MirrorError::to_string);
+            }
             let _nobody_waits = report.send(ended);
         });
         Mirror { progress, stop, ended, _task: OwnedTask(task) }
@@ -80,48 +75,104 @@ impl Mirror {
 }
 
 async fn run<E: Env>(context: &Arc<MirrorContext<E>>, stop: watch::Receiver<bool>) -> MirrorResult {
-    let cluster = meet_source(context).await?;
-    let name = context.options.name.clone().or(cluster.cluster_id.as_deref().map(legal_name));
-    let name = name.unwrap_or_else(|| "default".to_owned());
-    let (views, view) = watch::channel(SourceView::new(&cluster, &context.options));
-    drop(cluster);
-    let count = view.borrow().topics.len();
-    match (count, context.options.until_caught_up) {
-        (0, true) => {
-            return Err(MirrorError::Incomplete("no topic of the source matches".to_owned()));
-        }
-        (0, false) => {
-            tracing::warn!("the mirror \"{name}\" starts, but no topic of the source matches yet")
-        }
-        _ => tracing::info!(topics = count, "the mirror \"{name}\" starts"),
-    }
-    let instance = MirrorInstance {
-        context: Arc::clone(context),
-        name,
-        id: format!("\"{:016x}\"", context.env.random_u64()),
-        has_claimed: false,
-        was_refused: false,
-        planner: RoutePlanner::default(),
-        views: view,
-        stop: stop.clone(),
-        paced_until: context.now(),
-    };
+    let view = meet_source(context).await?;
+    announce(context, &view)?;
+    let (views, view) = watch::channel(view);
     tokio::select! {
         biased;
-        copied = copy(instance) => copied?,
+        ended = take_turns(context, &view, &stop) => ended,
         never = survey::watch_topics(context, &views) => match never {},
         never = survey::watch_ends(context, &views) => match never {},
-        never = groups::watch(context) => match never {},
     }
-    if *stop.borrow() { Ok(()) } else { finish(context).await }
 }
 
-async fn meet_source<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Arc<Cluster>> {
+fn announce<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> MirrorResult {
+    let (name, options) = (context.name(), &context.options);
+    if options.until_caught_up {
+        // A name that is wrong or denied should not cost the time of a whole copy.
+        if let Some(error) = view.hidden.values().find(|error| !error.is_retriable()) {
+            return Err(MirrorError::Source(error.clone()));
+        }
+        if let Some((_, reason)) = view.lacking(options).into_iter().next() {
+            return Err(MirrorError::Incomplete(reason));
+        }
+    }
+    match view.topics.len() {
+        0 if !options.until_caught_up => {
+            tracing::warn!("the mirror \"{name}\" starts, but no topic of the source matches yet");
+        }
+        count => tracing::info!(topics = count, "the mirror \"{name}\" starts"),
+    }
+    for (topic, refusal) in view.refused.iter().filter(|one| one.1 == NameRefusal::Underscore) {
+        tracing::warn!("the mirror leaves out topic \"{topic}\": {}", refusal.text());
+    }
+    Ok(())
+}
+
+/// Copies while this instance owns the name. In a node it stands by at other times.
+async fn take_turns<E: Env>(
+    context: &Arc<MirrorContext<E>>,
+    views: &watch::Receiver<Arc<SourceView>>,
+    stop: &watch::Receiver<bool>,
+) -> MirrorResult {
+    let (name, is_node) = (context.name(), context.options.node_id.is_some());
+    let (state, mut stopping, mut is_start) = (state_topic(&name), stop.clone(), true);
     loop {
-        match context.source.metadata(None).await {
-            Ok(cluster) => {
+        if is_node {
+            tokio::select! {
+                biased;
+                _ = stopping.changed() => return Ok(()),
+                () = lease::stand_by(context, &state, std::mem::take(&mut is_start)) => {}
+            }
+        }
+        let instance = MirrorInstance {
+            context: Arc::clone(context),
+            name: name.clone(),
+            id: format!("\"{:016x}\"", context.env.random_u64()),
+            has_claimed: false,
+            was_refused: false,
+            planner: RoutePlanner::default(),
+            views: views.clone(),
+            stop: stop.clone(),
+            paced_until: context.now(),
+            patience: Duration::ZERO,
+        };
+        let work = async {
+            tokio::select! {
+                biased;
+                copied = Box::pin(copy(instance)) => copied?,
+                never = Box::pin(groups::watch(context, &state)) => match never {},
+                never = Box::pin(access::watch(context)) => match never {},
+            }
+            let is_stopped = *stop.borrow();
+            if is_stopped { Ok(()) } else { Box::pin(finish(context)).await }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = work => ended,
+            never = lease::beat(context, &state) => match never {},
+        };
+        match ended {
+            Err(MirrorError::Replaced(_)) if is_node => {
+                let mut progress = context.progress.lock();
+                progress.forget_plan();
+                progress.keep_obstacles(|_| false);
+            }
+            Err(MirrorError::Replaced(_)) => return ended,
+            _ => {
+                lease::release(context, &state).await;
+                return ended;
+            }
+        }
+    }
+}
+
+async fn meet_source<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Arc<SourceView>> {
+    loop {
+        match SourceView::look(context, None).await {
+            Ok(view) => {
                 context.progress.lock().note_up(MirrorSide::Source);
-                return Ok(cluster);
+                return Ok(view);
             }
             Err(error) if is_hopeless(context, &error) => return Err(MirrorError::Source(error)),
             Err(error) => {
@@ -166,14 +217,22 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
 
 /// The last steps of a mirror that was to catch up.
 async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
-    let translated = groups::translate_all(context, &mut BTreeMap::new()).await;
+    let mut translator = GroupTranslator::new(&state_topic(&context.name()));
+    let translated = translator.translate_all(context, true).await;
+    access::copy(context).await;
     let progress = context.progress.lock();
     let lost = progress.totals.lost;
     let loss = (lost > 0)
         .then(|| format!("up to {lost} records were lost; the lines with LOST say which"));
-    let fault =
-        progress.first_obstacle().or(loss).or(translated.err().map(|error| error.to_string()));
-    fault.map_or(Ok(()), |fault| Err(MirrorError::Incomplete(fault)))
+    let obstacles = progress.obstacle_reasons().map(str::to_owned);
+    let mut faults = obstacles.chain(loss).chain(translated.err().map(|error| error.to_string()));
+    match (faults.next(), faults.count()) {
+        (None, _) => Ok(()),
+        (Some(fault), 0) => Err(MirrorError::Incomplete(fault)),
+        (Some(fault), more) => {
+            Err(MirrorError::Incomplete(format!("{fault}; the log has {more} more")))
+        }
+    }
 }
 
 /// Whether the mirror's own settings must be wrong. Once it has worked, it waits for a person to mend the cluster.
@@ -183,14 +242,6 @@ fn is_hopeless<E: Env>(context: &MirrorContext<E>, error: &Error) -> bool {
         None => !error.is_retriable(),
     };
     is_refusal && !context.options.never_gives_up && !context.progress.lock().has_plan
-}
-
-/// A cluster's id may be any text.
-fn legal_name(id: &str) -> String {
-    id.chars()
-        .take(200)
-        .map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' })
-        .collect()
 }
 
 const REFUSALS: [ErrorCode; 8] = [

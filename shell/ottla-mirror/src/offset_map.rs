@@ -1,5 +1,7 @@
 //! Translates offsets of a source partition to those of its copy. The result is never ahead of the truth.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 /// The runs of copied records, in order. The map is exact for recent records. It forgets older runs evenly by their
@@ -14,6 +16,13 @@ pub(crate) struct OffsetRun {
     pub(crate) source: i64,
     pub(crate) target: i64,
     pub(crate) count: i64,
+}
+
+/// The offsets between two runs. The map may have forgotten runs there.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ForgottenRuns {
+    pub(crate) source: Range<i64>,
+    pub(crate) target: Range<i64>,
 }
 
 impl OffsetMap {
@@ -55,6 +64,17 @@ impl OffsetMap {
         let at = self.0.partition_point(|run| run.source <= source).saturating_sub(1);
         let run = self.0.get(at)?;
         Some(run.target.saturating_add(source.saturating_sub(run.source).min(run.count).max(0)))
+    }
+
+    /// The gap around `source`, if its translation may not be exact.
+    pub(crate) fn forgotten_at(&self, source: i64) -> Option<ForgottenRuns> {
+        let at = self.0.partition_point(|run| run.source <= source);
+        let (before, after) = (self.0.get(at.checked_sub(1)?)?, self.0.get(at)?);
+        let gap = ForgottenRuns {
+            source: before.source.saturating_add(before.count)..after.source,
+            target: before.target_end()..after.target,
+        };
+        (source > gap.source.start && !gap.target.is_empty()).then_some(gap)
     }
 
     /// Forgets the run that leaves the smallest gap for its distance from `end`.
@@ -117,6 +137,7 @@ mod tests {
             let translated = map.translate(offset).unwrap();
             let skipped = copies.partition_point(|(_, target)| *target < translated);
             assert!(skipped <= read, "{offset} is ahead");
+            assert!(skipped == read || map.forgotten_at(offset).is_some(), "{offset} is not exact");
             assert!(read - skipped <= (copies.len() - read) / 2, "{offset} repeats too much");
         }
     }

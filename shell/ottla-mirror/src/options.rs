@@ -1,7 +1,10 @@
 //! The settings of a mirror.
 
+use std::collections::BTreeSet;
+
 use ottla_pattern::NamePattern;
 use ottla_protocol::Str;
+use ottla_protocol::records::crc32c;
 
 /// The settings of a [`crate::Mirror`].
 #[derive(Debug, Clone, Default)]
@@ -21,14 +24,22 @@ pub struct MirrorOptions {
     pub until_caught_up: bool,
     /// Retries even a refused login at the start. Without it, such an error ends a mirror that has not worked yet.
     pub never_gives_up: bool,
+    /// Leaves the schemas behind.
+    pub without_schemas: bool,
+    /// Changes no setting of an existing topic, and copies to it even if it keeps less than the source.
+    pub keeps_settings: bool,
+    pub with_acls: bool,
+    pub with_quotas: bool,
+    /// The node that runs the mirror. Such a mirror stands by while another instance has its name.
+    pub node_id: Option<i32>,
 }
 
 /// Names that match one of some patterns, and none of some others.
 #[derive(Debug, Clone, Default)]
 pub struct NameChoice {
-    /// Each with whether it begins with an underscore.
-    included: Vec<(NamePattern, bool)>,
-    excluded: Vec<NamePattern>,
+    /// Each with its text.
+    included: Vec<(NamePattern, String)>,
+    excluded: Vec<(NamePattern, String)>,
 }
 
 impl MirrorOptions {
@@ -58,6 +69,15 @@ impl MirrorOptions {
     pub(crate) fn target_name(&self, topic: &str) -> Str {
         format!("{}{topic}", self.prefix).into()
     }
+
+    /// Equal for mirrors that copy the same topics to the same names.
+    pub(crate) fn selection(&self) -> String {
+        let NameChoice { included, excluded } = &self.topics;
+        let texts =
+            [included, excluded].map(|all| BTreeSet::from_iter(all.iter().map(|one| &one.1)));
+        let text = serde_json::json!([self.prefix, texts]).to_string();
+        format!("{:08x}", crc32c(text.as_bytes()))
+    }
 }
 
 impl NameChoice {
@@ -71,10 +91,10 @@ impl NameChoice {
                 format!("{text:?} is not a regular expression such as 'orders.*': {fault}")
             })
         };
-        let marked = |text: &String| compile(text).map(|pattern| (pattern, text.starts_with('_')));
+        let marked = |text: &String| compile(text).map(|pattern| (pattern, text.clone()));
         Ok(NameChoice {
             included: included.iter().map(marked).collect::<Result<_, _>>()?,
-            excluded: excluded.iter().map(compile).collect::<Result<_, _>>()?,
+            excluded: excluded.iter().map(marked).collect::<Result<_, _>>()?,
         })
     }
 
@@ -82,18 +102,69 @@ impl NameChoice {
         self.included.is_empty()
     }
 
-    /// Names such as `_schemas` belong to one cluster, so only a pattern that begins with an underscore chooses them.
-    /// Internal names, with two underscores, are never chosen.
     pub(crate) fn has(&self, name: &str) -> bool {
-        let chooses = |(pattern, has_underscore): &(NamePattern, bool)| {
-            (*has_underscore || !name.starts_with('_')) && pattern.matches(name)
+        self.refusal(name).is_none()
+    }
+
+    /// Why a name is not chosen.
+    pub(crate) fn refusal(&self, name: &str) -> Option<NameRefusal> {
+        let mut matching = self.included.iter().filter(|(one, _)| one.matches(name)).peekable();
+        if matching.peek().is_none() {
+            Some(NameRefusal::NoPattern)
+        } else if self.excluded.iter().any(|(pattern, _)| pattern.matches(name)) {
+            Some(NameRefusal::Excluded)
+        } else if name.starts_with("__") {
+            Some(NameRefusal::Internal)
+        } else if name.starts_with('_') && !matching.any(|(_, text)| text.starts_with('_')) {
+            Some(NameRefusal::Underscore)
+        } else {
+            None
+        }
+    }
+
+    /// The patterns that match none of these names. One that is a plain name comes with that name.
+    pub(crate) fn unmatched<'a>(
+        &self,
+        names: impl Iterator<Item = &'a Str> + Clone,
+    ) -> Vec<(Str, Option<Str>)> {
+        let idle =
+            self.included.iter().filter(|(one, _)| !names.clone().any(|name| one.matches(name)));
+        let plain = |text: &String| {
+            let name = text.replace("\\.", ".");
+            name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)).then(|| name.into())
         };
-        !name.starts_with("__")
-            && self.included.iter().any(chooses)
-            && !self.excluded.iter().any(|pattern| pattern.matches(name))
+        idle.map(|(_, text)| (text.into(), plain(text))).collect()
+    }
+
+    /// Whether a pattern is this very name.
+    pub(crate) fn spells(&self, name: &str) -> bool {
+        self.included.iter().any(|(_, text)| text.replace("\\.", ".") == name)
     }
 }
 
+/// Why a [`NameChoice`] lacks a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NameRefusal {
+    NoPattern,
+    Excluded,
+    Internal,
+    /// Such names belong to one cluster, so only a pattern that begins with an underscore chooses them.
+    Underscore,
+}
+
+impl NameRefusal {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            NameRefusal::NoPattern => "no pattern matches it",
+            NameRefusal::Excluded => "it is excluded",
+            NameRefusal::Internal => "names that begin with __ are internal",
+            NameRefusal::Underscore => "only a pattern that begins with _ chooses such a name",
+        }
+    }
+}
+
+/// The topic of the schema registry. The mirror merges it into the target's, and never copies it as it is.
+pub(crate) const SCHEMAS: &str = "_schemas";
 const NAME_BYTES_MAX: usize = 200;
 
 #[cfg(test)]

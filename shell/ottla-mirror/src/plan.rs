@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
+use ottla_client::admin::Resource;
 use ottla_client::cluster::{Cluster, Topic};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
@@ -12,13 +13,15 @@ use ottla_protocol::Str;
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
-use crate::loops::{UpstreamNotes, origin_key};
+use crate::loops::{TargetTopicIds, UpstreamNotes, loop_fault, origin_key};
 use crate::positions::PositionBook;
 use crate::progress::Obstacle;
-use crate::route::CopyRoute;
+use crate::route::{CopyRoute, position_key};
+use crate::schemas::SchemaCopier;
+use crate::settings::{self, SettingsReview};
 use crate::state_topic::{StateEntry, StateTable};
 use crate::survey::SourceView;
-use crate::topics::{self, TargetRules};
+use crate::topics;
 
 /// The knowledge that outlasts a session.
 #[derive(Default)]
@@ -26,9 +29,13 @@ pub(crate) struct RoutePlanner {
     upstream: UpstreamNotes,
     /// Topics and partitions that the target has refused, with the time of the next attempt.
     held: BTreeMap<Obstacle, MonoTime>,
-    /// The source's topics whose records come from the target.
-    looping: BTreeSet<Str>,
-    rules: BTreeMap<Str, TargetRules>,
+    /// The source's topics whose records come from the target, each with its original there.
+    looping: BTreeMap<Str, Str>,
+    pub(crate) schemas: SchemaCopier,
+    /// The last known `max.message.bytes` of each topic in the target.
+    batch_limits: BTreeMap<Str, usize>,
+    /// The topics whose weaker settings the user has accepted, and has been warned of.
+    accepted: BTreeSet<Str>,
 }
 
 impl RoutePlanner {
@@ -72,26 +79,133 @@ impl RoutePlanner {
         let asked = view.state_topics.is_empty().then_some(&names[..]);
         let target = context.target.metadata(asked).await.map_err(Target)?;
         self.note_origins(context, view, &target, (notes, book)).await?;
+        self.note_named(context, view);
+        let mut sources =
+            Vec::from_iter(view.topics.iter().filter(|one| !self.looping.contains_key(&one.name)));
+        self.schemas.review(context, sources.iter().map(|one| one.name.clone()).collect()).await?;
+        sources.retain(|one| {
+            let has_begun = book.has_topic(&context.options.target_name(&one.name));
+            !self.schemas.holds(&one.name, has_begun)
+                && !self.is_held(&Obstacle::Topic(one.name.clone()))
+        });
         let mut pairs = Vec::new();
-        for (source, name) in view.topics.iter().zip(names) {
-            let obstacle = Obstacle::Topic(source.name.clone());
-            if self.looping.contains(&source.name) || self.is_held(&obstacle) {
-                continue;
-            }
-            match topics::prepare(context, source, target.topic(&name)).await {
-                Ok(copy) => {
-                    context.progress.lock().unblock(&obstacle);
-                    pairs.push((source, Topic { name, ..copy }));
-                }
+        for (source, copy) in sources.iter().zip(topics::prepare(context, &sources, &target).await?)
+        {
+            match copy {
+                Ok(copy) => pairs.push((*source, copy)),
                 // An error code concerns this topic alone.
-                Err(Source(error) | Target(error)) if error.code().is_some() => {
-                    self.hold(context, obstacle, error.to_string());
+                Err(fault) if fault.cause().is_some_and(|error| error.code().is_some()) => {
+                    self.hold(context, Obstacle::Topic(source.name.clone()), fault.to_string());
                 }
-                Err(error) => return Err(error),
+                Err(fault) => return Err(fault),
             }
         }
-        self.read_rules(context, pairs.iter().map(|(_, copy)| copy.name.clone()).collect()).await?;
-        Ok(pairs.iter().flat_map(|(source, copy)| self.routes(source, copy)).collect())
+        let (mut routes, mut news) = (Vec::new(), Vec::new());
+        let reviews = settings::review(context, &pairs, (notes, book)).await?;
+        for ((source, copy), review) in pairs.iter().zip(reviews) {
+            let obstacle = Obstacle::Settings(source.name.clone());
+            context.progress.lock().unblock(&Obstacle::Topic(source.name.clone()));
+            let fault = self.settle(context, &copy.name, review, &mut news).await.err();
+            // Once the copy has begun, a halt would not save its records, and the source may remove others meanwhile.
+            if fault.is_none() || book.has_topic(&copy.name) {
+                let limit = self.batch_limits.get(&copy.name).copied().unwrap_or(usize::MAX);
+                routes.extend(CopyRoute::all(source, copy, limit));
+            }
+            match fault {
+                Some(reason) => context.progress.lock().block(obstacle, reason, context.now()),
+                None => context.progress.lock().unblock(&obstacle),
+            }
+        }
+        notes.put(&context.target, &news).await.map_err(Target)?;
+        Ok(routes)
+    }
+
+    /// Changes the settings of a copy. Fails with the reason if that may keep less than its source.
+    async fn settle<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        copy: &Str,
+        review: MirrorResult<SettingsReview>,
+        news: &mut Vec<StateEntry>,
+    ) -> Result<(), String> {
+        let is_accepted = context.options.keeps_settings;
+        let losses = match review {
+            Ok(SettingsReview { verdict, batch_bytes_max, note }) => {
+                self.batch_limits.insert(copy.clone(), batch_bytes_max);
+                let changed =
+                    settings::change(context, &Resource::Topic(copy.clone()), &verdict.changes)
+                        .await;
+                changed.map_err(|error| {
+                    format!(
+                        "topic \"{copy}\" in the target needs {}: {error}",
+                        settings::listed(&verdict.changes)
+                    )
+                })?;
+                news.extend(note);
+                verdict.losses
+            }
+            Err(fault) if is_accepted => vec![format!("unknown settings ({fault})")],
+            Err(fault) => return Err(fault.to_string()),
+        };
+        if !losses.is_empty() && !is_accepted {
+            return Err(settings::loss_text(copy, &losses));
+        }
+        if !losses.is_empty() && self.accepted.insert(copy.clone()) {
+            tracing::warn!(
+                "topic \"{copy}\" in the target may keep less than the source: it has {}",
+                losses.join(" and ")
+            );
+        }
+        Ok(())
+    }
+
+    /// Reports the topics that the user expects, and that will not arrive.
+    fn note_named<E: Env>(&self, context: &MirrorContext<E>, view: &SourceView) {
+        let hidden = view
+            .hidden
+            .iter()
+            .map(|(name, error)| (name.clone(), Source(error.clone()).to_string()));
+        let mut faults = BTreeMap::from_iter(hidden);
+        let has_end = context.options.until_caught_up;
+        // For a mirror without an end, a topic may still come.
+        if has_end {
+            faults.extend(view.lacking(&context.options));
+        }
+        // Two mirrors in opposite directions leave out each other's topics by design.
+        for (topic, original) in
+            self.looping.iter().filter(|one| has_end || !self.upstream.is_fed(one.0))
+        {
+            let (reason, is_expected) = loop_fault(&context.options, topic, original);
+            faults.extend(is_expected.then(|| (topic.clone(), reason)));
+        }
+        let mut progress = context.progress.lock();
+        progress.keep_obstacles(
+            |one| !matches!(one, Obstacle::Named(name) if !faults.contains_key(name)),
+        );
+        for (name, reason) in faults {
+            progress.block(Obstacle::Named(name), reason, context.now());
+        }
+    }
+
+    /// The partitions that should be copied and have no route, with their positions.
+    pub(crate) fn without_route<E: Env>(
+        &self,
+        context: &MirrorContext<E>,
+        (view, book): (&SourceView, &PositionBook),
+        routes: &[Arc<CopyRoute>],
+    ) -> Vec<(TopicPartition, i64)> {
+        let routed = BTreeSet::from_iter(routes.iter().map(|route| &route.source.topic));
+        let is_held =
+            |one: &&Topic| !routed.contains(&one.name) && !self.looping.contains_key(&one.name);
+        let mut held = Vec::new();
+        for topic in view.topics.iter().filter(is_held) {
+            let copy = context.options.target_name(&topic.name);
+            held.extend(topic.partitions.iter().map(|one| {
+                let position = book.offset(&position_key(&copy, one.index, topic.id));
+                (TopicPartition::new(&topic.name, one.index), position.unwrap_or(-1))
+            }));
+        }
+        held
     }
 
     /// Finds the topics that must not be copied, and notes the origins of all others in the target.
@@ -128,26 +242,21 @@ impl RoutePlanner {
         target: &Cluster,
         (notes, book): (&StateTable, &PositionBook),
     ) -> Vec<StateEntry> {
-        let ids: BTreeMap<_, _> =
-            target.topics.values().map(|one| (one.id.to_string(), &one.name)).collect();
+        let ids = TargetTopicIds::new(target);
         let (known, mut changes) = (std::mem::take(&mut self.looping), Vec::new());
         for topic in &view.topics {
             let (name, origins) =
                 (context.options.target_name(&topic.name), self.upstream.origins(topic));
-            let (key, own_id) = (origin_key(&name), topic.id.to_string());
-            // Within one cluster, a topic may be copied to another name.
-            let original = origins
-                .iter()
-                .find_map(|id| ids.get(id).filter(|at| *id != own_id || ***at == name));
+            let (key, original) = (origin_key(&name), ids.original(topic, &origins, &name));
             let note = notes.entries.get(&key);
             if let Some(original) = original {
-                if !known.contains(&topic.name) {
+                if !known.contains_key(&topic.name) {
                     tracing::warn!(
                         "the mirror leaves out topic \"{}\": its records come from topic \"{original}\" of the target",
                         topic.name,
                     );
                 }
-                self.looping.insert(topic.name.clone());
+                self.looping.insert(topic.name.clone(), original.detach());
                 changes.extend((note.is_some() && !book.has_topic(&name)).then_some((key, None)));
                 continue;
             }
@@ -156,53 +265,22 @@ impl RoutePlanner {
         }
         changes
     }
-
-    async fn read_rules<E: Env>(
-        &mut self,
-        context: &MirrorContext<E>,
-        names: Vec<Str>,
-    ) -> MirrorResult {
-        if names.is_empty() {
-            return Ok(());
-        }
-        let rules = topics::rules(&context.target, &names).await.map_err(Target)?;
-        for (name, _) in rules.iter().filter(|(_, rules)| rules.replaces_times) {
-            if !self.rules.get(name).is_some_and(|known| known.replaces_times) {
-                tracing::warn!(
-                    "topic \"{name}\" in the target replaces the times of the copies; set its message.timestamp.type to CreateTime"
-                );
-            }
-        }
-        self.rules = rules;
-        Ok(())
-    }
-
-    fn routes(&self, source: &Topic, copy: &Topic) -> Vec<Arc<CopyRoute>> {
-        let rules = self.rules.get(&copy.name).copied().unwrap_or_default();
-        let routes = source.partitions.iter().map(|partition| CopyRoute {
-            source: TopicPartition::new(&source.name, partition.index),
-            source_id: source.id,
-            target: TopicPartition::new(&copy.name, partition.index),
-            target_id: copy.id,
-            leader: (partition.leader >= 0).then_some((partition.leader, partition.leader_epoch)),
-            batch_bytes_max: rules.batch_bytes_max,
-        });
-        routes.map(Arc::new).collect()
-    }
 }
 
 /// Reports the records that deleted topics have taken with them, and ends the other alarms about these topics.
 fn forget_deleted<E: Env>(context: &MirrorContext<E>, view: &SourceView) {
     let mut progress = context.progress.lock();
-    progress.note_deleted(|route| {
-        view.topic(&route.source.topic).is_none_or(|topic| topic.id != route.source_id)
-    });
+    let is_deleted = |CopyRoute { source, source_id, .. }: &CopyRoute| {
+        let topic = view.topic(&source.topic);
+        topic.is_none_or(|topic| topic.id != *source_id) && !view.hidden.contains_key(&source.topic)
+    };
+    progress.note_deleted(is_deleted, context.now());
     progress.keep_obstacles(|obstacle| match obstacle {
-        Obstacle::Topic(name) => view.topic(name).is_some(),
+        Obstacle::Topic(name) | Obstacle::Settings(name) => view.topic(name).is_some(),
         Obstacle::Reading(source) | Obstacle::Writing(source) => {
             view.topic(&source.topic).is_some()
         }
-        Obstacle::Group(_) => true,
+        _ => true,
     });
 }
 

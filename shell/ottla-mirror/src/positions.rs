@@ -1,11 +1,14 @@
 //! The positions and offset maps of all partitions, and their entries in the state topic.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::foreign::ForeignOffsets;
 use crate::offset_map::{OffsetMap, OffsetRun};
+use crate::progress::CommittedCopy;
 use crate::repack::SourcePosition;
 use crate::route::CopyRoute;
 use crate::state_topic::StateEntry;
@@ -26,6 +29,8 @@ struct PartitionCopy {
     is_map_saved: bool,
     /// The saved map has offsets that the source has taken back.
     is_map_wrong: bool,
+    /// Whether this session has written to the partition, and whether its open transaction has.
+    has_written: (bool, bool),
 }
 
 /// The value of a key `position/…`.
@@ -35,6 +40,22 @@ struct SavedPosition {
     #[serde(flatten)]
     position: SourcePosition,
     last: Option<OffsetRun>,
+    /// The target's offset after the last copy. Unlike `last`, it does not go back when the source is truncated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    written_to: Option<i64>,
+    #[serde(default, skip_serializing_if = "ForeignOffsets::is_empty")]
+    foreign: ForeignOffsets,
+}
+
+impl PartitionCopy {
+    fn new(saved: SavedPosition, map: OffsetMap, is_map_wrong: bool) -> PartitionCopy {
+        PartitionCopy { saved, map, is_map_saved: true, is_map_wrong, has_written: (false, false) }
+    }
+
+    fn shown(&self) -> CommittedCopy {
+        let SavedPosition { position, foreign, .. } = &self.saved;
+        CommittedCopy { offset: position.offset, map: self.map.clone(), foreign: foreign.clone() }
+    }
 }
 
 impl PositionBook {
@@ -44,22 +65,22 @@ impl PositionBook {
         for (name, value) in entries {
             let Some(key) = name.strip_prefix(POSITION) else { continue };
             let invalid = |error| format!("the state of {key} is invalid: {error}");
-            let saved: SavedPosition = serde_json::from_str(value).map_err(invalid)?;
+            let mut saved: SavedPosition = serde_json::from_str(value).map_err(invalid)?;
+            saved.written_to = saved.written_to.or(saved.last.map(OffsetRun::target_end));
             let map = entries.get(&format!("{MAP}{key}")).map(|text| serde_json::from_str(text));
             let mut map: OffsetMap = map.transpose().map_err(invalid)?.unwrap_or_default();
             saved.last.into_iter().for_each(|run| map.push(run));
-            let copy = PartitionCopy { saved, map, is_map_saved: true, is_map_wrong: false };
-            book.copies.insert(key.to_owned(), copy);
+            book.copies.insert(key.to_owned(), PartitionCopy::new(saved, map, false));
         }
         Ok(book)
     }
 
     /// The position and the map of a route. Both begin anew if one of its topics was created again.
-    pub(crate) fn open(&mut self, route: &CopyRoute) -> (SourcePosition, OffsetMap) {
+    pub(crate) fn open(&mut self, route: &CopyRoute) -> (SourcePosition, CommittedCopy) {
         let (key, target_id) = (route.key(), route.target_id.to_string());
         let recreated = match self.copies.get(&key) {
             Some(copy) if copy.saved.target_id == target_id => {
-                return (copy.saved.position, copy.map.clone());
+                return (copy.saved.position, copy.shown());
             }
             Some(_) => Some(("target", &route.target.topic)),
             None => self.has_predecessor(route).then_some(("source", &route.source.topic)),
@@ -69,11 +90,32 @@ impl PositionBook {
                 "topic \"{topic}\" was deleted and created again in the {side}; the mirror copies from the beginning"
             );
         }
-        let saved = SavedPosition { target_id, position: SourcePosition::UNKNOWN, last: None };
-        let map = OffsetMap::default();
-        self.copies
-            .insert(key, PartitionCopy { saved, map, is_map_saved: true, is_map_wrong: true });
-        (SourcePosition::UNKNOWN, OffsetMap::default())
+        let (position, foreign) = (SourcePosition::UNKNOWN, ForeignOffsets::default());
+        let saved = SavedPosition { target_id, position, last: None, written_to: None, foreign };
+        let copy = PartitionCopy::new(saved, OffsetMap::default(), true);
+        let shown = copy.shown();
+        self.copies.insert(key, copy);
+        (position, shown)
+    }
+
+    /// Notes the offsets that a batch has got in the target. A gap before them shows another writer.
+    pub(crate) fn note_batches(&mut self, route: &CopyRoute, batches: &[Range<i64>]) {
+        let Some(copy) = self.copies.get_mut(&route.key()) else { return };
+        for batch in batches {
+            let (in_session, in_transaction) =
+                std::mem::replace(&mut copy.has_written, (true, true));
+            let before = copy.saved.written_to.replace(batch.end);
+            let markers = i64::from(before.is_some() && !in_transaction);
+            let gap = before.unwrap_or(0)..batch.start;
+            match gap.end - gap.start - markers {
+                ..=0 => {}
+                // A session that has ended leaves aborted copies behind.
+                more if !in_session || more <= SPARE_MARKERS => {
+                    copy.saved.foreign.add_doubtful(gap)
+                }
+                _ => copy.saved.foreign.add_known(gap),
+            }
+        }
     }
 
     /// Notes that `runs` were written, and that the source was read up to `next`. Returns how many offsets of
@@ -138,11 +180,32 @@ impl PositionBook {
     }
 
     /// Ends the transaction, and shows each route that it has moved.
-    pub(crate) fn committed(&mut self, mut show: impl FnMut(&CopyRoute, i64, &OffsetMap)) {
+    pub(crate) fn committed(&mut self, mut show: impl FnMut(&CopyRoute, CommittedCopy)) {
         for (key, route) in std::mem::take(&mut self.moved) {
-            if let Some(copy) = self.copies.get(&key) {
-                show(&route, copy.saved.position.offset, &copy.map);
+            if let Some(copy) = self.copies.get_mut(&key) {
+                copy.has_written.1 = false;
+                show(&route, copy.shown());
             }
+        }
+    }
+
+    /// The next offset to read, by [`CopyRoute::key`].
+    pub(crate) fn offset(&self, key: &str) -> Option<i64> {
+        self.copies.get(key).map(|copy| copy.saved.position.offset)
+    }
+
+    /// The next offset to read on a route, or -1.
+    pub(crate) fn position(&self, route: &CopyRoute) -> i64 {
+        let copy = self.copies.get(&route.key());
+        let copy = copy.filter(|copy| copy.saved.target_id == route.target_id.to_string());
+        copy.map_or(-1, |copy| copy.saved.position.offset)
+    }
+
+    /// Ends the doubt about a gap in the target. The next commit saves that.
+    pub(crate) fn settle(&mut self, route: &Arc<CopyRoute>, gap: &Range<i64>, first: Option<i64>) {
+        if let Some(copy) = self.copies.get_mut(&route.key()) {
+            copy.saved.foreign.settle(gap, first);
+            self.moved.insert(route.key(), Arc::clone(route));
         }
     }
 
@@ -164,6 +227,8 @@ fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("numbers and texts can be written as JSON")
 }
 
+/// A coordinator that changes may write a marker again.
+const SPARE_MARKERS: i64 = 2;
 const POSITION: &str = "position/";
 const MAP: &str = "offsets/";
 
@@ -174,21 +239,45 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_loss_in_the_target_is_counted_and_no_group_skips_the_copies_before_it() {
-        let route = Arc::new(CopyRoute {
+    fn route() -> Arc<CopyRoute> {
+        Arc::new(CopyRoute {
             source: TopicPartition::new("t", 0),
             source_id: Uuid::default(),
             target: TopicPartition::new("t", 0),
             target_id: Uuid::default(),
             leader: None,
             batch_bytes_max: usize::MAX,
-        });
-        let mut book = PositionBook::default();
+        })
+    }
+
+    #[test]
+    fn a_position_of_release_0_3_goes_on() {
+        let position = r#"{"target_id":"AAAAAAAAAAAAAAAAAAAAAA","offset":20,"epoch":3,"epoch_start":10,"newest_ms":99,"gaps_end":0,"last":[10,11,10]}"#;
+        let stored = [
+            ("position/t/0/AAAAAAAAAAAAAAAAAAAAAA", position),
+            ("offsets/t/0/AAAAAAAAAAAAAAAAAAAAAA", "[[0,0,10]]"),
+        ];
+        let (route, entries) =
+            (route(), stored.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let mut book = PositionBook::load(&entries.into()).unwrap();
+        // Only the marker lies before the first batch, and another writer's records before the second.
+        book.note_batches(&route, &[22..30, 40..45]);
+        let (position, copy) = book.open(&route);
+        assert_eq!(
+            position,
+            SourcePosition { offset: 20, epoch: 3, epoch_start: 10, newest_ms: 99, gaps_end: 0 }
+        );
+        assert_eq!([5, 15].map(|at| copy.map.translate(at)), [Some(5), Some(16)]);
+        assert_eq!(copy.foreign.within(&(0..99)), vec![30..40; 1]);
+    }
+
+    #[test]
+    fn a_loss_in_the_target_is_counted_and_no_group_skips_the_copies_before_it() {
+        let (route, mut book) = (route(), PositionBook::default());
         book.open(&route);
         assert_eq!(book.advance(&route, &[[0, 0, 10].into()], SourcePosition::at(10)), 0);
         assert_eq!(book.advance(&route, &[[10, 6, 5].into()], SourcePosition::at(15)), 4);
-        let (_, map) = book.open(&route);
+        let map = book.open(&route).1.map;
         assert_eq!([2, 8, 12].map(|at| map.translate(at).unwrap()), [2, 6, 8]);
     }
 }

@@ -9,6 +9,7 @@ use ottla_env::MonoTime;
 use ottla_protocol::Str;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::foreign::ForeignOffsets;
 use crate::offset_map::OffsetMap;
 use crate::route::CopyRoute;
 
@@ -33,6 +34,8 @@ pub struct MirrorSummary {
     pub blocked: usize,
     pub is_source_up: bool,
     pub is_target_up: bool,
+    /// Another instance copies, and this one takes over if that fails.
+    pub is_standby: bool,
 }
 
 #[derive(Debug, Default)]
@@ -40,25 +43,43 @@ pub(crate) struct ProgressState {
     pub(crate) totals: MirrorSummary,
     /// By source partition.
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionProgress>,
+    /// The partitions of topics that wait for a person: the position of each, or -1, and since when it waits.
+    pub(crate) held: BTreeMap<TopicPartition, (i64, MonoTime)>,
+    /// Their offsets that are still to be copied.
+    pub(crate) held_lag: u64,
     pub(crate) has_plan: bool,
+    /// This instance has claimed the name.
+    pub(crate) is_owner: bool,
+    pub(crate) lost_at: Option<MonoTime>,
+    /// Why the mirror has ended, if nobody has stopped it.
+    pub(crate) end_reason: Option<String>,
     /// The reason of each, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
-    /// When the outage of each [`MirrorSide`] was last logged.
-    outages: [Option<MonoTime>; 3],
+    /// The same for the outage of each [`MirrorSide`].
+    pub(crate) outages: [Option<(String, MonoTime)>; 3],
+}
+
+/// The copy of a partition, as of the last commit.
+#[derive(Debug)]
+pub(crate) struct CommittedCopy {
+    /// The next offset to read in the source.
+    pub(crate) offset: i64,
+    pub(crate) map: OffsetMap,
+    pub(crate) foreign: ForeignOffsets,
 }
 
 #[derive(Debug)]
 pub(crate) struct PartitionProgress {
     pub(crate) route: Arc<CopyRoute>,
-    /// The committed position and map.
-    pub(crate) offset: i64,
-    pub(crate) map: OffsetMap,
-    /// The source's last stable offset.
+    pub(crate) copy: CommittedCopy,
+    /// An old transaction of the source is open at the position.
+    pub(crate) waits_for_transaction: bool,
+    /// The source's high watermark.
     end: Option<i64>,
     /// An end of the source that the copy has yet to reach, and when it was seen.
     milestone: Option<(i64, MonoTime)>,
     /// The copy has all that the source had at this time.
-    complete_at: MonoTime,
+    pub(crate) complete_at: MonoTime,
     /// Losses below this offset have been reported.
     lost_to: i64,
 }
@@ -69,7 +90,17 @@ pub(crate) enum Obstacle {
     Topic(Str),
     Reading(TopicPartition),
     Writing(TopicPartition),
+    Settings(Str),
+    /// A topic or a pattern that the mirror cannot find in the source, or that it leaves out although it was named.
+    Named(Str),
     Group(Str),
+    /// All groups at once.
+    Groups,
+    Schemas,
+    /// ACLs and quotas.
+    Access,
+    /// Another mirror has the name.
+    Rival,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,9 +116,11 @@ impl MirrorProgress {
         let state = self.lock();
         let lags = state.partitions.values().map(PartitionProgress::lag);
         let late = state.partitions.values().filter(|one| one.lag() != Some(0));
+        let held = state.held.values().filter(|_| state.held_lag > 0).map(|(_, since)| *since);
+        let oldest = late.map(|one| one.complete_at).chain(held).min();
         MirrorSummary {
-            lag: lags.sum::<Option<u64>>().filter(|_| state.has_plan),
-            behind: late.map(|one| now.since(one.complete_at)).max().unwrap_or_default(),
+            lag: lags.chain([Some(state.held_lag)]).sum::<Option<u64>>().filter(|_| state.has_plan),
+            behind: oldest.map(|at| now.since(at)).unwrap_or_default(),
             blocked: state.obstacles.len(),
             is_source_up: state.totals.is_source_up
                 && state.outages[MirrorSide::Leaders as usize].is_none(),
@@ -101,28 +134,45 @@ impl MirrorProgress {
 }
 
 impl ProgressState {
-    /// Sets the partitions that are copied, each with its committed position and map.
-    pub(crate) fn follow(&mut self, routes: Vec<(Arc<CopyRoute>, i64, OffsetMap)>, now: MonoTime) {
+    /// Sets the partitions that are copied, and those that are held back with their positions.
+    pub(crate) fn follow(
+        &mut self,
+        routes: Vec<(Arc<CopyRoute>, CommittedCopy)>,
+        held: Vec<(TopicPartition, i64)>,
+        now: MonoTime,
+    ) {
         let mut known = std::mem::take(&mut self.partitions);
-        for (route, offset, map) in routes {
+        for (route, copy) in routes {
             let old =
                 known.remove(&route.source).filter(|old| old.route.source_id == route.source_id);
-            let (end, milestone, complete_at, lost_to) = match old {
-                Some(old) => (old.end, old.milestone, old.complete_at, old.lost_to),
-                None => (None, None, now, 0),
-            };
             let source = route.source.clone();
-            let new =
-                PartitionProgress { route, offset, map, end, milestone, complete_at, lost_to };
+            let new = match old {
+                Some(old) => PartitionProgress { route, copy, ..old },
+                None => PartitionProgress {
+                    route,
+                    copy,
+                    waits_for_transaction: false,
+                    end: None,
+                    milestone: None,
+                    complete_at: self.held.get(&source).map_or(now, |(_, since)| *since),
+                    lost_to: 0,
+                },
+            };
             self.partitions.insert(source, new);
+        }
+        let since = |source: &TopicPartition| self.held.get(source).map_or(now, |(_, at)| *at);
+        self.held =
+            held.into_iter().map(|(source, at)| (source.clone(), (at, since(&source)))).collect();
+        if self.held.is_empty() {
+            self.held_lag = 0;
         }
         self.has_plan = true;
     }
 
-    pub(crate) fn note_commit(&mut self, route: &CopyRoute, offset: i64, map: &OffsetMap) {
+    pub(crate) fn note_commit(&mut self, route: &CopyRoute, copy: CommittedCopy) {
         if let Some(partition) = self.of(route) {
-            partition.offset = offset;
-            partition.map.clone_from(map);
+            partition.waits_for_transaction &= partition.copy.offset == copy.offset;
+            partition.copy = copy;
             partition.pass_milestone();
         }
     }
@@ -136,12 +186,17 @@ impl ProgressState {
     }
 
     /// Reports that the source's log begins at `start`, although the copy has only reached `position`.
-    pub(crate) fn note_loss(&mut self, route: &CopyRoute, position: i64, start: i64) {
+    pub(crate) fn note_loss(
+        &mut self,
+        route: &CopyRoute,
+        (position, start): (i64, i64),
+        now: MonoTime,
+    ) {
         let Some(partition) = self.of(route) else { return };
         let from = position.max(partition.lost_to);
         if position >= 0 && start > from {
             partition.lost_to = start;
-            self.totals.lost += start.abs_diff(from);
+            self.add_lost(start.abs_diff(from), now);
             tracing::error!(
                 "LOST: the source removed offsets {from} to {} of {} (up to {} records) before the mirror had copied \
                  them; let the source keep records longer",
@@ -152,11 +207,17 @@ impl ProgressState {
         }
     }
 
-    pub(crate) fn note_deleted(&mut self, is_deleted: impl Fn(&CopyRoute) -> bool) {
+    pub(crate) fn add_lost(&mut self, count: u64, now: MonoTime) {
+        self.totals.lost += count;
+        self.lost_at = if count > 0 { Some(now) } else { self.lost_at };
+    }
+
+    pub(crate) fn note_deleted(&mut self, is_deleted: impl Fn(&CopyRoute) -> bool, now: MonoTime) {
         let deleted = self.partitions.values().filter(|one| is_deleted(&one.route));
-        let rests = deleted.filter_map(|one| Some((Arc::clone(&one.route), one.offset, one.end?)));
+        let rests =
+            deleted.filter_map(|one| Some((Arc::clone(&one.route), one.copy.offset, one.end?)));
         for (route, position, end) in Vec::from_iter(rests) {
-            self.note_loss(&route, position, end);
+            self.note_loss(&route, (position, end), now);
         }
     }
 
@@ -175,8 +236,24 @@ impl ProgressState {
 
     /// A node goes on serving the metrics of a mirror that has ended. They must not look healthy.
     pub(crate) fn note_ended(&mut self) {
-        (self.totals.is_source_up, self.totals.is_target_up, self.has_plan) = (false, false, false);
+        (self.totals.is_source_up, self.totals.is_target_up) = (false, false);
+        self.forget_plan();
+    }
+
+    pub(crate) fn note_standby(&mut self) {
+        if !std::mem::replace(&mut self.totals.is_standby, true) {
+            tracing::info!(
+                "another instance runs the mirror; this node takes over if that one fails"
+            );
+        }
+    }
+
+    /// Forgets all that only the owner of the name knows.
+    pub(crate) fn forget_plan(&mut self) {
+        (self.has_plan, self.is_owner, self.held_lag) = (false, false, 0);
+        self.outages[MirrorSide::Leaders as usize] = None;
         self.partitions.clear();
+        self.held.clear();
     }
 
     pub(crate) fn note_up(&mut self, side: MirrorSide) {
@@ -188,18 +265,21 @@ impl ProgressState {
 
     pub(crate) fn note_down(&mut self, side: MirrorSide, reason: &dyn ToString, now: MonoTime) {
         self.set_up(side, false);
-        let logged = &mut self.outages[side as usize];
-        if logged.is_none_or(|at| now.since(at) >= REMIND_EVERY) {
-            *logged = Some(now);
-            tracing::warn!("the mirror waits for its {}: {}", side.name(), reason.to_string());
+        let (outage, reason) = (&mut self.outages[side as usize], reason.to_string());
+        let logged = outage.as_ref().map(|(_, at)| *at).filter(|at| now.since(*at) < REMIND_EVERY);
+        if logged.is_none() {
+            tracing::warn!("the mirror waits for its {}: {reason}", side.name());
         }
+        *outage = Some((reason, logged.unwrap_or(now)));
     }
 
     pub(crate) fn block(&mut self, obstacle: Obstacle, reason: String, now: MonoTime) {
-        if self.obstacles.get(&obstacle).is_none_or(|(_, at)| now.since(*at) >= REMIND_EVERY) {
-            tracing::error!("the mirror skips nothing and tries again: {reason}");
-            self.obstacles.insert(obstacle, (reason, now));
+        let logged = self.obstacles.get(&obstacle).map(|(_, at)| *at);
+        let logged = logged.filter(|at| now.since(*at) < REMIND_EVERY);
+        if logged.is_none() {
+            tracing::error!("the mirror cannot copy everything: {reason}");
         }
+        self.obstacles.insert(obstacle, (reason, logged.unwrap_or(now)));
     }
 
     pub(crate) fn unblock(&mut self, obstacle: &Obstacle) {
@@ -215,11 +295,11 @@ impl ProgressState {
         kinds.iter().any(|kind| self.obstacles.contains_key(&kind(source.clone())))
     }
 
-    pub(crate) fn first_obstacle(&self) -> Option<String> {
-        self.obstacles.values().next().map(|(reason, _)| reason.clone())
+    pub(crate) fn obstacle_reasons(&self) -> impl Iterator<Item = &str> {
+        self.obstacles.values().map(|(reason, _)| reason.as_str())
     }
 
-    fn of(&mut self, route: &CopyRoute) -> Option<&mut PartitionProgress> {
+    pub(crate) fn of(&mut self, route: &CopyRoute) -> Option<&mut PartitionProgress> {
         self.partitions.get_mut(&route.source).filter(|one| one.route.source_id == route.source_id)
     }
 
@@ -234,19 +314,19 @@ impl ProgressState {
 
 impl PartitionProgress {
     pub(crate) fn lag(&self) -> Option<u64> {
-        let reached = self.offset.max(self.lost_to);
+        let reached = self.copy.offset.max(self.lost_to);
         self.end.map(|end| end.saturating_sub(reached).max(0).unsigned_abs())
     }
 
     fn pass_milestone(&mut self) {
-        if let Some((_, at)) = self.milestone.take_if(|(end, _)| *end <= self.offset) {
+        if let Some((_, at)) = self.milestone.take_if(|(end, _)| *end <= self.copy.offset) {
             self.complete_at = at;
         }
     }
 }
 
 impl MirrorSide {
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             MirrorSide::Source => "source",
             MirrorSide::Target => "target",

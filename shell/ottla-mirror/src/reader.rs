@@ -97,7 +97,7 @@ impl<E: Env> LeaderReader<E> {
         }
         let request = |version| self.request(&awake, bytes_max, version);
         let to = (Target::Broker(self.leader), FETCH_LANE);
-        let response = self.context.source.call_by_id(to, request, FETCH_WAIT).await?;
+        let response = self.context.source.call_on_slow_link(to, true, request).await?;
         Error::check(response.error_code, || "fetch".to_owned(), None)?;
         let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes =
@@ -233,7 +233,7 @@ impl SourceCursor {
             Ok(()) if self.unread.is_some() => {
                 return self.step_back(context, self.position.offset);
             }
-            Ok(()) => match repack(answer, self.position, self.route.batch_bytes_max) {
+            Ok(()) => match repack(answer, self.position, self.batch_bytes_max(context)) {
                 Err(error) => Some(format!(
                     "cannot read {source} at offset {}: {error}",
                     self.position.offset
@@ -241,7 +241,7 @@ impl SourceCursor {
                 Ok((_, next)) if next == self.position && self.is_confirmed => return None,
                 Ok((batches, next)) => {
                     let mut progress = context.progress.lock();
-                    progress.note_end(&self.route, answer.last_stable_offset, context.now());
+                    progress.note_end(&self.route, answer.high_watermark, context.now());
                     progress.unblock(&Obstacle::Reading(source.clone()));
                     self.has_got_records = next != self.position;
                     (self.position, self.is_confirmed, self.doubted_since) = (next, true, None);
@@ -259,6 +259,12 @@ impl SourceCursor {
         }
         self.rest(context);
         None
+    }
+
+    /// A batch that a slow link cannot carry within a transaction is split.
+    fn batch_bytes_max<E: Env>(&self, context: &MirrorContext<E>) -> usize {
+        let slice = context.fetch_bytes.load(Ordering::Relaxed).unsigned_abs() as usize;
+        self.route.batch_bytes_max.min(slice)
     }
 
     /// The end of the records that the leader's log and the copy have in common.
@@ -282,7 +288,7 @@ impl SourceCursor {
                     "the copy of {source} begins at offset {start}: the source has removed all before"
                 );
             }
-            context.progress.lock().note_loss(&self.route, offset, start);
+            context.progress.lock().note_loss(&self.route, (offset, start), context.now());
             return self.jump(start);
         }
         // The leader knows no epoch as late as the position's, so it has none of that epoch's records.

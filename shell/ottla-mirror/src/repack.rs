@@ -8,8 +8,8 @@ use bytes::Bytes;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{
-    BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, TimestampType, legacy,
-    records,
+    BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, Record, TimestampType,
+    legacy, records,
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,8 @@ pub(crate) struct OutgoingBatch {
     pub(crate) records: u64,
     /// Their target offsets count from the start of this batch.
     pub(crate) runs: Vec<OffsetRun>,
+    /// The position after its last record. That may be in the middle of a batch of the source.
+    pub(crate) next: SourcePosition,
 }
 
 impl SourcePosition {
@@ -66,14 +68,10 @@ pub(crate) fn repack(
     from: SourcePosition,
     bytes_max: usize,
 ) -> Result<(Vec<OutgoingBatch>, SourcePosition), BatchError> {
-    let aborted = fetched.aborted_transactions.iter().flatten();
-    let mut aborted: Vec<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
-    aborted.sort_unstable();
     let mut packer = BatchPacker {
         position: from,
         bytes_max,
-        aborted: aborted.into(),
-        aborting: BTreeSet::new(),
+        aborts: AbortFilter::new(fetched),
         open: None,
         done: Vec::new(),
     };
@@ -95,6 +93,35 @@ pub(crate) fn repack(
     Ok((packer.done, packer.position))
 }
 
+/// The committed records from offset `from` on, with their own offsets, and the offset after them.
+pub(crate) fn committed_records(
+    fetched: &PartitionData,
+    from: i64,
+) -> Result<(Vec<Record>, i64), BatchError> {
+    let (mut aborts, mut found, mut next) = (AbortFilter::new(fetched), Vec::new(), from);
+    let mut rest = fetched.records.clone().unwrap_or_default();
+    while let Some(entry) = next_entry(&mut rest)? {
+        if legacy::is_legacy(&entry) {
+            for one in legacy::messages(&entry, UNPACKED_BYTES_MAX)? {
+                let legacy::LegacyMessage { offset, timestamp, key, value, .. } = one;
+                found.push(Record { offset, timestamp, key, value, headers: Vec::new() });
+                next = next.max(offset.saturating_add(1));
+            }
+            continue;
+        }
+        let header = BatchHeader::parse(&entry)?;
+        header.verify_crc(&entry)?;
+        if aborts.is_committed_data(&header, &entry)? {
+            for record in records(&header, &entry, UNPACKED_BYTES_MAX)? {
+                found.push(record?);
+            }
+        }
+        next = next.max(header.next_offset());
+    }
+    found.retain(|record| record.offset >= from);
+    Ok((found, next))
+}
+
 /// Splits off one batch or one old message. Brokers cut an answer at its size limit, so the last may be incomplete.
 fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
     let Some([.., a, b, c, d]) = rest.first_chunk::<LENGTH_END>() else { return Ok(None) };
@@ -103,15 +130,53 @@ fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
     Ok((LENGTH_END + size <= rest.len()).then(|| rest.split_to(LENGTH_END + size)))
 }
 
-struct BatchPacker {
-    position: SourcePosition,
-    bytes_max: usize,
+/// Follows the aborted transactions through the batches of one answer.
+struct AbortFilter {
     /// Aborted transactions that begin at a later offset: first offset and producer id.
     aborted: VecDeque<(i64, i64)>,
     /// The producers that have an aborted transaction at the position.
     aborting: BTreeSet<i64>,
-    open: Option<(Compression, BatchBuilder, Vec<OffsetRun>)>,
+}
+
+impl AbortFilter {
+    fn new(fetched: &PartitionData) -> AbortFilter {
+        let aborted = fetched.aborted_transactions.iter().flatten();
+        let mut aborted: Vec<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
+        aborted.sort_unstable();
+        AbortFilter { aborted: aborted.into(), aborting: BTreeSet::new() }
+    }
+
+    fn is_committed_data(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<bool, BatchError> {
+        while self.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
+            self.aborting.extend(self.aborted.pop_front().map(|(_, producer)| producer));
+        }
+        if !header.is_control() {
+            return Ok(!(header.is_transactional() && self.aborting.contains(&header.producer_id)));
+        }
+        if matches!(first_of(header, batch)?, Some(ControlRecord::Abort(_))) {
+            self.aborting.remove(&header.producer_id);
+        }
+        Ok(false)
+    }
+}
+
+struct BatchPacker {
+    position: SourcePosition,
+    bytes_max: usize,
+    aborts: AbortFilter,
+    open: Option<OpenBatch>,
     done: Vec<OutgoingBatch>,
+}
+
+struct OpenBatch {
+    codec: Compression,
+    builder: BatchBuilder,
+    runs: VecDeque<OffsetRun>,
+    next: SourcePosition,
 }
 
 /// A record's offset, time, key and value, and its headers.
@@ -123,25 +188,25 @@ impl BatchPacker {
         if header.last_offset() < self.position.offset {
             return Ok(());
         }
-        while self.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
-            self.aborting.extend(self.aborted.pop_front().map(|(_, producer)| producer));
+        let mut after = self.position;
+        if i64::from(header.records_count) != header.next_offset() - after.offset {
+            after.gaps_end = header.next_offset();
         }
-        if header.is_control() {
-            if matches!(first_of(header, &batch)?, Some(ControlRecord::Abort(_))) {
-                self.aborting.remove(&header.producer_id);
-            }
-        } else if !(header.is_transactional() && self.aborting.contains(&header.producer_id)) {
-            self.copy(header, batch)?;
+        after.newest_ms = after.newest_ms.max(header.max_timestamp);
+        after.advance(header.next_offset(), header.partition_leader_epoch);
+        if self.aborts.is_committed_data(header, &batch)? {
+            self.copy(header, batch, after)?;
         }
-        if i64::from(header.records_count) != header.next_offset() - self.position.offset {
-            self.position.gaps_end = header.next_offset();
-        }
-        self.position.newest_ms = self.position.newest_ms.max(header.max_timestamp);
-        self.position.advance(header.next_offset(), header.partition_leader_epoch);
+        self.position = after;
         Ok(())
     }
 
-    fn copy(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), BatchError> {
+    fn copy(
+        &mut self,
+        header: &BatchHeader,
+        batch: Bytes,
+        next: SourcePosition,
+    ) -> Result<(), BatchError> {
         let (codec, count) = (header.compression()?, i64::from(header.records_count));
         let least = if codec == Compression::None { PLAIN_BYTES_MIN } else { PACKED_BYTES_MIN };
         let is_whole = header.base_offset >= self.position.offset
@@ -152,14 +217,20 @@ impl BatchPacker {
         if is_whole && has_own_times && (least..=self.bytes_max).contains(&batch.len()) {
             self.close();
             let runs = vec![OffsetRun { source: header.base_offset, target: 0, count }];
-            self.done.push(OutgoingBatch { bytes: batch, records: count.unsigned_abs(), runs });
+            self.done.push(OutgoingBatch {
+                bytes: batch,
+                records: count.unsigned_abs(),
+                runs,
+                next,
+            });
             return Ok(());
         }
         let mut records = records(header, &batch, UNPACKED_BYTES_MAX)?;
         while let Some(record) = records.next_ref() {
             let record = record?;
             let headers: Vec<_> = record.headers().collect();
-            self.push(codec, (record.offset, record.timestamp, record.key, record.value), &headers);
+            let loose = (record.offset, record.timestamp, record.key, record.value);
+            self.push((codec, next), loose, &headers);
         }
         Ok(())
     }
@@ -167,14 +238,22 @@ impl BatchPacker {
     fn take_legacy(&mut self, entry: &Bytes) -> Result<(), BatchError> {
         for one in legacy::messages(entry, UNPACKED_BYTES_MAX)? {
             let record = (one.offset, one.timestamp, one.key.as_deref(), one.value.as_deref());
-            self.push(one.compression, record, &[]);
-            self.position.advance(self.position.offset.max(one.offset.saturating_add(1)), -1);
-            self.position.gaps_end = self.position.offset;
+            let mut after = self.position;
+            after.advance(after.offset.max(one.offset.saturating_add(1)), -1);
+            after.gaps_end = after.offset;
+            self.push((one.compression, after), record, &[]);
+            self.position = after;
         }
         Ok(())
     }
 
-    fn push(&mut self, codec: Compression, record: LooseRecord<'_>, headers: &[LooseHeader<'_>]) {
+    /// `after` is the position after the batch that the record comes from.
+    fn push(
+        &mut self,
+        (codec, after): (Compression, SourcePosition),
+        record: LooseRecord<'_>,
+        headers: &[LooseHeader<'_>],
+    ) {
         let (offset, timestamp, key, value) = record;
         if offset < self.position.offset {
             return;
@@ -184,27 +263,40 @@ impl BatchPacker {
         let size = RECORD_OVERHEAD + length(key) + length(value) + pairs.sum::<usize>();
         // A codec may add a little to bytes that it cannot compress.
         let limit = (self.bytes_max - self.bytes_max / 8).min(BUILT_BYTES_MAX);
-        if self.open.as_ref().is_some_and(|(open_codec, builder, _)| {
-            *open_codec != codec || builder.estimated_size() + size > limit
-        }) {
+        let is_full = |open: &OpenBatch| open.builder.estimated_size() + size > limit;
+        if self.open.as_ref().is_some_and(|open| open.codec != codec || is_full(open)) {
             self.close();
         }
-        let (_, builder, runs) = self.open.get_or_insert_with(|| {
+        let OpenBatch { builder, runs, next, .. } = self.open.get_or_insert_with(|| {
             let options = BatchOptions { compression: codec, ..BatchOptions::default() };
-            (codec, BatchBuilder::new(options), Vec::new())
+            OpenBatch {
+                codec,
+                builder: BatchBuilder::new(options),
+                runs: VecDeque::new(),
+                next: after,
+            }
         });
         let run = OffsetRun { source: offset, target: builder.last_offset() + 1, count: 1 };
         builder.push_at(run.target, timestamp, key, value, headers.iter().copied());
-        if !runs.last_mut().is_some_and(|last| last.absorb(run)) {
-            runs.truncate(BATCH_RUNS_MAX - 1);
-            runs.push(run);
+        if !runs.back_mut().is_some_and(|last| last.absorb(run)) {
+            if runs.len() == BATCH_RUNS_MAX {
+                runs.remove(1);
+            }
+            runs.push_back(run);
         }
+        let offset = offset.saturating_add(1);
+        *next = SourcePosition { offset, gaps_end: after.gaps_end.min(offset), ..after };
     }
 
     fn close(&mut self) {
-        if let Some((_, builder, runs)) = self.open.take() {
+        if let Some(OpenBatch { builder, runs, next, .. }) = self.open.take() {
             let records = builder.len() as u64;
-            self.done.push(OutgoingBatch { bytes: builder.build(), records, runs });
+            self.done.push(OutgoingBatch {
+                bytes: builder.build(),
+                records,
+                runs: runs.into(),
+                next,
+            });
         }
     }
 }
@@ -218,8 +310,8 @@ const BUILT_BYTES_MAX: usize = 256 << 10;
 /// Upper bounds for the numbers in a record, and for the length of a key or value.
 const RECORD_OVERHEAD: usize = 26;
 const FIELD_OVERHEAD: usize = 5;
-pub(crate) const UNPACKED_BYTES_MAX: usize = 512 << 20;
-/// A compacted batch may have a run for each record. Its first ones and its last one are kept.
+const UNPACKED_BYTES_MAX: usize = 512 << 20;
+/// A compacted batch may have a run for each record. Its first one and its last ones are kept.
 const BATCH_RUNS_MAX: usize = 32;
 
 #[cfg(test)]

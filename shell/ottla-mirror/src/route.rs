@@ -1,8 +1,10 @@
 //! The way of one partition, and the records that travel on it.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_client::TopicPartition;
+use ottla_client::cluster::Topic;
 use ottla_protocol::Uuid;
 
 use crate::repack::{OutgoingBatch, SourcePosition};
@@ -29,9 +31,50 @@ pub(crate) struct Parcel {
     pub(crate) next: SourcePosition,
 }
 
+/// Takes the first parcels with at most `bytes_max`, and splits the last of them. It always takes one batch.
+pub(crate) fn take_slice(waiting: &mut VecDeque<Parcel>, bytes_max: usize) -> Vec<Parcel> {
+    let (mut slice, mut bytes) = (Vec::new(), 0);
+    while let Some(mut parcel) = waiting.pop_front() {
+        let fits = |batch: &&OutgoingBatch| {
+            let is_first = bytes == 0;
+            bytes += batch.bytes.len();
+            is_first || bytes <= bytes_max
+        };
+        let count = parcel.batches.iter().take_while(fits).count();
+        if count == parcel.batches.len() {
+            slice.push(parcel);
+            continue;
+        }
+        let batches = Vec::from_iter(parcel.batches.drain(..count));
+        if let Some(next) = batches.last().map(|last| last.next) {
+            slice.push(Parcel { route: Arc::clone(&parcel.route), batches, next });
+        }
+        waiting.push_front(parcel);
+        break;
+    }
+    slice
+}
+
 impl CopyRoute {
     /// Names the position in the state topic. A topic that is created again has another id, so it gets a new position.
     pub(crate) fn key(&self) -> String {
-        format!("{}/{}/{}", self.target.topic, self.target.partition, self.source_id)
+        position_key(&self.target.topic, self.target.partition, self.source_id)
     }
+
+    /// One route for each partition of `source`.
+    pub(crate) fn all(source: &Topic, copy: &Topic, batch_bytes_max: usize) -> Vec<Arc<CopyRoute>> {
+        let routes = source.partitions.iter().map(|partition| CopyRoute {
+            source: TopicPartition::new(&source.name, partition.index),
+            source_id: source.id,
+            target: TopicPartition::new(&copy.name, partition.index),
+            target_id: copy.id,
+            leader: (partition.leader >= 0).then_some((partition.leader, partition.leader_epoch)),
+            batch_bytes_max,
+        });
+        routes.map(Arc::new).collect()
+    }
+}
+
+pub(crate) fn position_key(target: &str, partition: i32, source_id: Uuid) -> String {
+    format!("{target}/{partition}/{source_id}")
 }

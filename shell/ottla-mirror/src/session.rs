@@ -1,29 +1,34 @@
 //! One stretch of copying with one producer. Any error ends it. The next session fences this one, and goes on from the
 //! positions that the target has committed, so no session needs to know the outcome of a failed request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::relay::{BatchRelay, RelayFailure};
 use ottla_client::{Error, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::{Env, MonoTime};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::ErrorCode;
 use tokio::sync::{mpsc, watch};
 
-use crate::context::{FETCH_BYTES_MAX, FETCH_BYTES_MIN, MirrorContext, OwnedTask, offsets};
+use crate::context::{
+    FETCH_BYTES_MAX, FETCH_BYTES_MIN, MirrorContext, OwnedTask, offsets, pause_after,
+};
 use crate::error::MirrorError::{Source, Target};
 use crate::error::{MirrorError, MirrorResult};
+use crate::lease;
 use crate::offset_map::OffsetRun;
 use crate::plan::RoutePlanner;
 use crate::positions::PositionBook;
 use crate::progress::{MirrorSide, Obstacle};
 use crate::reader::{LeaderReader, SourceCursor, next_size};
-use crate::route::{CopyRoute, Parcel};
-use crate::state_topic::{NOTES, POSITIONS, STATE_PREFIX, StateTable, pack};
+use crate::route::{CopyRoute, Parcel, take_slice};
+use crate::state_topic::{NOTES, POSITIONS, StateTable, pack, state_topic};
 use crate::survey::SourceView;
 use crate::topics;
+use crate::walk::first_record;
 
 /// One run of a mirror. It outlasts its sessions.
 pub(crate) struct MirrorInstance<E: Env> {
@@ -39,6 +44,8 @@ pub(crate) struct MirrorInstance<E: Env> {
     pub(crate) stop: watch::Receiver<bool>,
     /// The rate limit allows the next bytes at this time.
     pub(crate) paced_until: MonoTime,
+    /// The time that the last write was allowed beyond the usual. If it has failed, the next transactions get that too.
+    pub(crate) patience: Duration,
 }
 
 pub(crate) struct MirrorSession<'a, E: Env> {
@@ -52,29 +59,37 @@ pub(crate) struct MirrorSession<'a, E: Env> {
     readers: Vec<OwnedTask>,
     /// Holding a sender keeps the channel open without readers.
     parcels: (mpsc::Sender<Vec<Parcel>>, mpsc::Receiver<Vec<Parcel>>),
+    /// Received, and not written yet. On a slow link one fetch fills many transactions.
+    waiting: VecDeque<Parcel>,
+    /// The leader in the source from which the last records came.
+    last_leader: Option<i32>,
     /// Records and bytes of the open transaction.
     written: (u64, u64),
     /// The offsets that a mirror with an end has yet to reach.
     goals: BTreeMap<TopicPartition, i64>,
+    /// The partitions that have got a goal.
+    aimed: BTreeSet<TopicPartition>,
 }
 
 impl<E: Env> MirrorInstance<E> {
     /// Fences all earlier sessions, and reads their positions.
     pub(crate) async fn open(&mut self) -> MirrorResult<MirrorSession<'_, E>> {
         let context = Arc::clone(&self.context);
-        let (target, topic) = (&context.target, Str::from(format!("{STATE_PREFIX}{}", self.name)));
+        let (target, topic) = (&context.target, state_topic(&self.name));
         topics::prepare_state(&context, &topic).await.map_err(Target)?;
         let mut notes = StateTable::new(&topic, NOTES);
         notes.catch_up(target).await.map_err(Target)?;
         // The claim comes before the fence. So a fenced instance sees it, and does not fence its successor in turn.
         if !self.has_claimed || !notes.entries.contains_key(OWNER) {
-            let claim = [(OWNER.to_owned(), Some(self.id.clone()))];
+            let claim = [(OWNER.to_owned(), Some(self.id.clone())), lease::heartbeat(&context)];
             notes.append(target, &claim).await.map_err(Target)?;
             self.has_claimed = true;
         }
         self.check_owner(&notes)?;
+        context.progress.lock().is_owner = true;
         let id = format!("ottla-mirror-{}", self.name).into();
-        let relay = BatchRelay::open(target.clone(), id, TRANSACTION_MAX).await.map_err(Target)?;
+        let limit = TRANSACTION_MAX + self.patience;
+        let relay = BatchRelay::open(target.clone(), id, limit).await.map_err(Target)?;
         let mut positions = StateTable::new(&topic, POSITIONS);
         positions.catch_up(target).await.map_err(Target)?;
         let invalid = |fault| Target(Error::Invalid(format!("in topic \"{topic}\", {fault}")));
@@ -89,8 +104,11 @@ impl<E: Env> MirrorInstance<E> {
             routes: None,
             readers: Vec::new(),
             parcels: mpsc::channel(1),
+            waiting: VecDeque::new(),
+            last_leader: None,
             written: (0, 0),
             goals: BTreeMap::new(),
+            aimed: BTreeSet::new(),
         })
     }
 
@@ -118,9 +136,9 @@ impl<E: Env> MirrorSession<'_, E> {
 
     async fn copy(&mut self) -> MirrorResult {
         self.review().await?;
-        self.find_goals().await?;
+        self.read_gaps().await;
         let env = self.context.env.clone();
-        let mut review_at = next_review(&env);
+        let mut review_at = next_review(&env, Duration::ZERO);
         let (mut commit_at, mut commit_after) = (None::<MonoTime>, COMMIT_AFTER_MIN);
         while !*self.instance.stop.borrow() && !self.has_reached_goals() {
             let (now, paced_until) = (env.now(), self.instance.paced_until);
@@ -133,8 +151,9 @@ impl<E: Env> MirrorSession<'_, E> {
             }
             if review_at <= now {
                 self.commit(true).await?;
+                let began = env.now();
                 self.review().await?;
-                (review_at, commit_at) = (next_review(&env), None);
+                (review_at, commit_at) = (next_review(&env, env.now().since(began)), None);
                 continue;
             }
             let wake_at = commit_at.map_or(now + LOOK_EVERY, |at| at.min(now + LOOK_EVERY));
@@ -144,9 +163,12 @@ impl<E: Env> MirrorSession<'_, E> {
                 _ = self.instance.stop.changed() => break,
                 Ok(()) = self.instance.views.changed() => review_at = now,
                 () = env.sleep_until(if is_paced { wake_at.min(paced_until) } else { wake_at }) => {}
-                Some(parcels) = self.parcels.1.recv(), if !is_paced => {
+                Some(parcels) = self.parcels.1.recv(), if self.waiting.is_empty() => {
+                    self.waiting = parcels.into();
+                }
+                () = std::future::ready(()), if !is_paced && !self.waiting.is_empty() => {
                     commit_at.get_or_insert(env.now() + commit_after);
-                    self.write(parcels).await?;
+                    self.write().await?;
                 }
             }
         }
@@ -173,24 +195,41 @@ impl<E: Env> MirrorSession<'_, E> {
             }
         }
         let shown =
-            opened.into_iter().map(|(route, (at, map))| (Arc::clone(route), at.offset, map));
-        let mut progress = context.progress.lock();
-        progress.follow(shown.collect(), context.now());
-        progress.note_up(MirrorSide::Target);
-        self.goals.retain(|source, _| progress.partitions.contains_key(source));
-        drop(progress);
+            opened.into_iter().map(|(route, (_, copy))| (Arc::clone(route), copy)).collect();
+        let without_route = planner.without_route(&context, (&view, &self.book), &routes);
+        {
+            let mut progress = context.progress.lock();
+            progress.follow(shown, without_route, context.now());
+            progress.note_up(MirrorSide::Target);
+            self.goals.retain(|source, _| progress.partitions.contains_key(source));
+            self.aimed.retain(|source| progress.partitions.contains_key(source));
+        }
         routes.retain(|route| !is_held(route));
         if self.routes.as_ref() != Some(&routes) {
             self.routes = Some(routes);
             self.start_readers(cursors);
         }
-        Ok(())
+        self.find_goals().await
+    }
+
+    /// Reads the gaps that earlier sessions have left in the target, before they are too many to remember.
+    async fn read_gaps(&mut self) {
+        for route in self.routes.iter().flatten() {
+            for gap in self.book.open(route).1.foreign.crowded() {
+                match first_record(&self.context.target, &route.target, gap.clone()).await {
+                    Ok(first) => self.book.settle(route, &gap, first),
+                    // The doubt stays. Only a mirror with groups needs the right to read the copies.
+                    Err(error) => return tracing::debug!(%error, "the mirror cannot read a gap"),
+                }
+            }
+        }
     }
 
     /// The new channel drops all that the old readers had fetched and the session has not written.
     fn start_readers(&mut self, cursors: BTreeMap<i32, Vec<SourceCursor>>) {
         self.readers.clear();
         self.parcels = mpsc::channel(1);
+        self.waiting.clear();
         let readers = i32::try_from(cursors.len()).unwrap_or(i32::MAX);
         for (leader, cursors) in cursors {
             let reader =
@@ -200,30 +239,36 @@ impl<E: Env> MirrorSession<'_, E> {
         }
     }
 
-    async fn write(&mut self, parcels: Vec<Parcel>) -> MirrorResult {
+    /// Writes as many of the waiting batches as the link takes in about a second.
+    async fn write(&mut self) -> MirrorResult {
+        let size = self.context.fetch_bytes.load(Ordering::Relaxed).unsigned_abs();
+        let parcels = take_slice(&mut self.waiting, size as usize);
         let mut batches = Vec::new();
         for Parcel { route, batches: own, .. } in &parcels {
             batches.extend(own.iter().map(|batch| (route.target.clone(), batch.bytes.clone())));
         }
         let bytes: u64 = batches.iter().map(|(_, bytes)| bytes.len() as u64).sum();
         let began = self.context.now();
-        let mut bases = match self.relay.write(batches).await {
+        let mut bases = match self.send(batches).await {
             Ok(bases) => bases.into_iter(),
             Err(failure) => return Err(self.refused(&parcels, failure)),
         };
         for Parcel { route, batches, next } in &parcels {
-            let mut runs = Vec::new();
+            let (mut runs, mut places) = (Vec::new(), Vec::new());
             for (batch, base) in batches.iter().zip(&mut bases) {
                 runs.extend(
                     batch.runs.iter().map(|run| OffsetRun { target: base + run.target, ..*run }),
                 );
+                places.push(base..base.saturating_add_unsigned(batch.records));
                 self.written.0 += batch.records;
+                self.last_leader = route.leader.map(|(leader, _)| leader);
             }
             if !runs.is_empty() {
                 self.context.progress.lock().unblock(&Obstacle::Writing(route.source.clone()));
             }
+            self.book.note_batches(route, &places);
             let lost = self.book.advance(route, &runs, *next);
-            self.context.progress.lock().totals.lost += lost;
+            self.context.progress.lock().add_lost(lost, began);
             if self.goals.get(&route.source).is_some_and(|goal| *goal <= next.offset) {
                 self.goals.remove(&route.source);
             }
@@ -233,12 +278,31 @@ impl<E: Env> MirrorSession<'_, E> {
         Ok(())
     }
 
+    /// A record cannot be split. If it is far larger than the link has proved to take, it gets the time that it needs on the
+    /// slowest link.
+    async fn send(
+        &mut self,
+        batches: Vec<(TopicPartition, Bytes)>,
+    ) -> Result<Vec<i64>, RelayFailure> {
+        let bytes: u64 = batches.iter().map(|(_, bytes)| bytes.len() as u64).sum();
+        let usual = u64::from(self.context.fetch_bytes.load(Ordering::Relaxed).unsigned_abs());
+        let seconds = if bytes > 2 * usual { bytes / SLOWEST_BYTES_PER_SECOND } else { 0 };
+        let patience = Duration::from_secs(seconds).min(PATIENCE_MAX);
+        self.relay.set_patience(patience);
+        if !batches.is_empty() {
+            self.instance.patience = patience;
+        }
+        self.relay.write(batches).await
+    }
+
     /// Sets the time and the size of the next write.
     fn pace(&mut self, bytes: u64, began: MonoTime) {
         let context = &self.context;
         let mut size = context.fetch_bytes.load(Ordering::Relaxed);
-        if bytes > 0 {
-            size = next_size(size, context.now().since(began));
+        let next = next_size(size, context.now().since(began));
+        // A few quick bytes prove nothing about the link.
+        if next < size || bytes >= u64::from(size.unsigned_abs() / 4) {
+            size = next;
         }
         if let rate @ 1.. = context.options.bytes_per_second {
             self.instance.paced_until = began + Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -265,25 +329,41 @@ impl<E: Env> MirrorSession<'_, E> {
     }
 
     async fn commit(&mut self, with_maps: bool) -> MirrorResult {
+        if self.written.0 > 0 {
+            self.copy_schemas().await?;
+        }
         let positions = TopicPartition::new(&self.notes.partition.topic, POSITIONS);
         let batches = pack(&self.book.entries(with_maps), self.context.env.wall_ms());
         let batches = batches.into_iter().map(|batch| (positions.clone(), batch)).collect();
-        self.relay.write(batches).await.map_err(|failure| Target(failure.error))?;
+        self.send(batches).await.map_err(|failure| Target(failure.error))?;
         self.relay.commit().await.map_err(Target)?;
         let (records, bytes) = std::mem::take(&mut self.written);
         let mut progress = self.context.progress.lock();
         progress.totals.records += records;
         progress.totals.bytes += bytes;
-        self.book.committed(|route, offset, map| progress.note_commit(route, offset, map));
+        self.book.committed(|route, copy| progress.note_commit(route, copy));
         Ok(())
+    }
+
+    /// The records of the open transaction may use schemas that are newer than the last review.
+    async fn copy_schemas(&mut self) -> MirrorResult {
+        let near = self.last_leader.map_or(ottla_client::Target::Any, ottla_client::Target::Broker);
+        if self.instance.planner.schemas.follow(&self.context, near).await? {
+            return Ok(());
+        }
+        self.instance.was_refused = true;
+        Err(Target(Error::Invalid(
+            "the open transaction has records without their schema".to_owned(),
+        )))
     }
 
     async fn find_goals(&mut self) -> MirrorResult {
         if self.context.options.until_caught_up {
-            let all = Vec::from_iter(self.context.progress.lock().partitions.keys().cloned());
+            let mut all = Vec::from_iter(self.context.progress.lock().partitions.keys().cloned());
+            all.retain(|source| self.aimed.insert(source.clone()));
             let ends = |seen| offsets(&self.context.source, &all, OffsetSpec::Latest, seen);
             // Committed records may stand behind an open transaction.
-            self.goals = ends(Isolation::ReadUncommitted).await.map_err(Source)?;
+            self.goals.extend(ends(Isolation::ReadUncommitted).await.map_err(Source)?);
             let stable = ends(Isolation::ReadCommitted).await.map_err(Source)?;
             if let Some((source, at)) =
                 stable.iter().find(|(one, at)| self.goals.get(one) > Some(at))
@@ -305,8 +385,8 @@ impl<E: Env> MirrorSession<'_, E> {
 }
 
 /// The time varies, so that two mirrors that have both yielded a topic do not claim it at the same moment again.
-fn next_review(env: &impl Env) -> MonoTime {
-    env.now() + REVIEW_EVERY + Duration::from_millis(env.random_u64() % 2000)
+fn next_review(env: &impl Env, took: Duration) -> MonoTime {
+    env.now() + pause_after(REVIEW_EVERY, took) + Duration::from_millis(env.random_u64() % 2000)
 }
 
 /// The key of the note with the id of the newest instance.
@@ -324,6 +404,10 @@ const LASTING: [ErrorCode; 8] = [
 ];
 /// The target aborts the transaction of a mirror that has vanished after this time.
 const TRANSACTION_MAX: Duration = Duration::from_secs(60);
+/// Half of 50 kbit/s.
+const SLOWEST_BYTES_PER_SECOND: u64 = 3000;
+/// Brokers allow transactions of 15 minutes by default.
+const PATIENCE_MAX: Duration = Duration::from_secs(14 * 60);
 const ABORT_MAX: Duration = Duration::from_secs(2);
 const COMMIT_AFTER_MIN: Duration = Duration::from_millis(100);
 const COMMIT_AFTER_MAX: Duration = Duration::from_secs(2);

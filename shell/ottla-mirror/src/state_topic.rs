@@ -1,28 +1,33 @@
 //! The compacted topic in the target that holds a mirror's state.
 //!
 //! Partition 0 has the positions, written in the transactions of the copies. Partition 1 has notes outside of any
-//! transaction: the instance that owns the name, and the origins of topics.
+//! transaction: the instance that owns the name and its heartbeat, the origins and the settings of topics, and the offsets
+//! that groups have got.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, Target, TopicPartition};
+use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::Str;
+use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{FetchRequest, ProduceRequest};
-use ottla_protocol::records::{BatchBuilder, BatchError, BatchHeader, BatchOptions, records};
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::records::{BatchBuilder, BatchOptions, Compression};
 
-use crate::context::offsets;
-use crate::repack::{OutgoingBatch, SourcePosition, UNPACKED_BYTES_MAX, repack};
+use crate::context::offset;
+use crate::repack::committed_records;
+use crate::walk::{fetch, leader};
 
 /// The start of every state topic's name.
 pub(crate) const STATE_PREFIX: &str = "__ottla_mirror_";
 pub(crate) const POSITIONS: i32 = 0;
 pub(crate) const NOTES: i32 = 1;
+
+/// The state topic of the mirror with this name.
+pub(crate) fn state_topic(name: &str) -> Str {
+    format!("{STATE_PREFIX}{name}").into()
+}
 
 /// A key with its JSON, or without it to delete the key.
 pub(crate) type StateEntry = (String, Option<String>);
@@ -53,15 +58,16 @@ impl StateTable {
         self.next = self.next.max(self.offset(client, OffsetSpec::Earliest).await?);
         let mut moved_at = client.env().now();
         while self.next < end {
-            let fetched = self.fetch(client).await;
-            let fetched = fetched.inspect_err(|_| client.forget(&self.partition.topic))?;
+            let fetched = fetch(client, &self.partition, self.next, FETCH_BYTES).await?;
             let unreadable =
                 |error| Error::Invalid(format!("cannot read {}: {error}", self.partition));
-            let read = repack(&fetched, SourcePosition::at(self.next), usize::MAX);
-            let (batches, next) = read.map_err(unreadable)?;
-            apply(&mut self.entries, &batches).map_err(unreadable)?;
-            if next.offset > self.next {
-                (self.next, moved_at) = (next.offset, client.env().now());
+            let (records, next) = committed_records(&fetched, self.next).map_err(unreadable)?;
+            let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
+            for record in records {
+                self.apply((record.key.map(text).unwrap_or_default(), record.value.map(text)));
+            }
+            if next > self.next {
+                (self.next, moved_at) = (next, client.env().now());
             } else if client.env().now().since(moved_at) > OPEN_TRANSACTION_MAX {
                 let doing = format!("the wait for an open transaction in {}", self.partition);
                 return Err(Error::Timeout { doing, after: OPEN_TRANSACTION_MAX });
@@ -76,106 +82,89 @@ impl StateTable {
         client: &Client<E>,
         entries: &[StateEntry],
     ) -> Result<()> {
-        for batch in pack(entries, client.env().wall_ms()) {
-            let produced = self.produce(client, batch).await;
-            produced.inspect_err(|_| client.forget(&self.partition.topic))?;
-        }
+        self.put(client, entries).await?;
         self.catch_up(client).await
     }
 
+    /// Appends entries outside of a transaction.
+    pub(crate) async fn put<E: Env>(
+        &mut self,
+        client: &Client<E>,
+        entries: &[StateEntry],
+    ) -> Result<()> {
+        for batch in pack(entries, client.env().wall_ms()) {
+            produce(client, &self.partition, batch).await?;
+        }
+        entries.iter().for_each(|entry| self.apply(entry.clone()));
+        Ok(())
+    }
+
+    fn apply(&mut self, (key, value): StateEntry) {
+        match value {
+            Some(value) => self.entries.insert(key, value),
+            None => self.entries.remove(&key),
+        };
+    }
+
     async fn offset<E: Env>(&self, client: &Client<E>, spec: OffsetSpec) -> Result<i64> {
-        let wanted = std::slice::from_ref(&self.partition);
-        let found = offsets(client, wanted, spec, Isolation::ReadUncommitted).await?;
-        found
-            .into_values()
-            .next()
-            .ok_or_else(|| self.failure(ErrorCode::UnknownServerError, "read"))
+        offset(client, &self.partition, spec, Isolation::ReadUncommitted).await
     }
+}
 
-    async fn leader<E: Env>(&self, client: &Client<E>) -> Result<Target> {
-        let TopicPartition { topic, partition } = &self.partition;
-        let cluster = client.topics(std::slice::from_ref(topic), false).await?;
-        let leader = cluster.leader(topic, *partition).map(|(id, _)| Target::Broker(id));
-        leader.ok_or_else(|| self.failure(ErrorCode::LeaderNotAvailable, "reach"))
-    }
-
-    async fn fetch<E: Env>(&self, client: &Client<E>) -> Result<PartitionData> {
-        let partitions = vec![FetchPartition {
-            partition: self.partition.partition,
-            fetch_offset: self.next,
-            partition_max_bytes: FETCH_BYTES,
-            ..Default::default()
-        }];
-        let topic = self.partition.topic.clone();
-        let request = FetchRequest {
-            max_wait_ms: 200,
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            isolation_level: 1,
-            topics: vec![FetchTopic { topic, partitions, ..Default::default() }],
-            ..Default::default()
-        };
-        let leader = self.leader(client).await?;
-        let response = client.call(leader, Lane::default(), &request, Duration::ZERO).await?;
-        let answer = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let answer = answer.ok_or_else(|| self.failure(ErrorCode::UnknownServerError, "read"))?;
-        Error::check(answer.error_code, || format!("read {}", self.partition), None)?;
-        Ok(answer)
-    }
-
-    async fn produce<E: Env>(&self, client: &Client<E>, batch: Bytes) -> Result<()> {
-        let (name, index) = (self.partition.topic.clone(), self.partition.partition);
-        let partition_data =
-            vec![PartitionProduceData { index, records: Some(batch), ..Default::default() }];
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: 10_000,
-            topic_data: vec![TopicProduceData { name, partition_data, ..Default::default() }],
-            ..Default::default()
-        };
-        let leader = self.leader(client).await?;
+/// One attempt to append a batch outside of a transaction.
+pub(crate) async fn produce<E: Env>(
+    client: &Client<E>,
+    to: &TopicPartition,
+    batch: Bytes,
+) -> Result<()> {
+    let (name, index) = (to.topic.clone(), to.partition);
+    let partition_data =
+        vec![PartitionProduceData { index, records: Some(batch), ..Default::default() }];
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 10_000,
+        topic_data: vec![TopicProduceData { name, partition_data, ..Default::default() }],
+        ..Default::default()
+    };
+    let answered = async {
+        let leader = leader(client, to).await?;
         let response = client.call(leader, Lane::default(), &request, Duration::ZERO).await?;
         let answer = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-        let code = answer.map_or(-1, |answer| answer.error_code);
-        Error::check(code, || format!("write to {}", self.partition), None)
-    }
-
-    fn failure(&self, code: ErrorCode, verb: &str) -> Error {
-        Error::answer(code.code(), format!("{verb} {}", self.partition), None)
-    }
+        Error::check(
+            answer.map_or(-1, |answer| answer.error_code),
+            || format!("write to {to}"),
+            None,
+        )
+    };
+    answered.await.inspect_err(|_| client.forget(&to.topic))
 }
 
 /// Puts entries into batches.
-pub(crate) fn pack(entries: &[StateEntry], now_ms: i64) -> Vec<Bytes> {
-    let build = |entries: &[StateEntry]| {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        for (key, value) in entries {
+pub(crate) fn pack(mut entries: &[StateEntry], now_ms: i64) -> Vec<Bytes> {
+    let size = |(key, value): &StateEntry| key.len() + value.as_ref().map_or(0, String::len);
+    let mut batches = Vec::new();
+    while !entries.is_empty() {
+        let mut bytes = 0;
+        let fits = |entry: &&StateEntry| {
+            bytes += size(entry);
+            bytes <= BATCH_BYTES_MAX
+        };
+        let (some, rest) = entries.split_at(entries.iter().take_while(fits).count().max(1));
+        // The positions of many partitions would take a good part of a slow link.
+        let compression =
+            if bytes > PLAIN_BYTES_MAX { Compression::Lz4 } else { Compression::None };
+        let mut builder =
+            BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        for (key, value) in some {
             builder.push(now_ms, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
         }
-        builder.build()
-    };
-    entries.chunks(BATCH_ENTRIES_MAX).map(build).collect()
-}
-
-fn apply(
-    table: &mut BTreeMap<String, String>,
-    batches: &[OutgoingBatch],
-) -> Result<(), BatchError> {
-    let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-    for OutgoingBatch { bytes, .. } in batches {
-        for record in records(&BatchHeader::parse(bytes)?, bytes, UNPACKED_BYTES_MAX)? {
-            let record = record?;
-            let key = record.key.map(text).unwrap_or_default();
-            match record.value {
-                Some(value) => table.insert(key, text(value)),
-                None => table.remove(&key),
-            };
-        }
+        batches.push(builder.build());
+        entries = rest;
     }
-    Ok(())
+    batches
 }
 
-/// The largest entry has about 4 KB, and the topic takes batches of 1 MB.
-const BATCH_ENTRIES_MAX: usize = 128;
+const BATCH_BYTES_MAX: usize = 64 << 10;
+const PLAIN_BYTES_MAX: usize = 2 << 10;
 const FETCH_BYTES: i32 = 256 << 10;
 const OPEN_TRANSACTION_MAX: Duration = Duration::from_secs(30);

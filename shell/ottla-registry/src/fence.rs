@@ -14,7 +14,7 @@ const FIRST_PRODUCER_ID: i64 = 1 << 62;
 const EPOCHS: i64 = 1 << 14;
 
 /// The batch with these records for `offset`.
-pub(crate) fn batch_for(offset: i64, records: &[RegistryRecord], now_ms: i64) -> Bytes {
+pub fn batch_for(offset: i64, records: &[RegistryRecord], now_ms: i64) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions {
         producer_id: FIRST_PRODUCER_ID + offset / EPOCHS,
         producer_epoch: (offset % EPOCHS) as i16,

@@ -143,16 +143,59 @@ pub(crate) struct ServerFlags {
 }
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct MirrorFlags {
+    #[command(subcommand)]
+    pub(crate) command: Option<MirrorCommand>,
+    #[command(flatten)]
+    pub(crate) scope: MirrorScope,
+    /// Most bytes a second, such as 500KB or 20MiB.
+    #[arg(long, value_name = "BYTES", value_parser = ottla_tools::units::bytes)]
+    pub(crate) rate: Option<u64>,
+    /// Replicas of new topics. By default three, or as many as in the source if that is more, but at most one on each
+    /// broker.
+    #[arg(short, long, value_name = "N")]
+    pub(crate) replicas: Option<i16>,
+    /// Stop at the current end of the topics. Fails unless all that was named has arrived.
+    #[arg(short, long)]
+    pub(crate) exit: bool,
+    /// List what would be copied and what would be left out, and change nothing. Fails if the copy would.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// The format of --dry-run.
+    #[arg(short, long, value_enum, default_value_t, requires = "dry_run")]
+    pub(crate) output: Format,
+    /// Serve /metrics and /healthz at this address.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) metrics: Option<String>,
+    /// Stop when the process with this id has ended.
+    #[arg(long, hide = true, value_name = "PID")]
+    pub(crate) with_parent: Option<u32>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MirrorCommand {
+    /// Compare both sides: each record, and the settings, schemas and groups. Fails if they differ.
+    Verify {
+        #[command(flatten)]
+        scope: Box<MirrorScope>,
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Format,
+    },
+}
+
+/// The two clusters, and the things that go from one to the other.
+#[derive(Debug, Args)]
+pub(crate) struct MirrorScope {
     /// Topics to copy, as regular expressions for whole names. New topics that match are copied too.
     #[arg(required = true, value_name = "TOPIC")]
     pub(crate) topics: Vec<String>,
     /// The source: addresses of brokers, separated by commas, or the name of a profile.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) from: String,
+    #[arg(long, required = true, value_name = "HOST:PORT")]
+    pub(crate) from: Option<String>,
     /// The target: addresses of brokers, or the name of a profile.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) to: String,
+    #[arg(long, required = true, value_name = "HOST:PORT")]
+    pub(crate) to: Option<String>,
     /// File with TLS settings and the login for the source: a client.properties, as Kafka's tools take it.
     #[arg(long, value_name = "FILE")]
     pub(crate) from_config: Option<PathBuf>,
@@ -162,7 +205,7 @@ pub(crate) struct MirrorFlags {
     /// Topics to leave out; repeat the flag for more.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) exclude: Vec<String>,
-    /// Groups whose offsets are translated to the target; repeat the flag for more.
+    /// Consumer groups and share groups whose offsets are translated to the target; repeat the flag for more.
     #[arg(short, long, value_name = "PATTERN")]
     pub(crate) group: Vec<String>,
     /// Text before the name of each topic in the target.
@@ -172,22 +215,18 @@ pub(crate) struct MirrorFlags {
     /// id of the source cluster.
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Most bytes a second, such as 500KB or 20MiB.
-    #[arg(long, value_name = "BYTES", value_parser = ottla_tools::units::bytes)]
-    pub(crate) rate: Option<u64>,
-    /// Replicas of new topics. By default three, or as many as in the source if that is more, but at most one on each
-    /// broker.
-    #[arg(short, long, value_name = "N")]
-    pub(crate) replicas: Option<i16>,
-    /// Stop at the current end of the topics instead of waiting for more records.
-    #[arg(short, long)]
-    pub(crate) exit: bool,
-    /// Serve /metrics and /healthz at this address.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) metrics: Option<String>,
-    /// Stop when the process with this id has ended.
-    #[arg(long, hide = true, value_name = "PID")]
-    pub(crate) with_parent: Option<u32>,
+    /// Leave the schemas behind.
+    #[arg(long)]
+    pub(crate) no_schemas: bool,
+    /// Change no setting of an existing topic, and accept that it may keep less than the source.
+    #[arg(long)]
+    pub(crate) keep_settings: bool,
+    /// Add the source's ACLs to the target.
+    #[arg(long)]
+    pub(crate) acls: bool,
+    /// Set the source's quotas in the target.
+    #[arg(long)]
+    pub(crate) quotas: bool,
 }
 
 #[derive(Debug, Args)]

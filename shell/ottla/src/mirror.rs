@@ -1,4 +1,4 @@
-//! `ottla mirror`: reads the flags, runs a mirror, and shows its progress.
+//! `ottla mirror`: reads the flags, runs a mirror and shows its progress, or prints a report.
 
 use std::convert::Infallible;
 use std::io::IsTerminal;
@@ -10,12 +10,15 @@ use ottla_config::{BrokerConfig, Layers, Setting};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
 use ottla_http::{HttpServer, MirrorPage};
-use ottla_mirror::{Mirror, MirrorError, MirrorOptions, MirrorProgress, MirrorSummary, NameChoice};
-use ottla_tools::commands::endpoint;
+use ottla_mirror::{
+    Mirror, MirrorError, MirrorLine, MirrorOptions, MirrorProgress, MirrorReport, MirrorSummary,
+    NameChoice,
+};
+use ottla_tools::commands::{Format, endpoint};
 use ottla_tools::exit::Exit;
 use ottla_tools::output;
 
-use crate::cli::MirrorFlags;
+use crate::cli::{MirrorCommand, MirrorFlags, MirrorScope};
 use crate::logging;
 
 /// The client id of a mirror's connections, for quotas.
@@ -27,7 +30,12 @@ pub(crate) fn run(flags: &MirrorFlags) -> Exit {
         return fail(Exit::Failed, "the process of --with-parent cannot be watched");
     }
     os::raise_file_limit();
-    match os::run(Some(WORKERS), async |env| copy(&env, flags).await) {
+    let work = async |env: OsEnv| match &flags.command {
+        Some(MirrorCommand::Verify { scope, output }) => verify(&env, scope, *output).await,
+        None if flags.dry_run => dry_run(&env, flags).await,
+        None => copy(&env, flags).await,
+    };
+    match os::run(Some(WORKERS), work) {
         Ok(Ok(())) => Exit::Done,
         Ok(Err((exit, reason))) => fail(exit, &reason),
         Err(error) => fail(Exit::Failed, &format!("cannot start threads: {error}")),
@@ -43,20 +51,13 @@ pub(crate) fn page(env: &OsEnv, mirror: &Mirror) -> MirrorPage {
 async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
     let (usage, failed) = (|reason| (Exit::Usage, reason), |reason| (Exit::Failed, reason));
     let options = flags.options().map_err(usage)?;
-    let client = |place: &str, file: &Option<PathBuf>| {
-        let (bootstrap, file) = endpoint::resolve(place, file.as_deref())?;
-        endpoint::client(env, CLIENT_ID, (&bootstrap, file.as_deref()))
-    };
-    let source = client(&flags.from, &flags.from_config).map_err(usage)?;
-    let target = client(&flags.to, &flags.to_config).map_err(usage)?;
     let http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
         Some(config) => HttpServer::start_lone_mirror(env, &config).await.map_err(|fault| {
             failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
         })?,
         None => None,
     };
-    let (from, to) = tokio::join!(knock(&source), knock(&target));
-    from.map_err(MirrorError::Source).and(to.map_err(MirrorError::Target)).map_err(ending)?;
+    let (source, target) = flags.scope.connect(env).await?;
     let mut signals = os::shutdown_signal()
         .map_err(|error| failed(format!("cannot listen for signals: {error}")))?;
     let mut mirror = Mirror::start(source, target, options);
@@ -89,19 +90,81 @@ async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
     }
 }
 
+async fn dry_run(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
+    let options = flags.options().map_err(|reason| (Exit::Usage, reason))?;
+    let (source, target) = flags.scope.connect(env).await?;
+    let report = ottla_mirror::dry_run(source, target, options).await.map_err(ending)?;
+    print(&report, flags.output, "the copy would not be complete")
+}
+
+async fn verify(env: &OsEnv, scope: &MirrorScope, format: Format) -> Result<(), (Exit, String)> {
+    let options = scope.options().map_err(|reason| (Exit::Usage, reason))?;
+    let (source, target) = scope.connect(env).await?;
+    let report = ottla_mirror::verify(source, target, options).await.map_err(ending)?;
+    print(&report, format, "the target differs from the source")
+}
+
+/// Fails with `failure` if the report has a fault.
+fn print(report: &MirrorReport, format: Format, failure: &str) -> Result<(), (Exit, String)> {
+    let json = || report.lines.iter().map(|line| serde_json::json!(line));
+    let width =
+        report.lines.iter().map(|line| line.name.len()).max().unwrap_or(0).min(NAME_WIDTH_MAX);
+    let text = |line: &MirrorLine| {
+        let (name, detail) = (output::shown(&line.name), output::shown(&line.detail));
+        format!("{:8}  {:6}  {name:width$}  {detail}\n", line.verdict.word(), line.kind)
+    };
+    output::print(&match format {
+        Format::Text => report.lines.iter().map(text).collect(),
+        Format::Json => format!("{:#}\n", serde_json::Value::Array(json().collect())),
+        Format::Jsonl => json().map(|line| format!("{line}\n")).collect::<String>(),
+    });
+    match report.faults() {
+        0 => Ok(()),
+        _ => Err((Exit::Failed, format!("{failure}: see the lines with FAULT"))),
+    }
+}
+
 impl MirrorFlags {
+    fn options(&self) -> Result<MirrorOptions, String> {
+        let options = MirrorOptions {
+            bytes_per_second: self.rate.unwrap_or(0),
+            replication_factor: self.replicas,
+            until_caught_up: self.exit,
+            ..self.scope.options()?
+        };
+        options.check().map(|()| options)
+    }
+}
+
+impl MirrorScope {
     fn options(&self) -> Result<MirrorOptions, String> {
         let options = MirrorOptions {
             name: self.name.clone(),
             topics: NameChoice::new(&self.topics, &self.exclude)?,
             groups: NameChoice::new(&self.group, &[])?,
             prefix: self.prefix.clone().unwrap_or_default(),
-            bytes_per_second: self.rate.unwrap_or(0),
-            replication_factor: self.replicas,
-            until_caught_up: self.exit,
-            never_gives_up: false,
+            without_schemas: self.no_schemas,
+            keeps_settings: self.keep_settings,
+            with_acls: self.acls,
+            with_quotas: self.quotas,
+            ..MirrorOptions::default()
         };
         options.check().map(|()| options)
+    }
+
+    /// The clients of the source and of the target.
+    async fn connect(&self, env: &OsEnv) -> Result<(Client<OsEnv>, Client<OsEnv>), (Exit, String)> {
+        let client = |place: &Option<String>, file: &Option<PathBuf>| {
+            let (bootstrap, file) =
+                endpoint::resolve(place.as_deref().unwrap_or_default(), file.as_deref())?;
+            endpoint::client(env, CLIENT_ID, (&bootstrap, file.as_deref()))
+        };
+        let usage = |reason| (Exit::Usage, reason);
+        let source = client(&self.from, &self.from_config).map_err(usage)?;
+        let target = client(&self.to, &self.to_config).map_err(usage)?;
+        let (from, to) = tokio::join!(knock(&source), knock(&target));
+        from.map_err(MirrorError::Source).and(to.map_err(MirrorError::Target)).map_err(ending)?;
+        Ok((source, target))
     }
 }
 
@@ -125,11 +188,7 @@ fn http_config(address: &str) -> Result<BrokerConfig, String> {
 }
 
 fn ending(error: MirrorError) -> (Exit, String) {
-    let exit = match &error {
-        MirrorError::Source(cause) | MirrorError::Target(cause) => endpoint::exit_of(cause),
-        MirrorError::Replaced(_) | MirrorError::Incomplete(_) => Exit::Failed,
-    };
-    (exit, error.to_string())
+    (error.cause().map_or(Exit::Failed, endpoint::exit_of), error.to_string())
 }
 
 fn fail(exit: Exit, reason: &str) -> Exit {
@@ -180,6 +239,7 @@ fn size(bytes: u64) -> String {
     }
 }
 
+const NAME_WIDTH_MAX: usize = 40;
 const WORKERS: usize = 2;
 const HTTP_KEY: &str = "ottla.http.listen";
 const KNOCK_MAX: Duration = Duration::from_secs(2);

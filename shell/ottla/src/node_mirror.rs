@@ -7,6 +7,7 @@ use ottla_broker::Broker;
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Client;
 use ottla_config::BrokerConfig;
+use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_mirror::{Mirror, MirrorOptions, NameChoice};
 use ottla_tools::commands::endpoint;
@@ -50,6 +51,11 @@ impl NodeMirror {
                 .filter(|count| *count >= 0),
             until_caught_up: false,
             never_gives_up: true,
+            without_schemas: !keys.mirror_schemas,
+            keeps_settings: keys.mirror_keeps_settings,
+            with_acls: keys.mirror_acls,
+            with_quotas: keys.mirror_quotas,
+            node_id: Some(config.node_id),
         };
         options.check().map_err(named)?;
         let file = keys.mirror_client_file.as_deref().map(Path::new);
@@ -59,10 +65,14 @@ impl NodeMirror {
 
     pub(crate) fn start(self, broker: &Broker<OsEnv>) -> Mirror {
         let own = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
-        match self.is_outgoing {
+        let env = own.env().clone();
+        let mirror = match self.is_outgoing {
             true => Mirror::start(own, self.other, self.options),
             false => Mirror::start(self.other, own, self.options),
-        }
+        };
+        let progress = mirror.progress().clone();
+        broker.attach_mirror(Box::new(move || progress.problems(env.now())));
+        mirror
     }
 }
 

@@ -22,7 +22,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 2),
     ("shell", "ottla-registry", 3),
-    ("shell", "ottla-mirror", 3),
+    ("shell", "ottla-mirror", 4),
     ("shell", "ottla-tools", 3),
     ("shell", "ottla-broker", 4),
     ("shell", "ottla-on-os", 5),

@@ -100,8 +100,8 @@ keys! {
         console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium;
         /// Whether the console offers records as files.
         console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low;
-        /// Brokers of another cluster, to which this node copies topics as `ottla mirror` does. Set it on one node of a
-        /// cluster.
+        /// Brokers of another cluster, to which this node copies topics as `ottla mirror` does. If several nodes of a
+        /// cluster have it, one copies and the others stand by.
         mirror_to: Option<String> = null, Check::NonEmpty, "ottla.mirror.to", ReadOnly, Medium;
         /// Brokers of another cluster, from which this node copies topics. It excludes ottla.mirror.to.
         mirror_from: Option<String> = null, Check::NonEmpty, "ottla.mirror.from", ReadOnly, Medium;
@@ -122,6 +122,15 @@ keys! {
         /// Replicas of the topics that the mirror creates. With -1 they get three, or as many as in the source if that is
         /// more, but at most one on each broker.
         mirror_replicas: i32 = "-1", Check::Between(-1, 32_767), "ottla.mirror.replication.factor", ReadOnly, Low;
+        /// Whether the mirror copies the schemas of its topics, with their ids.
+        mirror_schemas: bool = "true", Check::Any, "ottla.mirror.schemas", ReadOnly, Low;
+        /// Whether the mirror leaves the settings of existing topics in the target alone, and copies to them even if they
+        /// keep less than the source.
+        mirror_keeps_settings: bool = "false", Check::Any, "ottla.mirror.keep.settings", ReadOnly, Low;
+        /// Whether the mirror adds the source's ACLs to the target.
+        mirror_acls: bool = "false", Check::Any, "ottla.mirror.acls", ReadOnly, Low;
+        /// Whether the mirror sets the source's quotas in the target.
+        mirror_quotas: bool = "false", Check::Any, "ottla.mirror.quotas", ReadOnly, Low;
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;

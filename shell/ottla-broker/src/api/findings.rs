@@ -12,7 +12,7 @@ const FINDINGS_MAX: usize = 1000;
 
 pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let image = node.metadata.image();
-    let mut findings = Vec::new();
+    let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));

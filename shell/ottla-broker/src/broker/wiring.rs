@@ -89,6 +89,7 @@ pub(super) async fn create_parts<E: Env>(
         sessions,
         meters,
         loggers: Default::default(),
+        mirror_findings: Default::default(),
         schemas: Default::default(),
         telemetry: Default::default(),
         record_times: Default::default(),

@@ -3,6 +3,7 @@
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::{NewTopic, ProducerRecord};
 use ottla_env::sim::LossPlan;
+use ottla_mirror::MirrorOptions;
 
 use crate::site::{Site, all_topics, catch_up, mirror, record, run, until};
 
@@ -138,7 +139,8 @@ fn many_refused_partitions_leave_time_for_the_others() {
         let keyless = |at| ProducerRecord { key: None, partition: Some(at), ..record("bad", 0) };
         source.send((0..16).map(keyless).collect()).await;
         source.write("good", 0..2).await;
-        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        let options = MirrorOptions { keeps_settings: true, ..all_topics() };
+        let running = mirror(&sim.node("m"), (source, target), options);
         until(&source.env, &running, |all| all.records == 2 && all.blocked == 16).await;
         let mended = [ConfigChange::Set("cleanup.policy".into(), "delete".into())];
         target.admin().alter_configs(&Resource::Topic("bad".into()), &mended, false).await.unwrap();

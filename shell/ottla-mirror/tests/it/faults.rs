@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use ottla_client::{NewTopic, TopicPartition, TransactionOptions, TransactionWriter};
+use ottla_client::{
+    NewTopic, Producer, ProducerOptions, TopicPartition, TransactionOptions, TransactionWriter,
+};
 use ottla_env::Env;
 use ottla_mirror::{MirrorError, MirrorOptions};
 
-use crate::site::{Site, all_topics, catch_up, mirror, record, run, until};
+use crate::site::{Site, all_topics, catch_up, choice, mirror, record, run, until};
 
 #[test]
 fn each_committed_record_arrives_once_whatever_fails() {
@@ -172,5 +174,84 @@ fn a_mirror_with_an_end_waits_for_records_behind_an_open_transaction() {
         source.write("t", 5..10).await;
         catch_up((source, target), all_topics()).await;
         assert_eq!(target.numbers("t").await, Vec::from_iter(0..10));
+    });
+}
+
+#[test]
+fn records_behind_an_open_transaction_count_as_lag_and_become_a_problem() {
+    run(6, 1, async |sim, source, target| {
+        source.write("t", 0..5).await;
+        let options = TransactionOptions {
+            timeout: Duration::from_secs(600),
+            ..TransactionOptions::new("p")
+        };
+        let mut writer = TransactionWriter::open(source.client(), options).await.unwrap();
+        let transaction = writer.begin().await.unwrap();
+        transaction.send(record("t", 99)).await.unwrap().await.unwrap();
+        source.write("t", 5..10).await;
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(&source.env, &running, |all| all.lag == Some(6) && all.behind.as_secs() > 65).await;
+        let problems = running.progress().problems(sim.now());
+        assert_eq!(Vec::from_iter(problems.iter().map(|one| &one.place)), ["t-0 (offset 5)"]);
+        transaction.commit().await.unwrap();
+        until(&source.env, &running, |all| all.lag == Some(0)).await;
+        assert_eq!(running.progress().problems(sim.now()), []);
+    });
+}
+
+#[test]
+fn a_large_batch_is_committed_in_parts_and_a_kill_between_them_repeats_nothing() {
+    run(7, 1, async |sim, source, target| {
+        source.create("t", 1, &[]).await;
+        let options = ProducerOptions {
+            batch_bytes: 1 << 20,
+            linger: Duration::from_secs(1),
+            ..Default::default()
+        };
+        let (producer, mut last) = (Producer::new(source.client(), options).unwrap(), None);
+        for number in 0..300 {
+            last = Some(producer.send(record("t", number)).await.unwrap());
+        }
+        last.unwrap().await.unwrap();
+        let slow = MirrorOptions { bytes_per_second: 6000, ..all_topics() };
+        let running = mirror(&sim.node("m"), (source, target), slow);
+        until(&source.env, &running, |all| (50..100).contains(&all.records)).await;
+        sim.kill("m");
+        catch_up((source, target), all_topics()).await;
+        assert_eq!(target.numbers("t").await, Vec::from_iter(0..300));
+    });
+}
+
+#[test]
+fn another_node_takes_over_when_the_owner_fails_or_stops() {
+    run(8, 1, async |sim, source, target| {
+        let env = &source.env;
+        let of_node = |id: i32, topics| {
+            let options =
+                MirrorOptions { node_id: Some(id), topics: choice(topics), ..all_topics() };
+            mirror(&sim.node(&format!("m{id}")), (source, target), options)
+        };
+        source.write("t", 0..10).await;
+        let first = of_node(1, "t");
+        until(env, &first, |all| all.records == 10).await;
+        let (second, rival) = (of_node(2, "t"), of_node(3, "other"));
+        source.write("t", 10..20).await;
+        sim.sleep(Duration::from_secs(40)).await;
+        let states = [&first, &second, &rival].map(|one| one.progress().summary(env.now()));
+        let states = states.map(|all| (all.records, all.is_standby, all.blocked));
+        assert_eq!(states, [(20, false, 0), (0, true, 0), (0, true, 1)]);
+        sim.kill("m3");
+        sim.cut("m1", "t0");
+        source.write("t", 20..30).await;
+        until(env, &second, |all| all.records == 10).await;
+        sim.heal("m1", "t0");
+        until(env, &first, |all| all.is_standby).await;
+        second.stop();
+        let stopped_at = sim.now();
+        until(env, &first, |all| !all.is_standby).await;
+        assert!(sim.now().since(stopped_at) < Duration::from_secs(5));
+        source.write("t", 30..40).await;
+        until(env, &first, |all| all.records == 30).await;
+        assert_eq!(target.numbers("t").await, Vec::from_iter(0..40));
     });
 }

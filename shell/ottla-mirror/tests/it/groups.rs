@@ -1,9 +1,16 @@
 //! Translated offsets of groups.
 
-use ottla_client::TopicPartition;
+use std::time::Duration;
+
+use ottla_client::admin::Resource;
+use ottla_client::offsets::Committed;
+use ottla_client::{
+    Consumer, ConsumerOptions, ProducerRecord, TopicPartition, TransactionOptions,
+    TransactionWriter,
+};
 use ottla_mirror::MirrorOptions;
 
-use crate::site::{Site, all_topics, catch_up, choice, number, run};
+use crate::site::{Site, all_topics, catch_up, choice, number, record, refusal, run};
 
 #[test]
 fn a_group_goes_on_in_the_target_at_the_record_where_it_stands_in_the_source() {
@@ -46,6 +53,107 @@ fn a_group_gets_an_offset_in_a_partition_without_copies() {
     });
 }
 
+#[test]
+fn a_group_far_behind_many_transactions_repeats_nothing() {
+    // With equal records, only their count tells where a group stands.
+    for are_equal in [false, true] {
+        run(3, 1, async |_, source, target| {
+            source.create("t", 1, &[]).await;
+            let opened = TransactionWriter::open(source.client(), TransactionOptions::new("p"));
+            let mut writer = opened.await.unwrap();
+            for turn in 0..100 {
+                let transaction = writer.begin().await.unwrap();
+                for at in turn * 2..turn * 2 + 2 {
+                    let equal = ProducerRecord { timestamp: Some(5), ..record("t", 0) };
+                    transaction
+                        .send(if are_equal { equal } else { record("t", at) })
+                        .await
+                        .unwrap();
+                }
+                transaction.commit().await.unwrap();
+            }
+            // Each transaction takes three offsets.
+            for (offset, read) in [(10, 7), (11, 8), (61, 41), (150, 100), (284, 190), (299, 200)] {
+                set(source, "billing", offset).await;
+                catch_up((source, target), all_groups()).await;
+                let (at, copies) = (offset_in(target).await.offset, target.read("t").await);
+                assert_eq!(copies.iter().filter(|one| one.offset < at).count(), read);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_translation_passes_no_record_of_another_writer() {
+    run(4, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        set(source, "billing", 8).await;
+        catch_up((source, target), all_groups()).await;
+        // Producers have failed over, and the source returns with records that the group has read there.
+        target.write("t", 100..110).await;
+        source.write("t", 10..13).await;
+        set(source, "billing", 13).await;
+        catch_up((source, target), all_groups()).await;
+        assert_eq!(next_number(target).await, 100);
+        set(target, "billing", 16).await;
+        catch_up((source, target), all_groups()).await;
+        assert_eq!(next_number(target).await, 105);
+        // Once the group has read them, it follows the source again.
+        set(target, "billing", 21).await;
+        source.write("t", 13..15).await;
+        catch_up((source, target), all_groups()).await;
+        assert_eq!(next_number(target).await, 13);
+    });
+}
+
+#[test]
+fn an_offset_keeps_its_metadata_and_a_named_group_must_exist() {
+    run(5, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        let named = || MirrorOptions { groups: choice("billing"), ..all_topics() };
+        assert!(refusal((source, target), named()).await.contains("no group \"billing\""));
+        let options = ConsumerOptions {
+            group: Some("billing".into()),
+            auto_commit: None,
+            ..Default::default()
+        };
+        let mut consumer = Consumer::new(source.client(), options);
+        for metadata in ["first", "second"] {
+            let committed = Committed { offset: 4, leader_epoch: -1, metadata: metadata.into() };
+            consumer.commit_offsets(&[(partition(), committed.clone())].into()).await.unwrap();
+            catch_up((source, target), named()).await;
+            assert_eq!(offset_in(target).await, committed);
+        }
+    });
+}
+
+#[test]
+fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
+    run(6, 1, async |sim, source, target| {
+        let (name, group) = ("workers".into(), || Resource::Group("workers".into()));
+        source.write("t", 0..10).await;
+        catch_up((source, target), all_topics()).await;
+        source.write("t", 10..20).await;
+        source.set(group(), "share.delivery.count.limit", "3").await;
+        source.admin().set_share_group_offsets(&name, &[(partition(), 14)].into()).await.unwrap();
+        catch_up((source, target), all_groups()).await;
+        sim.sleep(Duration::from_secs(1)).await;
+        let start = target.admin().share_group_offsets(&name).await.unwrap()[&partition()].start;
+        let next = target.read("t").await.into_iter().find(|one| Some(one.offset) >= start);
+        assert_eq!(number(&next.unwrap()), 14);
+        assert_eq!(target.setting(group(), "share.delivery.count.limit").await, "3");
+        assert_eq!(target.setting(group(), "share.isolation.level").await, "read_committed");
+    });
+}
+
+fn all_groups() -> MirrorOptions {
+    MirrorOptions { groups: choice(".*"), ..all_topics() }
+}
+
+async fn offset_in(site: &Site<'_>) -> Committed {
+    site.admin().group_offsets(&"billing".into()).await.unwrap()[&partition()].clone()
+}
+
 fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
@@ -55,6 +163,6 @@ async fn set(site: &Site<'_>, group: &'static str, offset: i64) {
 }
 
 async fn next_number(site: &Site<'_>) -> i64 {
-    let offset = site.admin().group_offsets(&"billing".into()).await.unwrap()[&partition()].offset;
+    let offset = offset_in(site).await.offset;
     number(site.read("t").await.iter().find(|one| one.offset >= offset).unwrap())
 }

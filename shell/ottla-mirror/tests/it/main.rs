@@ -6,4 +6,7 @@ mod changes;
 mod faults;
 mod groups;
 mod loops;
+mod schemas;
+mod settings;
 mod site;
+mod verify;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::{
     Admin, Client, ClientOptions, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Lane,
     NewTopic, OffsetSpec, Producer, ProducerOptions, ProducerRecord, Target, TopicPartition,
@@ -66,6 +67,12 @@ pub(crate) async fn catch_up(
     let mut mirror = mirror(env, sites, MirrorOptions { until_caught_up: true, ..options });
     mirror.ended().await.unwrap();
     mirror.progress().summary(env.now())
+}
+
+/// Why a copy to the present end fails.
+pub(crate) async fn refusal(sites: (&Site<'_>, &Site<'_>), options: MirrorOptions) -> String {
+    let options = MirrorOptions { until_caught_up: true, ..options };
+    mirror(&sites.0.env, sites, options).ended().await.unwrap_err().to_string()
 }
 
 pub(crate) async fn until(
@@ -176,6 +183,16 @@ impl<'a> Site<'a> {
             settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
         let topic = NewTopic { configs, ..NewTopic::new(name).partitions(partitions) };
         self.admin().create_topic(&topic, false).await.unwrap();
+    }
+
+    pub(crate) async fn set(&self, resource: Resource, key: &'static str, value: &'static str) {
+        let change = [ConfigChange::Set(key.into(), value.into())];
+        self.admin().alter_configs(&resource, &change, false).await.unwrap();
+    }
+
+    pub(crate) async fn setting(&self, resource: Resource, key: &str) -> String {
+        let all = self.admin().describe_configs(&resource).await.unwrap();
+        all.into_iter().find(|one| one.name == key).unwrap().value.unwrap().to_string()
     }
 
     pub(crate) async fn topics(&self) -> Vec<String> {

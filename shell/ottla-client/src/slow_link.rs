@@ -1,0 +1,43 @@
+//! Requests whose answers may need minutes on a slow link. A broker sends a whole batch, whatever size a fetch asks for.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::Request;
+
+use crate::client::{Client, Lane, Target};
+use crate::error::Result;
+
+impl<E: Env> Client<E> {
+    /// Like [`Client::call`], but the time limit counts from the last bytes that arrived. `request` gets the version.
+    /// With `by_id` that may be one that identifies topics by id.
+    #[doc(hidden)]
+    pub async fn call_on_slow_link<R: Request<Response: Send> + Sync>(
+        &self,
+        (target, lane): (Target, Lane),
+        by_id: bool,
+        request: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response> {
+        let connection = self.connection(target, lane).await?;
+        let version =
+            if by_id { connection.version_by_id::<R>()? } else { connection.version_of::<R>()? };
+        let request = request(version);
+        let mut call = pin!(connection.call_in_turn(&request, version, ANSWER_MAX, None));
+        let limit = self.options().request_timeout;
+        let (mut arrived, mut silent_looks) = (connection.arrived_bytes(), 0);
+        while silent_looks < LOOKS {
+            if let Ok(answer) = self.env().timeout(limit / LOOKS, &mut call).await {
+                return answer;
+            }
+            let before = std::mem::replace(&mut arrived, connection.arrived_bytes());
+            silent_looks = if arrived == before { silent_looks + 1 } else { 0 };
+        }
+        Err(connection.timed_out(R::NAME, limit))
+    }
+}
+
+/// Looks at the connection within one request timeout.
+const LOOKS: u32 = 6;
+/// Enough for 20 MB at 50 kbit/s.
+const ANSWER_MAX: Duration = Duration::from_secs(3600);

@@ -1,0 +1,77 @@
+//! The offsets of a partition in the target at which another writer may have put records. No group of the source has read
+//! those, so a translated offset must not pass them.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+/// The gaps between the mirror's own batches that are larger than its own markers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ForeignOffsets {
+    /// From the first to the last record of other writers. Copies may lie between them.
+    known: Option<(i64, i64)>,
+    /// Gaps that nobody has read yet. Most hold only copies that were aborted.
+    doubtful: Vec<(i64, i64)>,
+}
+
+impl ForeignOffsets {
+    pub(crate) fn add_known(&mut self, gap: Range<i64>) {
+        let (start, end) = self.known.unwrap_or((gap.start, gap.end));
+        self.known = Some((start.min(gap.start), end.max(gap.end)));
+    }
+
+    pub(crate) fn add_doubtful(&mut self, gap: Range<i64>) {
+        self.doubtful.push((gap.start, gap.end));
+        if self.doubtful.len() > DOUBTFUL_MAX {
+            let (start, end) = self.doubtful.remove(0);
+            self.add_known(start..end);
+        }
+    }
+
+    /// The doubtful gaps, once they are so many that the mirror should read them.
+    pub(crate) fn crowded(&self) -> Vec<Range<i64>> {
+        let is_crowded = self.doubtful.len() >= DOUBTFUL_MAX / 2;
+        self.doubtful.iter().filter(|_| is_crowded).map(|(start, end)| *start..*end).collect()
+    }
+
+    /// Ends the doubt about a gap, in which a reader finds no record before `first_record`.
+    pub(crate) fn settle(&mut self, gap: &Range<i64>, first_record: Option<i64>) {
+        self.doubtful.retain(|one| *one != (gap.start, gap.end));
+        if let Some(first) = first_record {
+            self.add_known(first..gap.end);
+        }
+    }
+
+    /// The parts of `way` that may have records of other writers, by their start.
+    pub(crate) fn within(&self, way: &Range<i64>) -> Vec<Range<i64>> {
+        let all = self.known.iter().chain(&self.doubtful);
+        let parts = all.map(|(start, end)| way.start.max(*start)..way.end.min(*end));
+        let mut parts = Vec::from_iter(parts.filter(|part| !part.is_empty()));
+        parts.sort_by_key(|part| part.start);
+        parts
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.known.is_none() && self.doubtful.is_empty()
+    }
+}
+
+const DOUBTFUL_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_is_forgotten_only_if_it_has_no_record() {
+        let mut foreign = ForeignOffsets::default();
+        (0..10).for_each(|at| foreign.add_doubtful(at * 10..at * 10 + 5));
+        for gap in foreign.crowded() {
+            foreign.settle(&gap, (gap.start == 30).then_some(32));
+        }
+        foreign.add_doubtful(200..210);
+        assert_eq!(foreign.within(&(3..205)), [3..35, 200..205]);
+        assert_eq!(foreign.within(&(35..200)), []);
+    }
+}

@@ -1,0 +1,173 @@
+//! Reads and writes the offsets of consumer groups and share groups alike, and the settings of share groups.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::offsets::Committed;
+use ottla_client::{
+    Admin, Client, CoordinatorKind, Error, Isolation, Lane, OffsetSpec, Result, Target,
+    TopicPartition,
+};
+use ottla_env::Env;
+use ottla_protocol::messages::OffsetCommitRequest;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::context::{MirrorContext, offsets};
+use crate::error::{MirrorError, MirrorResult};
+use crate::retention::DescribedSettings;
+use crate::settings::{self, GROUPS};
+
+/// A group of the source.
+#[derive(Debug, Clone)]
+pub(crate) struct SourceGroup {
+    pub(crate) name: Str,
+    pub(crate) is_share: bool,
+}
+
+pub(crate) type OffsetsOfGroup = BTreeMap<TopicPartition, Committed>;
+
+impl SourceGroup {
+    pub(crate) async fn list<E: Env>(source: &Client<E>) -> Result<Vec<SourceGroup>> {
+        let listed = Admin::new(source.clone()).list_groups().await?.into_iter();
+        let groups = listed.map(|one| SourceGroup {
+            name: one.group.detach(),
+            is_share: one.kind.eq_ignore_ascii_case("share"),
+        });
+        Ok(groups.collect())
+    }
+
+    /// A share group's offset is that of its first unfinished record.
+    pub(crate) async fn offsets<E: Env>(&self, client: &Client<E>) -> Result<OffsetsOfGroup> {
+        let admin = Admin::new(client.clone());
+        if !self.is_share {
+            return admin.group_offsets(&self.name).await;
+        }
+        let found = match admin.share_group_offsets(&self.name).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+            found => found?,
+        };
+        let start = |offset| Committed { offset, leader_epoch: -1, metadata: Str::default() };
+        Ok(found.into_iter().filter_map(|(at, one)| Some((at, start(one.start?)))).collect())
+    }
+
+    /// Fails with NON_EMPTY_GROUP if the group has members.
+    pub(crate) async fn set_offsets<E: Env>(
+        &self,
+        target: &Client<E>,
+        offsets: &OffsetsOfGroup,
+    ) -> Result<()> {
+        if self.is_share {
+            let starts = offsets.iter().map(|(at, one)| (at.clone(), one.offset)).collect();
+            return Admin::new(target.clone()).set_share_group_offsets(&self.name, &starts).await;
+        }
+        let deadline = target.env().now() + target.options().api_timeout;
+        loop {
+            match self.commit(target, offsets).await {
+                // A coordinator may still load, or not know a new topic yet.
+                Err(error) if error.is_retriable() && target.env().now() < deadline => {
+                    target.env().sleep(RETRY_PAUSE).await;
+                }
+                committed => return committed,
+            }
+        }
+    }
+
+    async fn commit<E: Env>(&self, target: &Client<E>, offsets: &OffsetsOfGroup) -> Result<()> {
+        let mut topics = BTreeMap::<Str, Vec<_>>::new();
+        for (at, one) in offsets {
+            topics.entry(at.topic.clone()).or_default().push(OffsetCommitRequestPartition {
+                partition_index: at.partition,
+                committed_offset: one.offset,
+                committed_metadata: Some(one.metadata.clone()),
+                ..Default::default()
+            });
+        }
+        let topic = |(name, partitions)| OffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..Default::default()
+        };
+        let (group_id, topics) = (self.name.clone(), topics.into_iter().map(topic).collect());
+        let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
+        let coordinator =
+            Target::Broker(target.coordinator(CoordinatorKind::Group, &self.name).await?);
+        let response = target.call(coordinator, Lane::default(), &request, Duration::ZERO).await?;
+        let doing = || format!("set the offsets of group \"{}\"", self.name);
+        let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
+        answers.try_for_each(|answer| match ErrorCode::from_code(answer.error_code) {
+            Some(ErrorCode::UnknownMemberId) => {
+                Error::check(ErrorCode::NonEmptyGroup.code(), doing, None)
+            }
+            _ => Error::check(answer.error_code, doing, None),
+        })
+    }
+
+    /// A warning if a share group has finished records behind its first unfinished one. No request tells which they are.
+    pub(crate) async fn repeats<E: Env>(
+        &self,
+        source: &Client<E>,
+        copied: &[TopicPartition],
+    ) -> Result<Option<String>> {
+        if !self.is_share {
+            return Ok(None);
+        }
+        // In this order, new records do not count as finished.
+        let ends = offsets(source, copied, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
+        let states = Admin::new(source.clone()).share_group_offsets(&self.name).await?;
+        let finished = |(at, end): (&TopicPartition, &i64)| {
+            let state = states.get(at)?;
+            u64::try_from(end - state.start? - state.lag?).ok()
+        };
+        let count: u64 = ends.iter().filter_map(finished).sum();
+        Ok((count > 0).then(|| {
+            format!("will repeat up to {count} finished jobs that stand behind an unfinished one")
+        }))
+    }
+
+    /// The settings that a share group lacks in the target.
+    pub(crate) async fn missing_settings<E: Env>(
+        &self,
+        context: &MirrorContext<E>,
+    ) -> MirrorResult<Vec<(String, String)>> {
+        if !self.is_share {
+            return Ok(Vec::new());
+        }
+        let mut wanted = self.own_settings(&context.source).await.map_err(MirrorError::Source)?;
+        let found = self.own_settings(&context.target).await.map_err(MirrorError::Target)?;
+        // Workers must not run the copies that a failure of the mirror has aborted.
+        wanted.values.insert("share.isolation.level".to_owned(), "read_committed".to_owned());
+        if let Some(topic) = wanted.values.get_mut("errors.deadletterqueue.topic.name")
+            && context.options.topics.has(topic)
+        {
+            *topic = context.options.target_name(topic).to_string();
+        }
+        wanted.values.retain(|key, value| found.values.get(key) != Some(value));
+        let replaces = wanted.values.keys().any(|key| found.own.contains(key));
+        // After a failover, the target's settings are the newer ones.
+        if replaces && (context.options.keeps_settings || self.has_workers(&context.target).await?)
+        {
+            wanted.values.retain(|key, _| !found.own.contains(key));
+        }
+        Ok(Vec::from_iter(wanted.values))
+    }
+
+    async fn own_settings<E: Env>(&self, client: &Client<E>) -> Result<DescribedSettings> {
+        let names = std::slice::from_ref(&self.name);
+        let described = settings::describe(client, GROUPS, names, None).await?.pop();
+        let DescribedSettings { mut values, own } = described.transpose()?.unwrap_or_default();
+        values.retain(|key, _| own.contains(key));
+        Ok(DescribedSettings { values, own })
+    }
+
+    async fn has_workers<E: Env>(&self, target: &Client<E>) -> MirrorResult<bool> {
+        match Admin::new(target.clone()).describe_share_group(&self.name).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(false),
+            described => Ok(!described.map_err(MirrorError::Target)?.members.is_empty()),
+        }
+    }
+}
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -1,0 +1,292 @@
+//! A dry run, and `verify`. Both make the mirror's decisions and change nothing. All that a dry run would copy is a fault
+//! for `verify`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use ottla_client::Client;
+use ottla_client::admin::AclBinding;
+use ottla_env::Env;
+use ottla_protocol::Str;
+
+use crate::access::AccessPlan;
+use crate::context::{MirrorContext, has_topic};
+use crate::error::MirrorError::{Source, Target};
+use crate::error::{MirrorError, MirrorResult};
+use crate::group_offsets::SourceGroup;
+use crate::groups::{self, GroupTranslator};
+use crate::options::{MirrorOptions, SCHEMAS};
+use crate::report::MirrorVerdict::{Copy, Fault, LeftOut};
+use crate::report::{MirrorLine, MirrorReport, MirrorVerdict};
+use crate::schemas::{self, SchemaCopier};
+use crate::settings;
+use crate::state_topic::{NOTES, StateTable, state_topic};
+
+mod records;
+mod topics;
+
+/// Lists what a mirror with these options would copy and leave out, and why it would fail.
+///
+/// # Errors
+/// If a cluster does not answer.
+pub async fn dry_run<E: Env>(
+    source: Client<E>,
+    target: Client<E>,
+    options: MirrorOptions,
+) -> Result<MirrorReport, MirrorError> {
+    Box::pin(inspect(&MirrorContext::new(source, target, options), false)).await
+}
+
+/// Compares the records, the settings, the schemas and the groups of both sides.
+///
+/// # Errors
+/// If a cluster does not answer.
+pub async fn verify<E: Env>(
+    source: Client<E>,
+    target: Client<E>,
+    options: MirrorOptions,
+) -> Result<MirrorReport, MirrorError> {
+    Box::pin(inspect(&MirrorContext::new(source, target, options), true)).await
+}
+
+struct MirrorInspection<'a, E: Env> {
+    context: &'a MirrorContext<E>,
+    verifies: bool,
+    lines: Vec<MirrorLine>,
+    /// The source's topics that are copied.
+    copied: BTreeSet<Str>,
+    /// `None` before the mirror's first run.
+    state: Option<Str>,
+}
+
+async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorResult<MirrorReport> {
+    context.source.metadata(Some(&[])).await.map_err(Source)?;
+    let name = state_topic(&context.name());
+    let state = has_topic(&context.target, &name).await.map_err(Target)?.then(|| name.clone());
+    let mut notes = StateTable::new(&name, NOTES);
+    if state.is_some() {
+        notes.catch_up(&context.target).await.map_err(Target)?;
+    }
+    let (lines, copied) = (Vec::new(), BTreeSet::new());
+    let mut inspection = MirrorInspection { context, verifies, lines, copied, state };
+    inspection.topics(&notes).await?;
+    inspection.schemas().await?;
+    inspection.groups(GroupTranslator::with_notes(notes)).await?;
+    inspection.access().await?;
+    Ok(MirrorReport { lines: inspection.lines })
+}
+
+impl<E: Env> MirrorInspection<'_, E> {
+    fn add(
+        &mut self,
+        verdict: MirrorVerdict,
+        (kind, name): (&'static str, &str),
+        detail: impl Display,
+    ) {
+        let verdict = if verdict == Copy && self.verifies { Fault } else { verdict };
+        // A dry run has listed these.
+        if verdict != LeftOut || !self.verifies {
+            self.lines.push(MirrorLine {
+                verdict,
+                kind,
+                name: name.to_owned(),
+                detail: detail.to_string(),
+            });
+        }
+    }
+
+    /// A refusal becomes a line. An outage ends the inspection.
+    fn checked<T>(
+        &mut self,
+        thing: (&'static str, &str),
+        result: MirrorResult<T>,
+    ) -> MirrorResult<Option<T>> {
+        match result {
+            Err(fault)
+                if fault.cause().is_some_and(|one| one.is_retriable() && one.code().is_none()) =>
+            {
+                Err(fault)
+            }
+            Err(fault) => {
+                self.add(Fault, thing, fault);
+                Ok(None)
+            }
+            Ok(found) => Ok(Some(found)),
+        }
+    }
+
+    async fn schemas(&mut self) -> MirrorResult {
+        let (context, all) = (self.context, ("schema", "*"));
+        if context.options.without_schemas {
+            self.add(LeftOut, all, "the schemas are turned off");
+            return Ok(());
+        }
+        let mut copier = SchemaCopier::default();
+        let plan = match copier.plan_for(context, self.copied.clone()).await {
+            Err(fault) if fault.cause().is_some_and(|error| !error.is_retriable()) => {
+                self.add(Fault, all, schemas::failure_text(&fault));
+                return Ok(());
+            }
+            plan => plan?,
+        };
+        if !copier.source_has_topic() {
+            self.add(LeftOut, all, format!("the source has no topic {SCHEMAS}"));
+        }
+        for (subject, (versions, lacking)) in &plan.subjects {
+            let (thing, versions) =
+                (("schema", subject.as_str()), counted(*versions as u64, "version"));
+            match lacking {
+                0 => self.add(MirrorVerdict::Ok, thing, versions),
+                _ if self.verifies => self.add(Fault, thing, "the target lacks a version"),
+                _ => self.add(Copy, thing, versions),
+            }
+        }
+        for conflict in &plan.conflicts {
+            self.add(Fault, ("schema", conflict.subject.as_str()), &conflict.reason);
+        }
+        for subject in &plan.left_out {
+            self.add(LeftOut, ("schema", subject.as_str()), "its topic is not copied");
+        }
+        if !plan.records.is_empty() && !self.verifies {
+            let writable = schemas::check_writable(&context.target).await;
+            self.checked(all, writable.map_err(Target))?;
+        }
+        Ok(())
+    }
+
+    async fn groups(&mut self, mut translator: GroupTranslator) -> MirrorResult {
+        let context = self.context;
+        if context.options.groups.is_empty() && self.verifies {
+            return Ok(());
+        }
+        let listed = SourceGroup::list(&context.source).await.map_err(Source);
+        let all = self.checked(("group", "*"), listed)?.unwrap_or_default();
+        for group in &all {
+            let thing = (if group.is_share { "queue" } else { "group" }, group.name.as_str());
+            match context.options.groups.refusal(&group.name) {
+                Some(_) if context.options.groups.is_empty() => {
+                    self.add(LeftOut, thing, "--group is not given")
+                }
+                Some(refusal) => self.add(LeftOut, thing, refusal.text()),
+                None => {
+                    let looked = self.group(&mut translator, group, thing).await;
+                    self.checked(thing, looked)?;
+                }
+            }
+        }
+        for (pattern, fault) in groups::unmatched(context, &all).await? {
+            match fault {
+                Some(fault) => self.add(Fault, ("group", &pattern), fault),
+                None => self.add(
+                    LeftOut,
+                    ("group", &pattern),
+                    "no group that the mirror may describe matches",
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    async fn group(
+        &mut self,
+        translator: &mut GroupTranslator,
+        group: &SourceGroup,
+        thing: (&'static str, &str),
+    ) -> MirrorResult {
+        let context = self.context;
+        let offsets = group.offsets(&context.source).await.map_err(Source)?;
+        let (copied, others): (Vec<_>, Vec<_>) =
+            offsets.keys().cloned().partition(|one| self.copied.contains(&one.topic));
+        for topic in BTreeSet::from_iter(others.iter().map(|one| &one.topic)) {
+            self.add(LeftOut, thing, format!("its offsets in topic {topic}, which is not copied"));
+        }
+        if copied.is_empty() {
+            if others.is_empty() {
+                self.add(LeftOut, thing, "it has no offsets");
+            }
+            return Ok(());
+        }
+        let mut detail = format!("offsets in {}", counted(copied.len() as u64, "partition"));
+        if let Some(warning) = group.repeats(&context.source, &copied).await.map_err(Source)? {
+            detail = format!("{detail}; it {warning}");
+        }
+        let missing = group.missing_settings(context).await?;
+        if !self.verifies {
+            // The look finds a missing right.
+            group.offsets(&context.target).await.map_err(Target)?;
+            if !missing.is_empty() {
+                detail = format!("{detail}; sets {}", settings::listed(&missing));
+            }
+            self.add(Copy, thing, detail);
+            return Ok(());
+        }
+        let places = groups::places(context, &offsets);
+        let moves = translator.moves(context, group, &places).await?;
+        match moves.offsets.iter().next() {
+            Some((at, wanted)) => self.add(
+                Fault,
+                thing,
+                format!("it should be at offset {} of {at} in the target", wanted.offset),
+            ),
+            None if places.len() < copied.len() => {
+                self.add(Fault, thing, "the target lacks some of its partitions")
+            }
+            None if !missing.is_empty() => {
+                self.add(Fault, thing, format!("the target lacks {}", settings::listed(&missing)))
+            }
+            None => self.add(
+                MirrorVerdict::Ok,
+                thing,
+                [vec![detail], moves.warnings].concat().join("; it "),
+            ),
+        }
+        Ok(())
+    }
+
+    async fn access(&mut self) -> MirrorResult {
+        let options = &self.context.options;
+        let found = AccessPlan::find(self.context, &self.copied).await;
+        let Some(plan) = self.checked(("acl", "*"), found)? else { return Ok(()) };
+        let lacks = if self.verifies { "the target lacks " } else { "" };
+        for acl in &plan.acls {
+            self.add(Copy, ("acl", &acl.principal), format!("{lacks}{}", rule(acl)));
+        }
+        for acl in &plan.left_out {
+            self.add(
+                LeftOut,
+                ("acl", &acl.principal),
+                format!("{}, which is not copied", rule(acl)),
+            );
+        }
+        for quota in &plan.quotas {
+            let name = |name: &Option<Str>| name.as_deref().unwrap_or("<default>").to_owned();
+            let holder = Vec::from_iter(quota.holder.iter().map(|(part, one)| (part, name(one))));
+            let limits =
+                BTreeMap::from_iter(quota.limits.iter().map(|(key, one)| (key, one.to_string())));
+            let limits = settings::listed(&Vec::from_iter(limits));
+            self.add(Copy, ("quota", &settings::listed(&holder)), format!("{lacks}{limits}"));
+        }
+        let kinds = [
+            ("acl", options.with_acls, plan.acls.is_empty(), "--acls"),
+            ("quota", options.with_quotas, plan.quotas.is_empty(), "--quotas"),
+        ];
+        for (kind, is_asked, is_complete, flag) in kinds {
+            if !is_asked {
+                self.add(LeftOut, (kind, "*"), format!("{flag} is not given"));
+            } else if is_complete {
+                self.add(MirrorVerdict::Ok, (kind, "*"), "the target has all");
+            }
+        }
+        self.add(LeftOut, ("user", "*"), "no client can read passwords; add users in the target");
+        Ok(())
+    }
+}
+
+fn rule(acl: &AclBinding) -> String {
+    let AclBinding { permission, operation, pattern_type, resource_type, name, host, .. } = acl;
+    format!("{permission} {operation} from {host} on {pattern_type} {resource_type} {name}")
+}
+
+fn counted(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}

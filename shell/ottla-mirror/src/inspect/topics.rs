@@ -1,0 +1,260 @@
+//! The topics' part of an inspection: which are chosen, what the target needs for them, and the rights on them.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::AclOperation;
+use ottla_client::cluster::Topic;
+use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::messages::MetadataRequest;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+
+use super::{MirrorInspection, counted};
+use crate::context::offsets;
+use crate::error::MirrorError::{Source, Target};
+use crate::error::MirrorResult;
+use crate::loops::{TargetTopicIds, UpstreamNotes, loop_fault};
+use crate::options::{NameRefusal, SCHEMAS};
+use crate::positions::PositionBook;
+use crate::report::MirrorVerdict::{self, Copy, Fault, LeftOut};
+use crate::route::CopyRoute;
+use crate::state_topic::{POSITIONS, StateTable};
+use crate::survey::SourceView;
+use crate::{settings, topics};
+
+impl<E: Env> MirrorInspection<'_, E> {
+    pub(super) async fn topics(&mut self, notes: &StateTable) -> MirrorResult {
+        let context = self.context;
+        let view = SourceView::look(context, None).await.map_err(Source)?;
+        let sources = self.choose(&view).await?;
+        let names =
+            Vec::from_iter(sources.iter().map(|one| context.options.target_name(&one.name)));
+        let target = context.target.metadata(Some(&names)).await.map_err(Target)?;
+        let (mut pairs, mut missing) = (Vec::new(), Vec::new());
+        for (source, name) in sources.iter().zip(&names) {
+            let found = topics::find(&target, name).map_err(Target);
+            match self.checked(("topic", &source.name), found)? {
+                Some(Some(copy))
+                    if self.verifies && copy.partitions.len() < source.partitions.len() =>
+                {
+                    self.add(Fault, ("topic", &source.name), "its copy has too few partitions");
+                }
+                Some(Some(copy)) => pairs.push((*source, copy.clone())),
+                Some(None) if self.verifies => {
+                    self.add(Fault, ("topic", &source.name), "the target lacks it")
+                }
+                Some(None) => missing.push(*source),
+                None => {}
+            }
+        }
+        let book = self.positions().await?;
+        if self.verifies {
+            self.records(&pairs).await?;
+        } else {
+            self.new_topics(&missing).await?;
+            self.existing_topics(&pairs, &book).await?;
+            self.rights(&sources, &pairs).await?;
+        }
+        let reviews = settings::review(context, &pairs, (notes, &book)).await?;
+        for ((source, copy), review) in pairs.iter().zip(reviews) {
+            let thing = ("topic", source.name.as_str());
+            let Some(review) = self.checked(thing, review)? else { continue };
+            let (changes, losses) = (review.verdict.changes, review.verdict.losses);
+            if !changes.is_empty() {
+                let verb = if self.verifies { "its copy lacks" } else { "sets" };
+                self.add(Copy, thing, format!("{verb} {}", settings::listed(&changes)));
+            }
+            match (losses.is_empty(), context.options.keeps_settings) {
+                (true, _) => {}
+                (false, true) => {
+                    self.add(LeftOut, thing, format!("its copy keeps {}", losses.join(" and ")))
+                }
+                (false, false) => self.add(Fault, thing, settings::loss_text(&copy.name, &losses)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the topics that are not copied, and returns the others.
+    async fn choose<'v>(&mut self, view: &'v SourceView) -> MirrorResult<Vec<&'v Topic>> {
+        let (context, options) = (self.context, &self.context.options);
+        for (name, error) in &view.hidden {
+            self.add(Fault, ("topic", name), Source(error.clone()));
+        }
+        for (name, reason) in view.lacking(options) {
+            self.add(Fault, ("topic", &name), reason);
+        }
+        let source = context.source.cluster();
+        for name in
+            source.topics.keys().filter(|name| source.topic(name).is_some() && **name != SCHEMAS)
+        {
+            let refusal = options.topics.refusal(name).filter(|_| !name.starts_with("__"));
+            refusal
+                .map(NameRefusal::text)
+                .into_iter()
+                .for_each(|why| self.add(LeftOut, ("topic", name), why));
+        }
+        let mut upstream = UpstreamNotes::default();
+        upstream.refresh(&context.source, &view.state_topics).await.map_err(Source)?;
+        let target = context.target.metadata(None).await.map_err(Target)?;
+        let (ids, mut chosen) = (TargetTopicIds::new(&target), Vec::new());
+        for topic in &view.topics {
+            match ids.original(topic, &upstream.origins(topic), &options.target_name(&topic.name)) {
+                Some(original) => {
+                    let (reason, is_expected) = loop_fault(options, &topic.name, original);
+                    self.add(
+                        if is_expected { Fault } else { LeftOut },
+                        ("topic", &topic.name),
+                        reason,
+                    );
+                }
+                None => chosen.push(topic),
+            }
+        }
+        self.copied = chosen.iter().map(|one| one.name.clone()).collect();
+        Ok(chosen)
+    }
+
+    pub(super) async fn positions(&self) -> MirrorResult<PositionBook> {
+        let Some(state) = &self.state else { return Ok(PositionBook::default()) };
+        let mut table = StateTable::new(state, POSITIONS);
+        table.catch_up(&self.context.target).await.map_err(Target)?;
+        PositionBook::load(&table.entries)
+            .map_err(|fault| Target(ottla_client::Error::Invalid(fault)))
+    }
+
+    async fn new_topics(&mut self, sources: &[&Topic]) -> MirrorResult {
+        let (context, logs) =
+            (self.context, logs(&self.context.source, sources).await.map_err(Source)?);
+        let (mut drafted, mut new) = (Vec::new(), Vec::new());
+        for (source, draft) in sources.iter().zip(topics::draft(context, sources).await?) {
+            if let Some(draft) = self.checked(("topic", &source.name), draft.map_err(Source))? {
+                drafted.push((*source, draft.left_out));
+                new.push(draft.topic);
+            }
+        }
+        let created = topics::create(context, &mut new, true).await.map_err(Target)?;
+        for (((source, left_out), topic), created) in drafted.into_iter().zip(new).zip(created) {
+            let thing = ("topic", source.name.as_str());
+            if self.checked(thing, created.map_err(Target))?.is_none() {
+                continue;
+            }
+            let count =
+                partitions(source).map(|one| logs[&one].end.abs_diff(logs[&one].start)).sum();
+            let replicas = topic.replication_factor.unwrap_or(0).unsigned_abs().into();
+            let size = [(source.partitions.len() as u64, "partition"), (replicas, "replica")];
+            let [partitions, replicas] = size.map(|(count, thing)| counted(count, thing));
+            let detail = format!(
+                "{} to the new topic {} with {partitions} and {replicas}",
+                counted(count, "offset"),
+                topic.name
+            );
+            self.add(Copy, thing, detail);
+            if !left_out.is_empty() {
+                self.add(
+                    LeftOut,
+                    thing,
+                    format!("{}: the target's brokers decide that", left_out.join(", ")),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn existing_topics(
+        &mut self,
+        pairs: &[(&Topic, Topic)],
+        book: &PositionBook,
+    ) -> MirrorResult {
+        let sources = Vec::from_iter(pairs.iter().map(|(source, _)| *source));
+        let copies = Vec::from_iter(pairs.iter().map(|(_, copy)| copy));
+        let originals = logs(&self.context.source, &sources).await.map_err(Source)?;
+        let in_target = logs(&self.context.target, &copies).await.map_err(Target)?;
+        for (source, copy) in pairs {
+            let (thing, mut count) = (("topic", source.name.as_str()), 0);
+            let has_others = !book.has_topic(&copy.name)
+                && partitions(copy).any(|one| !in_target[&one].is_empty());
+            for route in CopyRoute::all(source, copy, usize::MAX) {
+                let (log, position) = (&originals[&route.source], book.position(&route));
+                count += log.end.saturating_sub(position.max(log.start)).max(0).unsigned_abs();
+                if (0..log.start).contains(&position) {
+                    let lost =
+                        format!("offsets {position} to {} of {}", log.start - 1, route.source);
+                    self.add(
+                        Fault,
+                        thing,
+                        format!("the source has removed {lost} before they were copied"),
+                    );
+                }
+            }
+            let mut detail =
+                format!("{} to the existing topic {}", counted(count, "offset"), copy.name);
+            let grows = copy.partitions.len() < source.partitions.len();
+            detail += if has_others { ", behind records of other writers" } else { "" };
+            detail += if grows { ", which gets more partitions" } else { "" };
+            self.add(if count == 0 && !grows { MirrorVerdict::Ok } else { Copy }, thing, detail);
+        }
+        Ok(())
+    }
+
+    /// The other requests of a dry run prove the other rights.
+    async fn rights(&mut self, sources: &[&Topic], pairs: &[(&Topic, Topic)]) -> MirrorResult {
+        let originals = sources.iter().map(|one| one.name.clone()).collect();
+        let copies = pairs.iter().map(|(_, copy)| copy.name.clone()).collect();
+        let unread =
+            denied(&self.context.source, originals, AclOperation::Read).await.map_err(Source)?;
+        let unwritten =
+            denied(&self.context.target, copies, AclOperation::Write).await.map_err(Target)?;
+        for (names, right) in
+            [(unread, "read it in the source"), (unwritten, "write it in the target")]
+        {
+            names.iter().for_each(|name| {
+                self.add(Fault, ("topic", name), format!("the mirror may not {right}"))
+            });
+        }
+        Ok(())
+    }
+}
+
+/// The topics on which the client lacks this right.
+async fn denied<E: Env>(
+    client: &Client<E>,
+    names: Vec<Str>,
+    right: AclOperation,
+) -> Result<Vec<Str>> {
+    let topic = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(names.into_iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: client
+            .version::<MetadataRequest>(ottla_client::Target::Any)
+            .await?
+            >= 8,
+        ..Default::default()
+    };
+    let topics =
+        client.retry(ottla_client::Target::Any, &request, |_| Ok(())).await?.topics.into_iter();
+    // A negative value means that the broker does not tell.
+    let lacking = topics.filter(|one| {
+        one.topic_authorized_operations >= 0
+            && one.topic_authorized_operations & (1 << right.code()) == 0
+    });
+    Ok(lacking.filter_map(|one| one.name).collect())
+}
+
+/// The offsets that each partition has, from its log start to its high watermark.
+pub(super) async fn logs<E: Env>(
+    client: &Client<E>,
+    topics: &[&Topic],
+) -> Result<BTreeMap<TopicPartition, std::ops::Range<i64>>> {
+    let all = Vec::from_iter(topics.iter().flat_map(|topic| partitions(topic)));
+    let find = |spec| offsets(client, &all, spec, Isolation::ReadUncommitted);
+    // The search ends only when it has found each offset.
+    let (starts, ends) = (find(OffsetSpec::Earliest).await?, find(OffsetSpec::Latest).await?);
+    Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect())
+}
+
+fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
+    topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index))
+}

@@ -1,0 +1,49 @@
+//! The result of a dry run or of `verify`.
+
+use serde::Serialize;
+
+/// One line for each topic, group and subject, and for each fault.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MirrorReport {
+    pub lines: Vec<MirrorLine>,
+}
+
+/// One statement about one thing of the source.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct MirrorLine {
+    pub verdict: MirrorVerdict,
+    /// "topic", "group", "queue", "schema", "acl", "quota" or "user".
+    pub kind: &'static str,
+    pub name: String,
+    pub detail: String,
+}
+
+/// What a line means for the copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MirrorVerdict {
+    /// The target has it.
+    Ok,
+    /// A mirror would copy it. Only a dry run says so.
+    Copy,
+    LeftOut,
+    /// A mirror would fail, or the target differs.
+    Fault,
+}
+
+impl MirrorReport {
+    pub fn faults(&self) -> usize {
+        self.lines.iter().filter(|line| line.verdict == MirrorVerdict::Fault).count()
+    }
+}
+
+impl MirrorVerdict {
+    pub fn word(self) -> &'static str {
+        match self {
+            MirrorVerdict::Ok => "ok",
+            MirrorVerdict::Copy => "copy",
+            MirrorVerdict::LeftOut => "left out",
+            MirrorVerdict::Fault => "FAULT",
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Decides which settings a topic in the target gets, so that it keeps what the source keeps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_protocol::Str;
+
+/// The settings of a topic or a group.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DescribedSettings {
+    pub(crate) values: SettingValues,
+    /// The keys that were set for it. The others have the broker's defaults.
+    pub(crate) own: BTreeSet<String>,
+}
+
+pub(crate) type SettingValues = BTreeMap<String, String>;
+
+/// The result of [`judge`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct SettingsVerdict {
+    pub(crate) changes: Vec<(&'static str, String)>,
+    /// The settings with which the target still keeps less than the source, as text.
+    pub(crate) losses: Vec<String>,
+}
+
+/// Compares an existing topic of the target with its source.
+///
+/// A default that keeps less is replaced. A value that the mirror has set follows the source; `earlier` has the source's
+/// values of the last look. A value that a person has chosen stays. So does each key that `may_change` denies.
+pub(crate) fn judge(
+    (source, target): (&DescribedSettings, &DescribedSettings),
+    earlier: Option<&SettingValues>,
+    may_change: impl Fn(&str) -> bool,
+) -> SettingsVerdict {
+    let (wanted, mut values) = (followed(source), target.values.clone());
+    let mut verdict = SettingsVerdict::default();
+    for key in FOLLOWED {
+        let (Some(new), Some(old)) = (wanted.get(key), values.get(key)) else { continue };
+        let is_own = target.own.contains(key);
+        let has_followed = earlier.and_then(|earlier| earlier.get(key)) == Some(old)
+            && (is_own || key.starts_with("segment."));
+        let is_poor_default = !is_own && is_weaker(key, &wanted, &values);
+        if new != old && (has_followed || is_poor_default) && may_change(key) {
+            values.insert(key.to_owned(), new.clone());
+            verdict.changes.push((key, new.clone()));
+        }
+    }
+    // A record that is too large is refused, and not dropped.
+    for key in FOLLOWED.into_iter().filter(|key| *key != BATCH_BYTES) {
+        if is_weaker(key, &wanted, &values) {
+            verdict.losses.push(format!("{key}={} instead of {}", values[key], wanted[key]));
+        }
+    }
+    verdict
+}
+
+/// The values that the copy of this topic should have.
+pub(crate) fn followed(source: &DescribedSettings) -> SettingValues {
+    let known = FOLLOWED.iter().filter_map(|key| source.values.get_key_value(*key));
+    let mut values = SettingValues::from_iter(known.map(|(key, one)| (key.clone(), one.clone())));
+    values.insert(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned());
+    values
+}
+
+/// Whether the target drops or changes records because of this key, while the source keeps them.
+fn is_weaker(key: &str, source: &SettingValues, target: &SettingValues) -> bool {
+    let (Some(wanted), Some(found)) = (source.get(key), target.get(key)) else { return false };
+    let does = |values: &SettingValues, what: &str| {
+        values.get(POLICY).is_some_and(|policy| policy.split(',').any(|one| one.trim() == what))
+    };
+    // A negative limit is no limit.
+    let limit = |text: &String| text.trim().parse::<u64>().unwrap_or(u64::MAX);
+    let is_lower = limit(found) < limit(wanted);
+    let both = |what| does(source, what) && does(target, what);
+    match key {
+        POLICY => {
+            let has_limit = |key: &&str| target.get(*key).is_some_and(|one| limit(one) < u64::MAX);
+            let deletes = does(target, "delete") && RETENTION.iter().any(has_limit);
+            deletes && !does(source, "delete")
+                || does(target, "compact") && !does(source, "compact")
+        }
+        "delete.retention.ms" | "min.compaction.lag.ms" => both("compact") && is_lower,
+        TIMESTAMP_TYPE => found != CREATE_TIME,
+        BATCH_BYTES => is_lower,
+        _ => RETENTION.contains(&key) && both("delete") && is_lower,
+    }
+}
+
+/// The settings for a new copy with so many replicas.
+pub(crate) fn for_new_topic(source: &DescribedSettings, replicas: i16) -> Vec<(Str, Str)> {
+    let is_copied = |(key, value): &(&String, &String)| {
+        let is_own = source.own.contains(*key);
+        match key.as_str() {
+            // The copy must bear the loss of a broker.
+            MIN_IN_SYNC => {
+                is_own && value.parse().is_ok_and(|least| (2..replicas).contains(&least))
+            }
+            key if is_local(key) => false,
+            key => is_own || FOLLOWED.contains(&key) && !key.starts_with("segment."),
+        }
+    };
+    let copied = source.values.iter().filter(is_copied).map(|(key, one)| (key.into(), one.into()));
+    copied.chain(OWN_TIMES.map(|(key, value)| (key.into(), value.into()))).collect()
+}
+
+fn is_local(key: &str) -> bool {
+    LOCAL.iter().any(|start| key.starts_with(start))
+}
+
+pub(crate) const POLICY: &str = "cleanup.policy";
+pub(crate) const BATCH_BYTES: &str = "max.message.bytes";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const CREATE_TIME: &str = "CreateTime";
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+/// These decide which records a topic keeps, and how long. The policy comes first: the others depend on it.
+pub(crate) const FOLLOWED: [&str; 10] = [
+    POLICY,
+    RETENTION[0],
+    RETENTION[1],
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "segment.ms",
+    "segment.bytes",
+    BATCH_BYTES,
+    TIMESTAMP_TYPE,
+];
+/// The starts of keys that depend on a cluster's brokers or its storage, or that would refuse old records.
+const LOCAL: [&str; 10] = [
+    "unclean.leader.election.",
+    "leader.replication.",
+    "follower.replication.",
+    "remote.",
+    "local.retention.",
+    "message.timestamp.",
+    "message.format.",
+    "message.downconversion.",
+    "confluent.",
+    "ottla.",
+];
+/// With these the target takes each record with the time that it has.
+const OWN_TIMES: [(&str, &str); 3] = [
+    (TIMESTAMP_TYPE, CREATE_TIME),
+    ("message.timestamp.before.max.ms", "9223372036854775807"),
+    ("message.timestamp.after.max.ms", "9223372036854775807"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Kafka's defaults, with changes. A key that ends with `!` is the topic's own.
+    fn settings(changes: &str) -> DescribedSettings {
+        let mut all = DescribedSettings::default();
+        let usual =
+            "cleanup.policy=delete retention.ms=700 retention.bytes=-1 delete.retention.ms=100";
+        for pair in usual.split(' ').chain(changes.split_whitespace()) {
+            let (key, value) = pair.split_once('=').unwrap();
+            all.own.extend(key.strip_suffix('!').map(str::to_owned));
+            all.values.insert(key.trim_end_matches('!').to_owned(), value.to_owned());
+        }
+        all
+    }
+
+    #[test]
+    fn the_target_keeps_what_the_source_keeps_or_the_loss_is_named() {
+        // The source, the target, the source at the last look; the changes and the losses.
+        let rows = [
+            ("", "", None, "", ""),
+            ("cleanup.policy!=compact", "", None, "cleanup.policy=compact", ""),
+            ("cleanup.policy=compact", "retention.ms!=-1", None, "", ""),
+            ("", "retention.bytes=1000", None, "retention.bytes=-1", ""),
+            ("retention.ms!=5", "", None, "", ""),
+            ("retention.ms!=5", "", Some(""), "", ""),
+            ("retention.ms!=5", "retention.ms!=700", Some(""), "retention.ms=5", ""),
+            ("retention.ms!=-1", "retention.ms!=700", Some(""), "retention.ms=-1", ""),
+            ("retention.ms!=5", "retention.ms!=900", Some(""), "", ""),
+            ("", "retention.ms!=5", Some(""), "", "retention.ms=5 instead of 700"),
+            ("", "cleanup.policy!=compact", None, "", "cleanup.policy=compact instead of delete"),
+            (
+                "cleanup.policy=compact delete.retention.ms=900",
+                "",
+                None,
+                "cleanup.policy=compact delete.retention.ms=900",
+                "",
+            ),
+            (
+                "",
+                "message.timestamp.type=LogAppendTime",
+                None,
+                "message.timestamp.type=CreateTime",
+                "",
+            ),
+        ];
+        for (source, target, earlier, changes, losses) in rows {
+            let earlier = earlier.map(|text| followed(&settings(text)));
+            let verdict = judge((&settings(source), &settings(target)), earlier.as_ref(), |_| true);
+            let made =
+                Vec::from_iter(verdict.changes.iter().map(|(key, new)| format!("{key}={new}")));
+            let found = (made.join(" "), verdict.losses.join(" "));
+            assert_eq!(found, (changes.to_owned(), losses.to_owned()), "{source} to {target}");
+        }
+    }
+}

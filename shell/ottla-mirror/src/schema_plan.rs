@@ -1,0 +1,289 @@
+//! Decides which records the target's registry needs, so that each copy decodes as its original does.
+//!
+//! Records name their schema by its id, and the mirror changes no record. So a schema keeps its id and its version, and
+//! the plan never replaces one that the target has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_protocol::Str;
+use ottla_schema::CompatibilityLevel;
+use ottla_schema::registry::{
+    Registry, RegistryRecord, SoftDeleted, StoredSchema, Subject, SubjectVersion,
+};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::options::{MirrorOptions, SCHEMAS};
+
+/// The content of one side's `_schemas`.
+pub(crate) struct SchemaTable {
+    registry: Registry,
+    /// The last record of each key. Copies of them keep the fields that Ottla does not know.
+    records: BTreeMap<SchemaRecordKey, RegistryRecord>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default)]
+struct SchemaRecordKey {
+    keytype: String,
+    #[serde(alias = "context")]
+    subject: Option<String>,
+    version: i32,
+}
+
+/// The difference between two registries.
+#[derive(Default)]
+pub(crate) struct SchemaPlan {
+    /// The records to append to the target.
+    pub(crate) records: Vec<RegistryRecord>,
+    /// Each subject by its name in the target: its versions, and the records that it lacks there.
+    pub(crate) subjects: BTreeMap<Subject, (usize, usize)>,
+    /// The subjects of topics that are not copied.
+    pub(crate) left_out: Vec<Subject>,
+    pub(crate) conflicts: Vec<SchemaConflict>,
+}
+
+/// A version that cannot have its id or its number in the target.
+pub(crate) struct SchemaConflict {
+    pub(crate) subject: Subject,
+    /// The only topic that it concerns, if its name tells.
+    pub(crate) topic: Option<String>,
+    pub(crate) reason: String,
+}
+
+/// A version of the source, and its place in the target.
+pub(crate) struct WantedVersion {
+    original: SubjectVersion,
+    subject: Subject,
+    is_referred_to: bool,
+}
+
+impl Default for SchemaTable {
+    fn default() -> SchemaTable {
+        let registry = Registry::new(CompatibilityLevel::Backward);
+        SchemaTable { registry, records: BTreeMap::new() }
+    }
+}
+
+impl SchemaTable {
+    /// Applies the next record of the topic. The error says why registries skip it.
+    pub(crate) fn replay(&mut self, record: RegistryRecord) -> Result<(), String> {
+        self.registry.replay(&record.key, record.value.as_deref())?;
+        let Ok(mut key) = serde_json::from_slice::<SchemaRecordKey>(&record.key) else {
+            return Ok(());
+        };
+        key.subject = key.subject.map(|name| Subject::new(&name).to_string());
+        match record.value {
+            Some(_) => self.records.insert(key, record),
+            // Other registries write NOOPs without a value. Ottla's own has the ids of deleted schemas.
+            None if key.keytype == NOOP => None,
+            None => self.records.remove(&key),
+        };
+        Ok(())
+    }
+
+    fn versions(&self) -> impl Iterator<Item = SubjectVersion> {
+        let subjects = self.registry.subjects(":*:", SoftDeleted::Included).into_iter();
+        subjects.flat_map(|one| self.registry.versions(&one, SoftDeleted::Included)).flatten()
+    }
+
+    fn record(&self, keytype: &str, subject: &str, version: i32) -> Option<&RegistryRecord> {
+        let (keytype, subject) = (keytype.to_owned(), Some(subject.to_owned()));
+        self.records.get(&SchemaRecordKey { keytype, subject, version })
+    }
+
+    /// The versions that the records of the `copied` topics may need, and the subjects that are left out.
+    pub(crate) fn wanted(
+        &self,
+        options: &MirrorOptions,
+        copied: &BTreeSet<Str>,
+    ) -> (Vec<WantedVersion>, Vec<Subject>) {
+        let all = self.versions().map(|one| ((one.subject.clone(), one.version), one));
+        let all = BTreeMap::from_iter(all);
+        let (mut wanted, mut left_out) = (BTreeMap::new(), BTreeSet::new());
+        let (mut unfollowed, mut referred) = (Vec::new(), BTreeSet::new());
+        for original in all.values() {
+            let Some(subject) = place(&original.subject, options, copied) else {
+                left_out.insert(original.subject.clone());
+                continue;
+            };
+            wanted.insert((subject, original.version), original);
+            unfollowed.push(original);
+        }
+        // A reference is a part of its schema, so the referred version keeps its name.
+        while let Some(one) = unfollowed.pop() {
+            for reference in &one.schema.references {
+                let key = (one.subject.beside(&reference.subject), reference.version);
+                if let Some(original) = all.get(&key).filter(|_| referred.insert(key.clone())) {
+                    left_out.remove(&key.0);
+                    wanted.insert(key, original);
+                    unfollowed.push(original);
+                }
+            }
+        }
+        let version = |(key, original): ((Subject, i32), &SubjectVersion)| WantedVersion {
+            original: original.clone(),
+            is_referred_to: referred.contains(&key),
+            subject: key.0,
+        };
+        let mut wanted = Vec::from_iter(wanted.into_iter().map(version));
+        wanted.sort_by_key(|one| one.original.id);
+        (wanted, Vec::from_iter(left_out))
+    }
+}
+
+/// The name of a subject in the target, if it is copied.
+fn place(subject: &Subject, options: &MirrorOptions, copied: &BTreeSet<Str>) -> Option<Subject> {
+    let (topic, prefix) = (topic_of(subject), &options.prefix);
+    match topic {
+        // Only the subjects of topics that really go there: two mirrors would otherwise add prefixes for ever.
+        Some(topic) if !prefix.is_empty() => copied.contains(topic).then(|| {
+            Subject::in_context(subject.context(), &format!("{prefix}{}", subject.name()))
+        }),
+        Some(topic) if !options.topics.has(topic) && !options.topics.has(SCHEMAS) => None,
+        // A subject with another kind of name may serve any topic.
+        _ => Some(subject.clone()),
+    }
+}
+
+fn topic_of(subject: &Subject) -> Option<&str> {
+    Some(subject.topic()).filter(|topic| *topic != subject.name())
+}
+
+impl SchemaPlan {
+    pub(crate) fn new(
+        source: &SchemaTable,
+        wanted: &[WantedVersion],
+        target: &SchemaTable,
+    ) -> Self {
+        let (mut plan, present) = (SchemaPlan::default(), Vec::from_iter(target.versions()));
+        let by_id = present.iter().map(|one| ((one.subject.context(), one.id), one));
+        let by_name = present.iter().map(|one| ((&one.subject, one.version), one));
+        let (by_id, by_name) = (BTreeMap::from_iter(by_id), BTreeMap::from_iter(by_name));
+        let clash = |one: &WantedVersion| {
+            let (id, version) = (one.original.id, one.original.version);
+            let holder = by_id.get(&(one.subject.context(), id)).copied();
+            conflict(one, holder, by_name.get(&(&one.subject, version)).copied())
+        };
+        plan.conflicts = wanted.iter().filter_map(clash).collect();
+        let refused = BTreeSet::from_iter(plan.conflicts.iter().map(|one| one.subject.clone()));
+        if plan.conflicts.iter().any(|one| one.topic.is_none()) {
+            return plan;
+        }
+        if present.is_empty() && !wanted.is_empty() {
+            plan.add_general_settings(source, target);
+        }
+        let mut contexts = BTreeSet::new();
+        for one in wanted.iter().filter(|one| !refused.contains(&one.subject)) {
+            let (before, context) = (plan.records.len(), one.subject.context());
+            if contexts.insert(context) && target.record(CONTEXT, context, 0).is_none() {
+                plan.records.extend(source.record(CONTEXT, context, 0).cloned());
+            }
+            let known = by_name.get(&(&one.subject, one.original.version)).copied();
+            plan.add_version(one, known, (source, target));
+            let counts = plan.subjects.entry(one.subject.clone()).or_default();
+            *counts = (counts.0 + 1, counts.1 + plan.records.len() - before);
+        }
+        plan
+    }
+
+    /// An empty registry also gets the default compatibility, and the ids that deleted schemas have used.
+    fn add_general_settings(&mut self, source: &SchemaTable, target: &SchemaTable) {
+        for (key, record) in &source.records {
+            let is_general = Subject::new(key.subject.as_deref().unwrap_or("")).name().is_empty();
+            if [CONFIG, NOOP].contains(&&*key.keytype) && is_general {
+                self.records.extend((!target.records.contains_key(key)).then(|| record.clone()));
+            }
+        }
+    }
+
+    fn add_version(
+        &mut self,
+        WantedVersion { original, subject, .. }: &WantedVersion,
+        known: Option<&SubjectVersion>,
+        (source, target): (&SchemaTable, &SchemaTable),
+    ) {
+        let (name, version) = (Value::from(subject.as_str()), original.version);
+        let renamed = ("subject", name.clone());
+        let is_first = !self.subjects.contains_key(subject);
+        if is_first && known.is_none() && target.record(CONFIG, subject.as_str(), 0).is_none() {
+            let key = format!(r#"{{"keytype":"{CONFIG}","subject":{name},"magic":0}}"#);
+            let settings = source.record(CONFIG, original.subject.as_str(), 0);
+            self.records.extend(settings.map(|one| edited(key.into(), one, [renamed.clone()])));
+        }
+        let deleted = ("deleted", Value::from(original.is_deleted));
+        match known {
+            None => {
+                // Compaction compares the bytes of keys, so this is the spelling of all registries.
+                let key = format!(
+                    r#"{{"keytype":"{SCHEMA}","subject":{name},"version":{version},"magic":1}}"#
+                );
+                let record = source.record(SCHEMA, original.subject.as_str(), version);
+                self.records.extend(record.map(|one| edited(key.into(), one, [renamed, deleted])));
+            }
+            // A soft-deleted version still decodes its records.
+            Some(known) if original.is_deleted && !known.is_deleted => {
+                let record = target.record(SCHEMA, subject.as_str(), version);
+                self.records.extend(record.map(|one| edited(one.key.clone(), one, [deleted])));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// Compares a version with the one that has its id in the target, and with the one that has its name and number there.
+fn conflict(
+    wanted: &WantedVersion,
+    holder: Option<&SubjectVersion>,
+    namesake: Option<&SubjectVersion>,
+) -> Option<SchemaConflict> {
+    let SubjectVersion { id, version, schema, subject: name, .. } = &wanted.original;
+    let (other, fault) = match (holder, namesake) {
+        (Some(other), _) if !is_same(&other.schema, schema) => {
+            let SubjectVersion { version, subject, .. } = other;
+            (other, format!("that id names another schema: version {version} of \"{subject}\""))
+        }
+        (_, Some(other)) if other.id != *id => {
+            (other, format!("version {version} of \"{}\" has id {}", other.subject, other.id))
+        }
+        _ => return None,
+    };
+    let reason = format!(
+        "version {version} of schema \"{name}\" has id {id}, but in the target {fault}. If no record needs that \
+         one, delete \"{}\" there permanently. Otherwise let the readers of the copies use the source's registry, \
+         and copy with --no-schemas (ottla.mirror.schemas=false)",
+        other.subject,
+    );
+    let topic = topic_of(name).filter(|_| !wanted.is_referred_to).map(str::to_owned);
+    Some(SchemaConflict { subject: wanted.subject.clone(), topic, reason })
+}
+
+/// A registry refuses a second text for an id, so even the spaces must agree.
+fn is_same(one: &StoredSchema, other: &StoredSchema) -> bool {
+    (&one.schema_type, &one.text, &one.references, &one.rules)
+        == (&other.schema_type, &other.text, &other.references, &other.rules)
+}
+
+/// The record under this key, with some fields of its value changed.
+fn edited<const N: usize>(
+    key: Vec<u8>,
+    record: &RegistryRecord,
+    fields: [(&str, Value); N],
+) -> RegistryRecord {
+    let parsed = record.value.as_deref().and_then(|bytes| serde_json::from_slice(bytes).ok());
+    let value = match parsed {
+        Some(Value::Object(mut all))
+            if fields.iter().any(|(at, new)| all.get(*at) != Some(new)) =>
+        {
+            all.extend(fields.map(|(name, new)| (name.to_owned(), new)));
+            Some(Value::Object(all).to_string().into_bytes())
+        }
+        _ => record.value.clone(),
+    };
+    RegistryRecord { key, value }
+}
+
+const SCHEMA: &str = "SCHEMA";
+const CONFIG: &str = "CONFIG";
+const CONTEXT: &str = "CONTEXT";
+const NOOP: &str = "NOOP";

@@ -1,0 +1,325 @@
+//! Follows the topic `_schemas` on both sides, and appends what `schema_plan` finds missing in the target.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, Target, TopicPartition};
+use ottla_env::Env;
+use ottla_protocol::messages::MetadataRequest;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_registry::{RegistryOptions, SchemaRegistry, fenced_batch};
+use ottla_schema::registry::RegistryRecord;
+
+use crate::context::{MirrorContext, offset};
+use crate::error::{MirrorError, MirrorResult};
+use crate::options::SCHEMAS;
+use crate::progress::Obstacle;
+use crate::retention::POLICY;
+use crate::schema_plan::{SchemaPlan, SchemaTable};
+use crate::settings::{self, TOPICS};
+use crate::state_topic::produce;
+use crate::topics;
+use crate::walk::RecordWalk;
+
+/// Keeps the target's schemas ahead of the copies that use them.
+#[derive(Default)]
+pub(crate) struct SchemaCopier {
+    source: SchemaLog,
+    target: SchemaLog,
+    /// The source's topics that are copied.
+    copied: BTreeSet<Str>,
+    /// The logs as they were at the last complete copy.
+    settled: Option<[(Option<Uuid>, i64); 2]>,
+    is_target_needed: bool,
+    holds: SchemaHolds,
+}
+
+/// The topics that wait for their schemas.
+#[derive(Default, Clone, PartialEq, Eq)]
+enum SchemaHolds {
+    #[default]
+    None,
+    /// The mirror cannot read or write the schemas. Topics that it has begun go on: their source may remove records.
+    NotBegun,
+    Topics(BTreeSet<String>),
+    All,
+}
+
+/// One side's `_schemas`, up to an offset.
+#[derive(Default)]
+struct SchemaLog {
+    /// `None` if the topic does not exist.
+    id: Option<Uuid>,
+    next: i64,
+    table: SchemaTable,
+}
+
+impl SchemaCopier {
+    pub(crate) fn holds(&self, topic: &Str, has_begun: bool) -> bool {
+        match &self.holds {
+            SchemaHolds::None => false,
+            SchemaHolds::NotBegun => !has_begun,
+            SchemaHolds::Topics(topics) => topics.contains(topic.as_str()),
+            SchemaHolds::All => true,
+        }
+    }
+
+    pub(crate) fn source_has_topic(&self) -> bool {
+        self.source.id.is_some()
+    }
+
+    /// Copies the schemas of these topics. A conflict ends a mirror that was to catch up.
+    pub(crate) async fn review<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        copied: BTreeSet<Str>,
+    ) -> MirrorResult {
+        if context.options.without_schemas {
+            return Ok(());
+        }
+        if std::mem::replace(&mut self.copied, copied) != self.copied {
+            self.settled = None;
+        }
+        let copied = self.copy(context, Target::Any).await;
+        self.note(context, copied)
+    }
+
+    /// Copies the schemas that are new since the review, so that no commit shows a record before its schema. Returns
+    /// whether the open transaction may be committed. `near` is a broker of the source that has just answered.
+    pub(crate) async fn follow<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        near: Target,
+    ) -> MirrorResult<bool> {
+        if context.options.without_schemas || self.holds == SchemaHolds::NotBegun {
+            return Ok(true);
+        }
+        let (holds, seen) = (self.holds.clone(), self.source.place());
+        let copied = match self.source.catch_up(&context.source, near).await {
+            Ok(_) if self.source.place() == seen => return Ok(true),
+            Ok(_) => self.copy(context, near).await,
+            Err(error) => Err(MirrorError::Source(error)),
+        };
+        self.note(context, copied)?;
+        Ok(self.holds == holds)
+    }
+
+    fn note<E: Env>(&mut self, context: &MirrorContext<E>, copied: MirrorResult) -> MirrorResult {
+        match copied {
+            Err(fault) if fault.cause().is_some_and(|error| !error.is_retriable()) => {
+                if matches!(self.holds, SchemaHolds::None) {
+                    self.holds = SchemaHolds::NotBegun;
+                }
+                self.settled = None;
+                context.progress.lock().block(
+                    Obstacle::Schemas,
+                    failure_text(&fault),
+                    context.now(),
+                );
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    /// Reads both sides, and changes neither.
+    pub(crate) async fn plan_for<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        copied: BTreeSet<Str>,
+    ) -> MirrorResult<SchemaPlan> {
+        self.copied = copied;
+        self.source.catch_up(&context.source, Target::Any).await.map_err(MirrorError::Source)?;
+        self.plan(context).await.map_err(MirrorError::Target)
+    }
+
+    async fn plan<E: Env>(&mut self, context: &MirrorContext<E>) -> Result<SchemaPlan> {
+        let (wanted, left_out) = self.source.table.wanted(&context.options, &self.copied);
+        // A mirror without schemas needs no right on the target's.
+        self.is_target_needed = !wanted.is_empty();
+        if self.is_target_needed {
+            self.target.catch_up(&context.target, Target::Any).await?;
+        }
+        Ok(SchemaPlan {
+            left_out,
+            ..SchemaPlan::new(&self.source.table, &wanted, &self.target.table)
+        })
+    }
+
+    async fn copy<E: Env>(&mut self, context: &MirrorContext<E>, near: Target) -> MirrorResult {
+        self.source.catch_up(&context.source, near).await.map_err(MirrorError::Source)?;
+        if self.is_target_needed {
+            self.target
+                .catch_up(&context.target, Target::Any)
+                .await
+                .map_err(MirrorError::Target)?;
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            if self.settled == Some([self.source.place(), self.target.place()]) {
+                return Ok(());
+            }
+            let plan = self.plan(context).await.map_err(MirrorError::Target)?;
+            self.hold(context, &plan)?;
+            if plan.records.is_empty() {
+                self.settled = Some([self.source.place(), self.target.place()]);
+            } else {
+                self.append(context, &plan).await.map_err(MirrorError::Target)?;
+            }
+        }
+        let doing = format!("write to topic \"{SCHEMAS}\", which others keep changing");
+        Err(MirrorError::Target(Error::answer(ErrorCode::RequestTimedOut.code(), doing, None)))
+    }
+
+    fn hold<E: Env>(&mut self, context: &MirrorContext<E>, plan: &SchemaPlan) -> MirrorResult {
+        let Some(first) = plan.conflicts.first() else {
+            if plan.records.is_empty() {
+                self.holds = SchemaHolds::None;
+                context.progress.lock().unblock(&Obstacle::Schemas);
+            }
+            return Ok(());
+        };
+        let reason = match plan.conflicts.len() {
+            1 => first.reason.clone(),
+            count => format!("{}. --dry-run lists all {count} conflicts", first.reason),
+        };
+        if context.options.until_caught_up {
+            return Err(MirrorError::Incomplete(reason));
+        }
+        let topics = plan.conflicts.iter().map(|one| one.topic.clone()).collect::<Option<_>>();
+        self.holds = topics.map_or(SchemaHolds::All, SchemaHolds::Topics);
+        context.progress.lock().block(Obstacle::Schemas, reason, context.now());
+        Ok(())
+    }
+
+    /// Appends records as a registry does (ADR 38). It stops where another writer comes between.
+    async fn append<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        plan: &SchemaPlan,
+    ) -> Result<()> {
+        let (target, partition) = (&context.target, TopicPartition::new(SCHEMAS, 0));
+        topics::prepare_own(context, &partition.topic, 1, &[(POLICY, "compact")]).await?;
+        check_writable(target).await?;
+        let mut rest = &plan.records[..];
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fits = |one: &&RegistryRecord| {
+                bytes += one.key.len() + one.value.as_ref().map_or(0, Vec::len);
+                bytes <= APPENDED_BYTES_MAX
+            };
+            let (some, later) = rest.split_at(rest.iter().take_while(fits).count().max(1));
+            let batch = fenced_batch(self.target.next, some, context.env.wall_ms());
+            match produce(target, &partition, batch).await {
+                Err(error) if !error.code().is_some_and(|code| TAKEN.contains(&code)) => {
+                    return Err(error);
+                }
+                // A rival's batch counts as a duplicate, so only the log tells whose it is.
+                _ if self.target.catch_up(target, Target::Any).await? != some => return Ok(()),
+                _ => rest = later,
+            }
+        }
+        let subjects = plan.subjects.values().filter(|(_, lacking)| *lacking > 0).count();
+        tracing::info!(subjects, "the mirror has copied schemas, with their ids");
+        Ok(())
+    }
+}
+
+/// Says why schemas cannot be copied, and what to do.
+pub(crate) fn failure_text(fault: &MirrorError) -> String {
+    format!(
+        "the schemas cannot be copied {fault}; if the records need none, use --no-schemas (ottla.mirror.schemas=false)"
+    )
+}
+
+/// The checks that Ottla's registry makes before a change.
+pub(crate) async fn check_writable<E: Env>(target: &Client<E>) -> Result<()> {
+    let registry = SchemaRegistry::new(target.clone(), RegistryOptions::default());
+    let others =
+        registry.other_registries().await.map_err(|fault| Error::Invalid(fault.message))?;
+    if let Some(host) = others.first() {
+        return Err(Error::Invalid(format!(
+            "a schema registry of another maker runs at {host}, and could give the same ids; stop it for the copy"
+        )));
+    }
+    if find(target, Target::Any).await?.is_none() {
+        return Ok(());
+    }
+    for settings in settings::describe(target, TOPICS, &[SCHEMAS.into()], Some(&[POLICY])).await? {
+        if settings?.values.get(POLICY).is_some_and(|policy| policy.contains("delete")) {
+            let fault = format!("retention would delete the records of topic \"{SCHEMAS}\"");
+            return Err(Error::Invalid(format!("{fault}; set its {POLICY} to compact")));
+        }
+    }
+    Ok(())
+}
+
+impl SchemaLog {
+    fn place(&self) -> (Option<Uuid>, i64) {
+        (self.id, self.next)
+    }
+
+    /// Returns the new records.
+    async fn catch_up<E: Env>(
+        &mut self,
+        client: &Client<E>,
+        near: Target,
+    ) -> Result<Vec<RegistryRecord>> {
+        let (id, partition) = (find(client, near).await?, TopicPartition::new(SCHEMAS, 0));
+        let end = match id {
+            Some(_) => {
+                offset(client, &partition, OffsetSpec::Latest, Isolation::ReadCommitted).await?
+            }
+            None => 0,
+        };
+        if id != self.id || end < self.next {
+            *self = SchemaLog { id, ..SchemaLog::default() };
+        }
+        let (mut walk, mut new) = (RecordWalk::new(client, &partition, self.next..end), Vec::new());
+        while let Some(record) = walk.next().await? {
+            let key = record.key.map(Vec::from).unwrap_or_default();
+            new.push((record.offset, RegistryRecord { key, value: record.value.map(Vec::from) }));
+        }
+        for (offset, record) in &new {
+            if let Err(reason) = self.table.replay(record.clone()) {
+                tracing::warn!(
+                    offset,
+                    reason,
+                    "the mirror skips a record of {SCHEMAS}, as registries do"
+                );
+            }
+        }
+        self.next = walk.rest.start.min(end);
+        Ok(new.into_iter().map(|(_, record)| record).collect())
+    }
+}
+
+/// The id of `_schemas`, if it exists. This happens before each commit, so it leaves the client's metadata alone: a change
+/// of that costs time for each topic.
+async fn find<E: Env>(client: &Client<E>, near: Target) -> Result<Option<Uuid>> {
+    let topics = vec![MetadataRequestTopic { name: Some(SCHEMAS.into()), ..Default::default() }];
+    let request = MetadataRequest {
+        topics: Some(topics),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let response = match client.call(near, Lane::default(), &request, Duration::ZERO).await {
+        Ok(response) => response,
+        Err(_) => client.retry(Target::Any, &request, |_| Ok(())).await?,
+    };
+    let (code, id) =
+        response.topics.first().map_or((-1, Uuid::ZERO), |one| (one.error_code, one.topic_id));
+    if code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Ok(None);
+    }
+    Error::check(code, || format!("find topic \"{SCHEMAS}\""), None).map(|()| Some(id))
+}
+
+/// The log has a batch for this offset, or for a later one.
+const TAKEN: [ErrorCode; 3] = [
+    ErrorCode::InvalidProducerEpoch,
+    ErrorCode::OutOfOrderSequenceNumber,
+    ErrorCode::DuplicateSequenceNumber,
+];
+const APPENDED_BYTES_MAX: usize = 32 << 10;
+const ATTEMPTS_MAX: usize = 20;

@@ -1,0 +1,187 @@
+//! Reads the settings of topics on both sides, and changes those in the target as `retention` decides.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::cluster::Topic;
+use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, Target, TopicPartition};
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
+
+use crate::context::{MirrorContext, offsets};
+use crate::error::MirrorError::{self, Source};
+use crate::error::MirrorResult;
+use crate::positions::PositionBook;
+use crate::retention::{
+    self, BATCH_BYTES, DescribedSettings, FOLLOWED, POLICY, SettingValues, SettingsVerdict,
+};
+use crate::state_topic::{StateEntry, StateTable};
+
+/// How the settings of a copy compare with those of its source.
+pub(crate) struct SettingsReview {
+    pub(crate) verdict: SettingsVerdict,
+    pub(crate) batch_bytes_max: usize,
+    /// The note to write once the changes are made.
+    pub(crate) note: Option<StateEntry>,
+}
+
+/// Reviews each pair of a source topic and its copy. It changes nothing.
+pub(crate) async fn review<E: Env>(
+    context: &MirrorContext<E>,
+    pairs: &[(&Topic, Topic)],
+    (notes, book): (&StateTable, &PositionBook),
+) -> MirrorResult<Vec<MirrorResult<SettingsReview>>> {
+    let (sources, copies): (Vec<_>, Vec<_>) =
+        pairs.iter().map(|(source, copy)| (source.name.clone(), copy.name.clone())).unzip();
+    let keys = Some(&FOLLOWED[..]);
+    let in_source = describe(&context.source, TOPICS, &sources, keys).await.map_err(Source)?;
+    let in_target = describe(&context.target, TOPICS, &copies, keys).await;
+    let in_target = in_target.map_err(MirrorError::Target)?;
+    let mut reviews = Vec::new();
+    for (((source, copy), wanted), found) in pairs.iter().zip(in_source).zip(in_target) {
+        reviews.push(match (wanted, found) {
+            (Ok(wanted), Ok(found)) => {
+                let reviewed =
+                    review_one(context, (source, copy), (&wanted, &found), (notes, book));
+                reviewed.await.map_err(MirrorError::Target)
+            }
+            (Err(error), _) => Err(Source(error)),
+            (_, Err(error)) => Err(MirrorError::Target(error)),
+        });
+    }
+    Ok(reviews)
+}
+
+async fn review_one<E: Env>(
+    context: &MirrorContext<E>,
+    (source, copy): (&Topic, &Topic),
+    sides: (&DescribedSettings, &DescribedSettings),
+    (notes, book): (&StateTable, &PositionBook),
+) -> Result<SettingsReview> {
+    let (key, mut current) = (format!("settings/{}", copy.name), retention::followed(sides.0));
+    current.insert(SOURCE_ID.to_owned(), source.id.to_string());
+    let noted = notes.entries.get(&key).and_then(|text| serde_json::from_str(text).ok());
+    // A source topic that a client has created again has only defaults. They must not delete the old copies.
+    let earlier = noted.filter(|old: &SettingValues| old.get(SOURCE_ID) == current.get(SOURCE_ID));
+    let is_free = !context.options.keeps_settings;
+    let mut verdict = retention::judge(sides, earlier.as_ref(), |_| is_free);
+    let compacts =
+        verdict.changes.iter().any(|(key, new)| *key == POLICY && new.contains("compact"));
+    // Compaction would remove records that the target has from other writers.
+    if compacts && !book.has_topic(&copy.name) && has_records(&context.target, copy).await? {
+        verdict = retention::judge(sides, earlier.as_ref(), |key| key != POLICY);
+    }
+    let raised = verdict.changes.iter().find(|(key, _)| *key == BATCH_BYTES).map(|(_, new)| new);
+    let limits = raised.into_iter().chain(sides.1.values.get(BATCH_BYTES));
+    let batch_bytes_max = limits.filter_map(|text| text.parse().ok()).min().unwrap_or(usize::MAX);
+    let is_news = is_free && earlier.as_ref() != Some(&current);
+    let note = is_news.then(|| (key, serde_json::to_string(&current).ok()));
+    Ok(SettingsReview { verdict, batch_bytes_max, note })
+}
+
+async fn has_records<E: Env>(client: &Client<E>, topic: &Topic) -> Result<bool> {
+    let all = topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index));
+    let all = Vec::from_iter(all);
+    let find = |spec| offsets(client, &all, spec, Isolation::ReadUncommitted);
+    Ok(find(OffsetSpec::Earliest).await? != find(OffsetSpec::Latest).await?)
+}
+
+/// Sets values in the target, and logs them.
+pub(crate) async fn change<E: Env>(
+    context: &MirrorContext<E>,
+    resource: &Resource,
+    changes: &[(impl AsRef<str>, String)],
+) -> Result<()> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let set = |(key, new): &(_, String)| {
+        ConfigChange::Set(Str::copy_from(AsRef::<str>::as_ref(key)), new.into())
+    };
+    let admin = Admin::new(context.target.clone());
+    admin.alter_configs(resource, &Vec::from_iter(changes.iter().map(set)), false).await?;
+    if let Resource::Topic(name) | Resource::Group(name) = resource {
+        tracing::info!("the mirror has set {} for \"{name}\" in the target", listed(changes));
+    }
+    Ok(())
+}
+
+/// "a=1, b=2"
+pub(crate) fn listed(changes: &[(impl AsRef<str>, String)]) -> String {
+    Vec::from_iter(changes.iter().map(|(key, new)| format!("{}={new}", key.as_ref()))).join(", ")
+}
+
+/// Says that a copy keeps less than its source, and what to do.
+pub(crate) fn loss_text(copy: &Str, losses: &[String]) -> String {
+    format!(
+        "topic \"{copy}\" in the target would not keep what the source keeps: it has {}; change that, or accept it \
+         with --keep-settings (ottla.mirror.keep.settings)",
+        losses.join(" and "),
+    )
+}
+
+/// The settings of topics or groups, in the order of `names`. Without `keys` it reads all.
+pub(crate) async fn describe<E: Env>(
+    client: &Client<E>,
+    resource_type: i8,
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+) -> Result<Vec<Result<DescribedSettings>>> {
+    let resource = |name: &Str| DescribeConfigsResource {
+        resource_type,
+        resource_name: name.clone(),
+        configuration_keys: keys.map(|keys| keys.iter().map(|key| (*key).into()).collect()),
+        ..Default::default()
+    };
+    let (mut all, mut waits) = (Vec::new(), 0);
+    for names in names.chunks(NAMES_MAX) {
+        let resources = names.iter().map(resource).collect();
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        loop {
+            let results = client.retry(Target::Any, &request, |_| Ok(())).await?.results;
+            let by_name = BTreeMap::from_iter(results.iter().map(|one| (&one.resource_name, one)));
+            let found =
+                Vec::from_iter(names.iter().map(|one| read(one, by_name.get(one).copied())));
+            // This broker may not know a new topic yet.
+            if waits == WAITS_MAX
+                || !found.iter().any(|one| one.as_ref().is_err_and(Error::is_retriable))
+            {
+                all.extend(found);
+                break;
+            }
+            waits += 1;
+            client.env().sleep(WAIT).await;
+        }
+    }
+    Ok(all)
+}
+
+fn read(name: &Str, result: Option<&DescribeConfigsResult>) -> Result<DescribedSettings> {
+    let doing = || format!("read the settings of \"{name}\"");
+    let result = result.ok_or_else(|| Error::answer(-1, doing(), None))?;
+    Error::check(result.error_code, doing, result.error_message.as_deref())?;
+    let mut settings = DescribedSettings::default();
+    for entry in &result.configs {
+        if let Some(value) = &entry.value {
+            settings.values.insert(entry.name.to_string(), value.to_string());
+            let is_own = OWN_SOURCES.contains(&entry.config_source);
+            settings.own.extend(is_own.then(|| entry.name.to_string()));
+        }
+    }
+    Ok(settings)
+}
+
+/// Types of resources in DescribeConfigs.
+pub(crate) const TOPICS: i8 = 2;
+pub(crate) const GROUPS: i8 = 32;
+/// The sources of a value that was set for a topic, and for a group.
+const OWN_SOURCES: [i8; 2] = [1, 8];
+const SOURCE_ID: &str = "source.id";
+/// The answer for so many topics passes a slow link in time.
+const NAMES_MAX: usize = 40;
+const WAIT: Duration = Duration::from_millis(100);
+const WAITS_MAX: usize = 20;

@@ -1,0 +1,102 @@
+//! The dry run, and the comparison of both sides.
+
+use ottla_client::{ProducerRecord, TopicPartition};
+use ottla_mirror::{MirrorOptions, MirrorReport, MirrorVerdict, dry_run, verify};
+
+use crate::site::{Site, all_topics, catch_up, choice, record, run};
+
+#[test]
+fn a_dry_run_lists_what_is_copied_and_left_out_and_changes_nothing() {
+    run(1, 1, async |_, source, target| {
+        source.create("t", 2, &[("unclean.leader.election.enable", "true")]).await;
+        source.write("t", 0..10).await;
+        source.write("_own", 0..1).await;
+        let offsets =
+            [("t", 3), ("_own", 1)].map(|(topic, at)| (TopicPartition::new(topic, 0), at));
+        source.admin().set_group_offsets(&"g".into(), &offsets.into()).await.unwrap();
+        let report = dry_run(source.client(), target.client(), all_groups()).await.unwrap();
+        let lines = report
+            .lines
+            .iter()
+            .map(|one| format!("{} {} {}: {}", one.verdict.word(), one.kind, one.name, one.detail));
+        let expected = [
+            "left out topic _own: only a pattern that begins with _ chooses such a name",
+            "copy topic t: 10 offsets to the new topic t with 2 partitions and 1 replica",
+            "left out topic t: unclean.leader.election.enable: the target's brokers decide that",
+            "left out schema *: the source has no topic _schemas",
+            "left out group g: its offsets in topic _own, which is not copied",
+            "copy group g: offsets in 1 partition",
+            "left out acl *: --acls is not given",
+            "left out quota *: --quotas is not given",
+            "left out user *: no client can read passwords; add users in the target",
+        ];
+        assert_eq!(Vec::from_iter(lines), expected);
+        assert_eq!(target.topics().await, [""; 0]);
+    });
+}
+
+#[test]
+fn each_kind_of_difference_is_found() {
+    run(2, 1, async |_, source, target| {
+        let same = |topic, number| ProducerRecord { timestamp: Some(7), ..record(topic, number) };
+        let changes: [(_, fn(&mut Vec<ProducerRecord>)); 7] = [
+            ("equal", |_| {}),
+            ("extra", |all| all.push(all[3].clone())),
+            ("headers", |all| all[2].headers.clear()),
+            ("lacking", |all| all.truncate(3)),
+            ("order", |all| all.swap(1, 2)),
+            ("time", |all| all[1].timestamp = Some(8)),
+            ("value", |all| all[1].value = Some("x".into())),
+        ];
+        for (topic, change) in changes {
+            let mut all = Vec::from_iter((0..4).map(|number| same(topic, number)));
+            source.send(all.clone()).await;
+            change(&mut all);
+            target.send(all).await;
+        }
+        let expected = [
+            "the source lacks the record at offset 4 of the copy of extra-0",
+            "offset 2 of headers-0 and offset 2 of its copy differ in their headers",
+            "the target lacks the record at offset 3 of lacking-0",
+            "offset 1 of order-0 and offset 1 of its copy differ in their key",
+            "offset 1 of time-0 and offset 1 of its copy differ in their time",
+            "offset 1 of value-0 and offset 1 of its copy differ in their value",
+        ];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+#[test]
+fn removed_records_are_no_difference_but_a_changed_key_and_a_late_group_are() {
+    run(3, 1, async |_, source, target| {
+        let first = TopicPartition::new("t", 0);
+        source.create("table", 1, &[("cleanup.policy", "compact")]).await;
+        for topic in ["t", "table", "table"] {
+            source.write(topic, 0..10).await;
+        }
+        catch_up((source, target), all_groups()).await;
+        source.admin().delete_records(&first, 4).await.unwrap();
+        assert_eq!(faults((source, target)).await, [""; 0]);
+        target.send(vec![ProducerRecord { value: Some("x".into()), ..record("table", 3) }]).await;
+        source.admin().set_group_offsets(&"g".into(), &[(first, 6)].into()).await.unwrap();
+        let expected = [
+            "the target lacks the record at offset 13 of table-0, or has a later one for its key",
+            "it should be at offset 6 of t-0 in the target",
+        ];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
+fn all_groups() -> MirrorOptions {
+    MirrorOptions { groups: choice(".*"), ..all_topics() }
+}
+
+async fn faults((source, target): (&Site<'_>, &Site<'_>)) -> Vec<String> {
+    let MirrorReport { lines } =
+        verify(source.client(), target.client(), all_groups()).await.unwrap();
+    lines
+        .into_iter()
+        .filter(|one| one.verdict == MirrorVerdict::Fault)
+        .map(|one| one.detail)
+        .collect()
+}
