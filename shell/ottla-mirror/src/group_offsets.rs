@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::offsets::Committed;
-use ottla_client::{
-    Admin, Client, CoordinatorKind, Error, Isolation, Lane, OffsetSpec, Result, Target,
-    TopicPartition,
-};
+use ottla_client::{Admin, Client, CoordinatorKind, Error, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
@@ -15,10 +12,11 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::context::{MirrorContext, offsets};
+use crate::context::MirrorContext;
 use crate::error::{MirrorError, MirrorResult};
 use crate::retention::DescribedSettings;
 use crate::settings::{self, GROUPS};
+use crate::share_starts::ShareStarts;
 
 /// A group of the source.
 #[derive(Debug, Clone)]
@@ -105,26 +103,25 @@ impl SourceGroup {
         })
     }
 
-    /// A warning if a share group has finished records behind its first unfinished one. No request tells which they are.
-    pub(crate) async fn repeats<E: Env>(
+    /// Moves a share group's offsets in the copied partitions to its first unfinished jobs. That costs more requests, so a
+    /// mirror does it only at its end. Returns a warning if finished jobs stand behind them.
+    pub(crate) async fn sharpen<E: Env>(
         &self,
-        source: &Client<E>,
-        copied: &[TopicPartition],
+        context: &MirrorContext<E>,
+        offsets: &mut OffsetsOfGroup,
     ) -> Result<Option<String>> {
         if !self.is_share {
             return Ok(None);
         }
-        // In this order, new records do not count as finished.
-        let ends = offsets(source, copied, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
-        let states = Admin::new(source.clone()).share_group_offsets(&self.name).await?;
-        let finished = |(at, end): (&TopicPartition, &i64)| {
-            let state = states.get(at)?;
-            u64::try_from(end - state.start? - state.lag?).ok()
-        };
-        let count: u64 = ends.iter().filter_map(finished).sum();
-        Ok((count > 0).then(|| {
-            format!("will repeat up to {count} finished jobs that stand behind an unfinished one")
-        }))
+        let copied = Vec::from_iter(
+            offsets.keys().filter(|one| context.options.topics.has(&one.topic)).cloned(),
+        );
+        let ShareStarts { starts, finished } =
+            ShareStarts::find(&context.source, &self.name, &copied).await?;
+        for (at, start) in starts {
+            offsets.entry(at).and_modify(|committed| committed.offset = start);
+        }
+        Ok((finished > 0).then(|| format!("will run up to {finished} finished jobs again")))
     }
 
     /// The settings that a share group lacks in the target.

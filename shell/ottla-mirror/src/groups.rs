@@ -75,6 +75,8 @@ pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> In
         }
         match translator.translate_all(context, false).await {
             Ok(()) => pause = pause_after(GROUPS_EVERY, context.now().since(began)),
+            // An outage has its own report.
+            Err(_) if !context.progress.lock().totals.is_source_up => {}
             Err(error) => {
                 let reason = format!("the offsets of groups cannot be translated {error}");
                 context.progress.lock().block(Obstacle::Groups, reason, context.now());
@@ -155,7 +157,12 @@ impl GroupTranslator {
         group: &SourceGroup,
         is_last: bool,
     ) -> MirrorResult {
-        let places = places(context, &group.offsets(&context.source).await.map_err(Source)?);
+        let mut offsets = group.offsets(&context.source).await.map_err(Source)?;
+        let repeats = match is_last {
+            true => group.sharpen(context, &mut offsets).await.map_err(Source)?,
+            false => None,
+        };
+        let places = places(context, &offsets);
         if places.is_empty() || self.settled.get(&group.name) == Some(&places) {
             return Ok(());
         }
@@ -167,10 +174,7 @@ impl GroupTranslator {
         // Workers without their settings do less harm than workers without their offsets.
         let configured = configured.await;
         let mut moves = self.moves(context, group, &places).await?;
-        if is_last {
-            let copied = Vec::from_iter(places.iter().map(|place| place.route.source.clone()));
-            moves.warnings.extend(group.repeats(&context.source, &copied).await.map_err(Source)?);
-        }
+        moves.warnings.extend(repeats);
         if !moves.offsets.is_empty() {
             group.set_offsets(&context.target, &moves.offsets).await.map_err(Target)?;
             let entries = self.entries(&group.name, &moves);

@@ -196,7 +196,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         let context = self.context;
         let offsets = group.offsets(&context.source).await.map_err(Source)?;
         let (copied, others): (Vec<_>, Vec<_>) =
-            offsets.keys().cloned().partition(|one| self.copied.contains(&one.topic));
+            offsets.keys().partition(|one| self.copied.contains(&one.topic));
         for topic in BTreeSet::from_iter(others.iter().map(|one| &one.topic)) {
             self.add(LeftOut, thing, format!("its offsets in topic {topic}, which is not copied"));
         }
@@ -207,7 +207,8 @@ impl<E: Env> MirrorInspection<'_, E> {
             return Ok(());
         }
         let mut detail = format!("offsets in {}", counted(copied.len() as u64, "partition"));
-        if let Some(warning) = group.repeats(&context.source, &copied).await.map_err(Source)? {
+        let mut exact = offsets.clone();
+        if let Some(warning) = group.sharpen(context, &mut exact).await.map_err(Source)? {
             detail = format!("{detail}; it {warning}");
         }
         let missing = group.missing_settings(context).await?;
@@ -221,7 +222,11 @@ impl<E: Env> MirrorInspection<'_, E> {
             return Ok(());
         }
         let places = groups::places(context, &offsets);
-        let moves = translator.moves(context, group, &places).await?;
+        let mut moves = translator.moves(context, group, &places).await?;
+        // A mirror that runs sets the first offsets, and one that ends sets the exact ones.
+        if !moves.offsets.is_empty() && exact != offsets {
+            moves = translator.moves(context, group, &groups::places(context, &exact)).await?;
+        }
         match moves.offsets.iter().next() {
             Some((at, wanted)) => self.add(
                 Fault,

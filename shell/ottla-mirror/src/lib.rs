@@ -33,6 +33,7 @@ mod schemas;
 mod survey;
 mod reader;
 mod refine;
+mod share_starts;
 mod group_offsets;
 mod groups;
 mod access;

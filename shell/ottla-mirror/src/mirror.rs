@@ -1,22 +1,24 @@
 //! A mirror from its start to its end: one session after the other, beside the tasks that watch the source.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{Client, Error};
+use ottla_client::{Client, Error, Isolation, OffsetSpec};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use tokio::sync::{oneshot, watch};
 
-use crate::context::{MirrorContext, OwnedTask};
+use crate::context::{MirrorContext, OwnedTask, offsets};
 use crate::error::{MirrorError, MirrorResult};
 use crate::groups::{self, GroupTranslator};
 use crate::options::{MirrorOptions, NameRefusal};
 use crate::plan::RoutePlanner;
-use crate::progress::{MirrorProgress, MirrorSide};
+use crate::progress::{MirrorProgress, MirrorSide, PartitionProgress};
 use crate::session::MirrorInstance;
 use crate::state_topic::state_topic;
 use crate::survey::{self, SourceView};
+use crate::walk::MARKERS_MAX;
 use crate::{access, lease};
 
 /// A running mirror. Dropping it ends it at once, as a kill would.
@@ -192,7 +194,7 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
             Err(error) => Err(error),
         };
         let (side, error) = match &ended {
-            Err(MirrorError::Source(error)) => (MirrorSide::Source, error),
+            Err(MirrorError::Source(error)) => (MirrorSide::Lookups, error),
             Err(MirrorError::Target(error)) => (MirrorSide::Target, error),
             _ => return ended,
         };
@@ -217,6 +219,7 @@ async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
 
 /// The last steps of a mirror that was to catch up.
 async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
+    await_markers(context).await;
     let mut translator = GroupTranslator::new(&state_topic(&context.name()));
     let translated = translator.translate_all(context, true).await;
     access::copy(context).await;
@@ -231,6 +234,25 @@ async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
         (Some(fault), 0) => Err(MirrorError::Incomplete(fault)),
         (Some(fault), more) => {
             Err(MirrorError::Incomplete(format!("{fault}; the log has {more} more")))
+        }
+    }
+}
+
+/// A commit is confirmed before its markers are written. A consumer that starts after the mirror's end must see all copies.
+async fn await_markers<E: Env>(context: &MirrorContext<E>) {
+    let end = |one: &PartitionProgress| {
+        Some((one.route.target.clone(), one.copy.map.last()?.target_end()))
+    };
+    let mut ends = BTreeMap::from_iter(context.progress.lock().partitions.values().filter_map(end));
+    let deadline = context.now() + MARKERS_MAX;
+    while !ends.is_empty() && context.now() < deadline {
+        let asked = Vec::from_iter(ends.keys().cloned());
+        // The copies are safe, whatever the answer is.
+        let stable = offsets(&context.target, &asked, OffsetSpec::Latest, Isolation::ReadCommitted);
+        let stable = stable.await.unwrap_or_default();
+        ends.retain(|at, end| stable.get(at).is_none_or(|stable| stable < end));
+        if !ends.is_empty() {
+            context.env.sleep(PAUSE_MIN).await;
         }
     }
 }

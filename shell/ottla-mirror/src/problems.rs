@@ -17,7 +17,12 @@ impl MirrorProgress {
         if let Some(reason) = &state.end_reason {
             add("the mirror has ended: restart its node", reason.clone());
         }
-        for side in [MirrorSide::Source, MirrorSide::Target, MirrorSide::Leaders] {
+        // An outage of the whole source explains the others.
+        let of_source = match state.totals.is_source_up {
+            true => &[MirrorSide::Leaders, MirrorSide::Lookups][..],
+            false => &[MirrorSide::Source],
+        };
+        for side in of_source.iter().copied().chain([MirrorSide::Target]) {
             if let Some((reason, _)) = &state.outages[side as usize] {
                 add(&format!("the mirror waits for its {}", side.name()), reason.clone());
             }

@@ -56,7 +56,7 @@ pub(crate) struct ProgressState {
     /// The reason of each, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
     /// The same for the outage of each [`MirrorSide`].
-    pub(crate) outages: [Option<(String, MonoTime)>; 3],
+    pub(crate) outages: [Option<(String, MonoTime)>; 4],
 }
 
 /// The copy of a partition, as of the last commit.
@@ -109,6 +109,8 @@ pub(crate) enum MirrorSide {
     Target,
     /// The leaders of the source's partitions. One may be out of reach while other brokers answer.
     Leaders,
+    /// The schemas, settings and notes that a session needs from the source. They too may fail while it lists its topics.
+    Lookups,
 }
 
 impl MirrorProgress {
@@ -123,7 +125,7 @@ impl MirrorProgress {
             behind: oldest.map(|at| now.since(at)).unwrap_or_default(),
             blocked: state.obstacles.len(),
             is_source_up: state.totals.is_source_up
-                && state.outages[MirrorSide::Leaders as usize].is_none(),
+                && state.outages[MirrorSide::Leaders as usize..].iter().all(Option::is_none),
             ..state.totals.clone()
         }
     }
@@ -251,7 +253,7 @@ impl ProgressState {
     /// Forgets all that only the owner of the name knows.
     pub(crate) fn forget_plan(&mut self) {
         (self.has_plan, self.is_owner, self.held_lag) = (false, false, 0);
-        self.outages[MirrorSide::Leaders as usize] = None;
+        self.outages[MirrorSide::Leaders as usize..].fill(None);
         self.partitions.clear();
         self.held.clear();
     }
@@ -307,7 +309,7 @@ impl ProgressState {
         match side {
             MirrorSide::Source => self.totals.is_source_up = is_up,
             MirrorSide::Target => self.totals.is_target_up = is_up,
-            MirrorSide::Leaders => {}
+            MirrorSide::Leaders | MirrorSide::Lookups => {}
         }
     }
 }
@@ -331,6 +333,7 @@ impl MirrorSide {
             MirrorSide::Source => "source",
             MirrorSide::Target => "target",
             MirrorSide::Leaders => "link to a leader of the source",
+            MirrorSide::Lookups => "look at the source",
         }
     }
 }

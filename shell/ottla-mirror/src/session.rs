@@ -201,6 +201,7 @@ impl<E: Env> MirrorSession<'_, E> {
             let mut progress = context.progress.lock();
             progress.follow(shown, without_route, context.now());
             progress.note_up(MirrorSide::Target);
+            progress.note_up(MirrorSide::Lookups);
             self.goals.retain(|source, _| progress.partitions.contains_key(source));
             self.aimed.retain(|source| progress.partitions.contains_key(source));
         }

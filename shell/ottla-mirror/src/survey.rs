@@ -114,7 +114,15 @@ impl SourceView {
                 format!("topic \"{SCHEMAS}\" is named, but the schemas are turned off"),
             )
         });
-        idle.chain(refused).chain(schemas).collect()
+        let mut lacking = Vec::from_iter(idle.chain(refused).chain(schemas));
+        if lacking.is_empty()
+            && self.topics.is_empty()
+            && self.hidden.is_empty()
+            && !options.topics.has(SCHEMAS)
+        {
+            lacking.push(("*".into(), "no topic of the source matches".to_owned()));
+        }
+        lacking
     }
 }
 

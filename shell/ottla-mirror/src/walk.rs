@@ -15,7 +15,7 @@ use ottla_protocol::records::Record;
 use crate::context::{FETCH_BYTES_MIN, offset};
 use crate::repack::committed_records;
 
-/// A read of some offsets. It ends early at an open transaction, and at the end of the log.
+/// A read of some offsets. It ends early at a transaction that stays open, and at the end of the log.
 pub(crate) struct RecordWalk<'a, E: Env> {
     client: &'a Client<E>,
     partition: TopicPartition,
@@ -43,13 +43,24 @@ impl<'a, E: Env> RecordWalk<'a, E> {
     }
 
     pub(crate) async fn next(&mut self) -> Result<Option<Record>> {
+        let mut deadline = None;
         loop {
             if let Some(record) = self.ready.next() {
                 return Ok(Some(record));
             }
-            if self.rest.is_empty() || !self.fill().await? {
+            if self.rest.is_empty() {
                 return Ok(None);
             }
+            if self.fill().await? {
+                deadline = None;
+                continue;
+            }
+            // A commit is confirmed before its markers are written.
+            let env = self.client.env();
+            if env.now() >= *deadline.get_or_insert(env.now() + MARKERS_MAX) {
+                return Ok(None);
+            }
+            env.sleep(RETRY_PAUSE / 4).await;
         }
     }
 
@@ -157,4 +168,5 @@ pub(crate) fn digest_of(value: &impl Hash) -> u64 {
 /// A large answer must not delay the requests on the default lane.
 const WALK_LANE: Lane = Lane(4);
 const WALK_BYTES_MAX: i32 = 1 << 20;
+pub(crate) const MARKERS_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

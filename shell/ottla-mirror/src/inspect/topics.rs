@@ -192,6 +192,12 @@ impl<E: Env> MirrorInspection<'_, E> {
                 format!("{} to the existing topic {}", counted(count, "offset"), copy.name);
             let grows = copy.partitions.len() < source.partitions.len();
             detail += if has_others { ", behind records of other writers" } else { "" };
+            if copy.partitions.len() > source.partitions.len() {
+                detail += ", which has more partitions, so producers will choose other ones for their keys";
+            }
+            let replicas = |topic: &Topic| topic.partitions.first().map(|one| one.replicas.len());
+            detail +=
+                if replicas(copy) < replicas(source) { ", which has fewer replicas" } else { "" };
             detail += if grows { ", which gets more partitions" } else { "" };
             self.add(if count == 0 && !grows { MirrorVerdict::Ok } else { Copy }, thing, detail);
         }
