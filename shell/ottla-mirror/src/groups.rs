@@ -74,7 +74,10 @@ pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> In
             continue;
         }
         match translator.translate_all(context, false).await {
-            Ok(()) => pause = pause_after(GROUPS_EVERY, context.now().since(began)),
+            Ok(()) => {
+                let took = context.now().since(began);
+                pause = pause_after(GROUPS_EVERY, took).max(took);
+            }
             // An outage has its own report.
             Err(_) if !context.progress.lock().totals.is_source_up => {}
             Err(error) => {

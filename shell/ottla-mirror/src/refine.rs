@@ -1,13 +1,16 @@
 //! Finds the exact translation of an offset where the map has forgotten it, by reading records on both sides.
 //!
-//! The result passes only records that equal one which the group has read.
+//! Copies keep their times, so the search bisects by time. Then it looks for the group's next record, and counts the equal
+//! ones before it. ListOffsets would not do: it also finds the markers, which have the time of the copy.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::{Client, Result, TopicPartition};
 use ottla_env::Env;
+use ottla_protocol::records::Record;
 
-use crate::context::{MirrorContext, offset};
+use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::offset_map::ForgottenRuns;
@@ -25,42 +28,86 @@ pub(crate) async fn refine<E: Env>(
     let mut ahead = RecordWalk::new(&context.source, &route.source, at..gap.source.end + 1);
     let next = ahead.next().await.map_err(Source)?;
     let Some(next) = next.filter(|_| !ahead.has_skipped) else { return Ok(None) };
-    // Copies keep their times. So no record like `next` stands before the first one that is as new.
-    let from =
-        first_as_new(&context.source, &route.source, next.timestamp).await.map_err(Source)?;
-    let mut behind =
-        RecordWalk::new(&context.source, &route.source, from.max(gap.source.start)..at);
-    let mut read = BTreeMap::<u64, usize>::new();
-    while let Some(record) = behind.next().await.map_err(Source)? {
-        *read.entry(digest(&record)).or_default() += 1;
-        if behind.fetched_bytes > SEARCHED_BYTES_MAX || read.len() > SEARCHED_RECORDS_MAX {
-            return Ok(None);
-        }
-    }
-    let from =
-        first_as_new(&context.target, &route.target, next.timestamp).await.map_err(Target)?;
-    let (mut reached, wanted) = (from.max(gap.target.start), digest(&next));
-    let mut copies = RecordWalk::new(&context.target, &route.target, reached..gap.target.end + 1);
-    while let Some(record) = copies.next().await.map_err(Target)? {
-        let found = digest(&record);
-        match read.get_mut(&found) {
-            Some(count @ 1..) => (*count, reached) = (*count - 1, record.offset + 1),
-            _ if found == wanted => return Ok(Some(reached)),
-            _ if copies.fetched_bytes > 2 * SEARCHED_BYTES_MAX => break,
-            _ => {}
+    for disorder_ms in DISORDERS_MS {
+        let times =
+            next.timestamp.saturating_sub(disorder_ms)..next.timestamp.saturating_add(disorder_ms);
+        let read = count_read(&context.source, &route.source, gap.source.start..at, times.start);
+        let Some(read) = read.await.map_err(Source)? else { break };
+        let offsets = gap.target.start..gap.target.end + 1;
+        let found = find_copy(&context.target, (&route.target, offsets), times, (&next, read));
+        if let Some(offset) = found.await.map_err(Target)? {
+            return Ok(Some(offset));
         }
     }
     Ok(None)
 }
 
-/// -1 for a record without a time.
-async fn first_as_new<E: Env>(client: &Client<E>, of: &TopicPartition, ms: i64) -> Result<i64> {
-    match ms {
-        0.. => offset(client, of, OffsetSpec::Timestamp(ms), Isolation::ReadUncommitted).await,
-        _ => Ok(-1),
+/// How often each record stands among the last of these offsets. `None` if they are too many.
+async fn count_read<E: Env>(
+    source: &Client<E>,
+    of: &TopicPartition,
+    offsets: Range<i64>,
+    since_ms: i64,
+) -> Result<Option<BTreeMap<u64, usize>>> {
+    let mut walk = RecordWalk::new(source, of, skip_older(source, of, offsets, since_ms).await?);
+    let mut read = BTreeMap::<u64, usize>::new();
+    while let Some(record) = walk.next().await? {
+        *read.entry(digest(&record)).or_default() += 1;
+        if walk.fetched_bytes > SEARCHED_BYTES_MAX || read.len() > SEARCHED_RECORDS_MAX {
+            return Ok(None);
+        }
     }
+    Ok(Some(read))
 }
 
+/// The offset after the last copy that stands before that of `next`, and that the group has read.
+async fn find_copy<E: Env>(
+    target: &Client<E>,
+    (of, offsets): (&TopicPartition, Range<i64>),
+    times: Range<i64>,
+    (next, mut read): (&Record, BTreeMap<u64, usize>),
+) -> Result<Option<i64>> {
+    let offsets = skip_older(target, of, offsets, times.start).await?;
+    let (mut reached, wanted, mut is_older) = (offsets.start, digest(next), true);
+    let mut copies = RecordWalk::new(target, of, offsets);
+    while let Some(record) = copies.next().await? {
+        let found = digest(&record);
+        is_older &= record.timestamp < next.timestamp;
+        match read.get_mut(&found) {
+            Some(count @ 1..) => (*count, reached) = (*count - 1, record.offset + 1),
+            _ if found == wanted => return Ok(Some(reached)),
+            _ if is_older => reached = record.offset + 1,
+            _ => {}
+        }
+        if record.timestamp > times.end || copies.fetched_bytes > SEARCHED_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(None)
+}
+
+/// Leaves out most of the first offsets whose records are older than `ms`.
+async fn skip_older<E: Env>(
+    client: &Client<E>,
+    of: &TopicPartition,
+    offsets: Range<i64>,
+    ms: i64,
+) -> Result<Range<i64>> {
+    let Range { mut start, mut end } = offsets;
+    while end - start > READ_OFFSETS && ms > 0 {
+        let middle = start + (end - start) / 2;
+        match RecordWalk::new(client, of, middle..end).next().await? {
+            Some(record) if record.timestamp < ms => start = record.offset + 1,
+            _ => end = middle,
+        }
+    }
+    Ok(start..offsets.end)
+}
+
+/// How far each attempt allows the times of the records to be out of order.
+const DISORDERS_MS: [i64; 3] = [100, 10_000, i64::MAX];
+/// So few offsets are cheaper to read than to bisect.
+const READ_OFFSETS: i64 = 256;
 /// The search is long only if the times of the records are all the same, or far out of order.
 const SEARCHED_BYTES_MAX: usize = 64 << 20;
 const SEARCHED_RECORDS_MAX: usize = 1 << 19;

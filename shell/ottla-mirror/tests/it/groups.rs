@@ -55,32 +55,53 @@ fn a_group_gets_an_offset_in_a_partition_without_copies() {
 
 #[test]
 fn a_group_far_behind_many_transactions_repeats_nothing() {
-    // With equal records, only their count tells where a group stands.
-    for are_equal in [false, true] {
-        run(3, 1, async |_, source, target| {
-            source.create("t", 1, &[]).await;
-            let opened = TransactionWriter::open(source.client(), TransactionOptions::new("p"));
-            let mut writer = opened.await.unwrap();
-            for turn in 0..100 {
-                let transaction = writer.begin().await.unwrap();
-                for at in turn * 2..turn * 2 + 2 {
-                    let equal = ProducerRecord { timestamp: Some(5), ..record("t", 0) };
-                    transaction
-                        .send(if are_equal { equal } else { record("t", at) })
-                        .await
-                        .unwrap();
+    // The key and the time of each record. With equal records, only their count tells where a group stands.
+    let kinds: [fn(i64) -> (i64, i64); 3] =
+        [|at| (at, 200_000 + at * 10), |_| (0, 5), |at| (at, 200_000 + at * 7919 % 100_000)];
+    run(3, 1, async |_, source, target| {
+        let topics = ["ordered", "equal", "shuffled"];
+        let opened = TransactionWriter::open(source.client(), TransactionOptions::new("p"));
+        let mut writer = opened.await.unwrap();
+        for turn in 0..70 {
+            let transaction = writer.begin().await.unwrap();
+            for (topic, kind) in topics.into_iter().zip(kinds) {
+                for (key, ms) in (turn * 20..turn * 20 + 20).map(kind) {
+                    let small = ProducerRecord {
+                        timestamp: Some(ms),
+                        value: None,
+                        headers: Vec::new(),
+                        ..record(topic, key)
+                    };
+                    transaction.send(small).await.unwrap();
                 }
-                transaction.commit().await.unwrap();
             }
-            // Each transaction takes three offsets.
-            for (offset, read) in [(10, 7), (11, 8), (61, 41), (150, 100), (284, 190), (299, 200)] {
-                set(source, "billing", offset).await;
-                catch_up((source, target), all_groups()).await;
-                let (at, copies) = (offset_in(target).await.offset, target.read("t").await);
-                assert_eq!(copies.iter().filter(|one| one.offset < at).count(), read);
+            transaction.commit().await.unwrap();
+            // The mirror's marker is newer than all records.
+            if turn == 0 {
+                catch_up((source, target), all_topics()).await;
             }
-        });
-    }
+        }
+        // Each transaction takes 21 offsets.
+        let groups =
+            [("a", 50, 48), ("b", 62, 60), ("c", 630, 600), ("d", 700, 667), ("e", 1459, 1390)];
+        for (group, offset, _) in groups {
+            let offsets = topics.map(|topic| (TopicPartition::new(topic, 0), offset));
+            source.admin().set_group_offsets(&group.into(), &offsets.into()).await.unwrap();
+        }
+        catch_up((source, target), all_groups()).await;
+        for topic in topics {
+            let copies = target.read(topic).await;
+            for (group, _, read) in groups {
+                let offsets = target.admin().group_offsets(&group.into()).await.unwrap();
+                let at = offsets[&TopicPartition::new(topic, 0)].offset;
+                assert_eq!(
+                    copies.iter().filter(|one| one.offset < at).count(),
+                    read,
+                    "{topic} {group}"
+                );
+            }
+        }
+    });
 }
 
 #[test]

@@ -39,7 +39,8 @@ fn a_dry_run_lists_what_is_copied_and_left_out_and_changes_nothing() {
 fn each_kind_of_difference_is_found() {
     run(2, 1, async |_, source, target| {
         let same = |topic, number| ProducerRecord { timestamp: Some(7), ..record(topic, number) };
-        let changes: [(_, fn(&mut Vec<ProducerRecord>)); 7] = [
+        type Change = fn(&mut Vec<ProducerRecord>);
+        let changes: [(_, Change); 7] = [
             ("equal", |_| {}),
             ("extra", |all| all.push(all[3].clone())),
             ("headers", |all| all[2].headers.clear()),
