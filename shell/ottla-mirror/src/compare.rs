@@ -21,14 +21,14 @@ pub(crate) struct ComparedOffsets {
 }
 
 /// The number of equal records or keys, or the first difference.
-pub(crate) type Comparison = Result<u64, String>;
+pub(crate) type ComparedRecords = Result<u64, String>;
 
 /// Each record of the source must be in the target, once and in order. The target may begin with older ones.
 pub(crate) async fn in_order<E: Env>(
     context: &MirrorContext<E>,
     route: &CopyRoute,
     offsets: ComparedOffsets,
-) -> MirrorResult<Comparison> {
+) -> MirrorResult<ComparedRecords> {
     let (source, target) = (&route.source, &route.target);
     // The target may have older copies until the first record that is not just like the first one.
     let mut may_skip = offsets.source.start > 0;
@@ -73,7 +73,7 @@ pub(crate) async fn by_key<E: Env>(
     route: &CopyRoute,
     offsets: ComparedOffsets,
     may_have_more: bool,
-) -> MirrorResult<Comparison> {
+) -> MirrorResult<ComparedRecords> {
     let source = &route.source;
     let mut copies = RecordWalk::new(&context.target, &route.target, offsets.target);
     let mut found = BTreeMap::new();

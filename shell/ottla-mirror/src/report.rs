@@ -18,7 +18,7 @@ pub struct MirrorLine {
     pub detail: String,
 }
 
-/// What a line means for the copy.
+/// The meaning of a line for the copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MirrorVerdict {
