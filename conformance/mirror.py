@@ -235,8 +235,8 @@ def follow_guide(heading: str, folder: Path, **variables: str) -> None:
         line = ["bash", "-c", f'ottla() {{ "$OTTLA" "$@"; }}; {command}']
         known = os.environ | variables | {"OTTLA": str(Path(ottla_binary()).resolve())}
         done = subprocess.run(line, cwd=folder, env=known, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
-        # The bytes depend on the times of the records.
-        found, wanted = (re.sub(r"records, [\d.]+ K?B", "records", text) for text in (done.stdout, expected))
+        # The bytes depend on the times of the records, and a queue's settings on the kind of its cluster.
+        found, wanted = (re.sub(r", [\d.]+ K?B$|(?<=; sets ).*(?=share\.isolation)", "", text, flags=re.MULTILINE) for text in (done.stdout, expected))
         assert (done.returncode, found) == (0, wanted), f"$ {command}\n{done.stdout}{done.stderr}"
 
 
@@ -357,7 +357,13 @@ def migrate_from_kafka(folder: Path, kafka: str) -> None:
         assert_shop_goes_on(own.address, f"http://{second}")
         ottla(f"produce customers -K : -b {own.address}", "bob:changed\n")
         assert "differs" in ottla(f"mirror verify --from {kafka} --to {own.address} .*", code=1)
-    print("migration from Kafka: verify passes, and fails after one record has changed")
+        ottla(f"topic delete jobs -b {kafka}")
+        ottla(f"produce jobs -b {own.address}", "late\n")
+        ottla(f"config set ottla.share.retry.backoff.ms=500 --group jobs-workers -b {own.address}")
+        until("Kafka has deleted the topic", lambda: "jobs" not in ottla(f"topic list -b {kafka}"))
+        ottla(f"mirror --from {own.address} --to {kafka} jobs --group jobs-workers --exit")
+        assert ottla(f"queue work jobs --exit -b {kafka} -- cat") == "late"
+    print("migration from Kafka: verify passes, and fails after one record has changed; a queue goes back")
 
 
 def with_kafka(folder: Path, version: str) -> None:

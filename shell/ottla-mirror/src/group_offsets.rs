@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::offsets::Committed;
 use ottla_client::{Admin, Client, CoordinatorKind, Error, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
@@ -124,16 +125,17 @@ impl SourceGroup {
         Ok((finished > 0).then(|| format!("will run up to {finished} finished jobs again")))
     }
 
-    /// The settings that a share group lacks in the target.
+    /// The settings that a share group lacks in the target, and a warning if the target does not know some.
     pub(crate) async fn missing_settings<E: Env>(
         &self,
         context: &MirrorContext<E>,
-    ) -> MirrorResult<Vec<(String, String)>> {
+    ) -> MirrorResult<(Vec<(String, String)>, Option<String>)> {
         if !self.is_share {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), None));
         }
-        let mut wanted = self.own_settings(&context.source).await.map_err(MirrorError::Source)?;
-        let found = self.own_settings(&context.target).await.map_err(MirrorError::Target)?;
+        let mut wanted = self.settings(&context.source).await.map_err(MirrorError::Source)?;
+        let found = self.settings(&context.target).await.map_err(MirrorError::Target)?;
+        wanted.values.retain(|key, _| wanted.own.contains(key));
         // Workers must not run the copies that a failure of the mirror has aborted.
         wanted.values.insert("share.isolation.level".to_owned(), "read_committed".to_owned());
         if let Some(topic) = wanted.values.get_mut("errors.deadletterqueue.topic.name")
@@ -141,22 +143,45 @@ impl SourceGroup {
         {
             *topic = context.options.target_name(topic).to_string();
         }
-        wanted.values.retain(|key, value| found.values.get(key) != Some(value));
+        wanted
+            .values
+            .retain(|key, value| !found.own.contains(key) || found.values.get(key) != Some(value));
         let replaces = wanted.values.keys().any(|key| found.own.contains(key));
         // After a failover, the target's settings are the newer ones.
         if replaces && (context.options.keeps_settings || self.has_workers(&context.target).await?)
         {
             wanted.values.retain(|key, _| !found.own.contains(key));
         }
-        Ok(Vec::from_iter(wanted.values))
+        // Apache Kafka would refuse all settings because of one of Ottla's.
+        let (additions, mut missing): (Vec<_>, Vec<_>) =
+            wanted.values.into_iter().partition(|(key, _)| key.starts_with("ottla."));
+        if !self.takes(&context.target, &additions).await.map_err(MirrorError::Target)? {
+            let warning =
+                format!("loses {}, which the target does not know", settings::listed(&additions));
+            return Ok((missing, Some(warning)));
+        }
+        missing.splice(..0, additions);
+        Ok((missing, None))
     }
 
-    async fn own_settings<E: Env>(&self, client: &Client<E>) -> Result<DescribedSettings> {
+    async fn takes<E: Env>(&self, target: &Client<E>, values: &[(String, String)]) -> Result<bool> {
+        if values.is_empty() {
+            return Ok(true);
+        }
+        let changes = Vec::from_iter(
+            values.iter().map(|(key, value)| ConfigChange::Set(key.into(), value.into())),
+        );
+        let (admin, group) = (Admin::new(target.clone()), Resource::Group(self.name.clone()));
+        match admin.alter_configs(&group, &changes, true).await {
+            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
+    async fn settings<E: Env>(&self, client: &Client<E>) -> Result<DescribedSettings> {
         let names = std::slice::from_ref(&self.name);
         let described = settings::describe(client, GROUPS, names, None).await?.pop();
-        let DescribedSettings { mut values, own } = described.transpose()?.unwrap_or_default();
-        values.retain(|key, _| own.contains(key));
-        Ok(DescribedSettings { values, own })
+        Ok(described.transpose()?.unwrap_or_default())
     }
 
     async fn has_workers<E: Env>(&self, target: &Client<E>) -> MirrorResult<bool> {

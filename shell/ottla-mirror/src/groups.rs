@@ -170,12 +170,12 @@ impl GroupTranslator {
             return Ok(());
         }
         let configured = async {
-            let (resource, missing) =
-                (Resource::Group(group.name.clone()), group.missing_settings(context).await?);
-            settings::change(context, &resource, &missing).await.map_err(Target)
+            let (missing, warning) = group.missing_settings(context).await?;
+            let resource = Resource::Group(group.name.clone());
+            settings::change(context, &resource, &missing).await.map_err(Target).map(|()| warning)
         };
         // Workers without their settings do less harm than workers without their offsets.
-        let configured = configured.await;
+        let configured: MirrorResult<_> = configured.await;
         let mut moves = self.moves(context, group, &places).await?;
         moves.warnings.extend(repeats);
         if !moves.offsets.is_empty() {
@@ -187,7 +187,9 @@ impl GroupTranslator {
         for warning in moves.warnings.iter().filter(|_| is_first || !moves.offsets.is_empty()) {
             tracing::warn!("group \"{}\" {warning}", group.name);
         }
-        configured?;
+        if let Some(warning) = configured?.filter(|_| is_first) {
+            tracing::warn!("group \"{}\" {warning}", group.name);
+        }
         self.settled.insert(group.name.clone(), places);
         Ok(())
     }

@@ -211,7 +211,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         if let Some(warning) = group.sharpen(context, &mut exact).await.map_err(Source)? {
             detail = format!("{detail}; it {warning}");
         }
-        let missing = group.missing_settings(context).await?;
+        let (missing, warning) = group.missing_settings(context).await?;
+        warning.into_iter().for_each(|warning| self.add(LeftOut, thing, format!("it {warning}")));
         if !self.verifies {
             // The look finds a missing right.
             group.offsets(&context.target).await.map_err(Target)?;

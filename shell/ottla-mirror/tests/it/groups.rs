@@ -156,6 +156,7 @@ fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
         catch_up((source, target), all_topics()).await;
         source.write("t", 10..20).await;
         source.set(group(), "share.delivery.count.limit", "3").await;
+        source.set(group(), "ottla.share.retry.backoff.ms", "500").await;
         source.admin().set_share_group_offsets(&name, &[(partition(), 14)].into()).await.unwrap();
         catch_up((source, target), all_groups()).await;
         sim.sleep(Duration::from_secs(1)).await;
@@ -163,6 +164,7 @@ fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
         let next = target.read("t").await.into_iter().find(|one| Some(one.offset) >= start);
         assert_eq!(number(&next.unwrap()), 14);
         assert_eq!(target.setting(group(), "share.delivery.count.limit").await, "3");
+        assert_eq!(target.setting(group(), "ottla.share.retry.backoff.ms").await, "500");
         assert_eq!(target.setting(group(), "share.isolation.level").await, "read_committed");
     });
 }
