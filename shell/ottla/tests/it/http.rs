@@ -12,11 +12,8 @@ mod client;
 mod console;
 mod doors;
 mod events;
-<<<<<<< HEAD
 mod fields;
-=======
 mod queues;
->>>>>>> queue
 mod records;
 mod rights;
 
