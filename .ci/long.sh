@@ -2,7 +2,7 @@
 # Those that call `optimized` share the binary of the part `install`.
 
 long_parts=(
-  install instructions api oracles fuzz-stable fuzz models crashes sim plants planted-tests clients http mirror
+  install instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror
   suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
@@ -52,6 +52,7 @@ long_crashes() {
   step env OTTLA_FIRST_SEED="$seed" OTTLA_CRASH_SEEDS=75 OTTLA_REBUILT_SEEDS=2000 OTTLA_SCHEDULE_SEEDS=1000 \
     cargo test --release --locked -p ottla-log -p ottla-coordinator --test it
 }
+long_damage() { step env OTTLA_DAMAGE_CELLS=all cargo test --locked -p ottla-broker --test it each_cell; }
 long_sim() { step "$xtask" sim --seconds 900 --start "$seed"; }
 # Every planted bug, also those that are too rare or too slow for the lane `faults`: by a seed, or by its test.
 long_plants() { step cargo run --release --locked -p ottla-sim --features planted -- plants --seeds 10000; }

@@ -40,5 +40,8 @@ pub(crate) fn routes(callers: &Arc<QueueCallers>) -> Vec<HttpRoute> {
         )
         .takes(&[JSON], acknowledge::schema),
     ];
-    routes.into_iter().map(|route| HttpRoute { body_bytes_max: BODY_BYTES_MAX, ..route }).collect()
+    routes
+        .into_iter()
+        .map(|route| HttpRoute { checks_query: true, body_bytes_max: BODY_BYTES_MAX, ..route })
+        .collect()
 }

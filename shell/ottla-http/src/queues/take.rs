@@ -20,6 +20,7 @@ use super::job_id::JobId;
 use crate::answer::{self, HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::records::finder::SchemaAudience;
 use crate::records::payload::PayloadFormat;
 use crate::records::schemas::RecordSchemas;
 use crate::records::topics::{self, FoundTopic};
@@ -70,7 +71,9 @@ pub(super) async fn serve(callers: Arc<QueueCallers>, call: HttpCall) -> HttpRes
     };
     call.require(AclOperation::Read, AclResourceType::Topic, &body.topic)?;
     let (lock_ms, delivery_limit) = callers::limits(&call, &group)?;
-    let form = JobForm { schemas: RecordSchemas::of(call.node()?)?, format, delivery_limit };
+    let audience = SchemaAudience::Caller(Arc::clone(call.node()?), call.caller.clone());
+    let schemas = RecordSchemas::of(call.node()?)?.for_audience(audience);
+    let form = JobForm { schemas, format, delivery_limit };
     let deadline = call.env.now() + Duration::from_millis(wait_ms);
     call.peer.is_watched.store(true, Relaxed);
     let line = callers.line(&call)?;
@@ -235,7 +238,11 @@ impl JobTake<'_> {
                 false => Ok(answer::whole(JSON, memory.with(text))),
             }
         };
-        let written = written.await;
+        // Decoding may take long, so it runs in the caller's turns.
+        let written = match self.call.work(true) {
+            Ok(work) => work.run(written).await,
+            Err(error) => Err(error),
+        };
         if written.is_err() {
             let acks =
                 taken.records.iter().map(|one| (one.partition, one.offset, ShareAck::Release));

@@ -143,7 +143,7 @@ impl<E: Env> PartitionLog<E> {
         self.volume.deleted_folders.lock().push(self.deleted_folder(0));
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
+    pub fn is_deleted(&self) -> bool {
         self.state.lock().deleted
     }
 }

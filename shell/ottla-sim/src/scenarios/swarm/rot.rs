@@ -1,7 +1,7 @@
-//! Flips bits in segments, and waits until the cluster has repaired them. No batch is hit twice, so a cluster always has a good
-//! copy, and must keep every promise.
+//! Flips bits in segments, and waits until the cluster has repaired them. All flips in a partition hit the same replica, so a
+//! cluster must keep every promise. `docs/known-limits.md` says what crashes and damage in several replicas can do.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,17 +17,22 @@ use super::{CALM_LIMIT, SwarmRun, work};
 
 pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The batches that were hit, by partition and first offset.
+/// The node that was hit, by partition.
 #[derive(Default)]
-pub(super) struct RottenBatches(BTreeSet<(String, i64)>);
+pub(super) struct RottenBatches(BTreeMap<String, usize>);
 
 impl RottenBatches {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Flips a bit of a random batch of the partitions whose names begin with `prefix`. Half of the flips hit its header.
-    pub(super) fn flip(&mut self, disk: &SimDisk, prefixes: &[&str], random: &mut Random) {
+    /// Flips a bit of a random batch of the partitions whose names have one of these prefixes. Half of the flips hit its header.
+    pub(super) fn flip(
+        &mut self,
+        (node, disk): (usize, &SimDisk),
+        prefixes: &[&str],
+        random: &mut Random,
+    ) {
         let mut found: Vec<(String, PathBuf)> = Vec::new();
         for folder in
             disk.read_dir(Path::new(DATA)).unwrap_or_default().into_iter().filter(is_partition)
@@ -53,7 +58,9 @@ impl RottenBatches {
         let (offset, start, len) = whole[random.index(whole.len())];
         let reach = if random.chance(50) { BATCH_HEADER_SIZE } else { len };
         let (byte, bit) = ((start + random.index(reach)) as u64, random.below(8) as u8);
-        if self.0.insert((partition, offset)) && disk.flip_bit(&path, byte, bit).is_ok() {
+        if *self.0.entry(partition).or_insert(node) == node
+            && disk.flip_bit(&path, byte, bit).is_ok()
+        {
             tracing::info!(path = %path.display(), offset, byte, bit, "a bit is flipped");
         }
     }

@@ -261,7 +261,7 @@ impl<'a> SwarmTrouble<'a> {
                 // Groups and transactions do not outlive a loss in the only copy of their topics.
                 let topics = &["steady", "table", "__consumer", "__transaction"];
                 let topics = if self.choice.nodes == 1 { &topics[..1] } else { topics };
-                self.rotten.flip(&cluster.disk(index), topics, &mut self.random);
+                self.rotten.flip((index, &cluster.disk(index)), topics, &mut self.random);
                 self.restart_later(index);
             }
             SwarmFault::DiskError if self.loses_directory(index, cluster) => {}
