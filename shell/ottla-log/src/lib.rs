@@ -37,7 +37,6 @@ mod checkpoint;
 mod cleaner;
 mod space;
 mod tail;
-pub mod verify;
 mod volume;
 pub mod partition;
 mod removal;
@@ -53,6 +52,7 @@ pub mod handover;
 pub mod data_dir;
 pub mod data_dirs;
 pub mod inspect;
+pub mod verify;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 

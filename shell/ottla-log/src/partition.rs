@@ -72,7 +72,7 @@ pub use patch::SegmentPatch;
 pub(crate) use replay::EntryError;
 pub use role::LogDoubt;
 pub use scrub::SegmentScrub;
-pub(crate) use stand_in::{LostMarker, Outcome, is_stand_in, stands_in};
+pub(crate) use stand_in::{LostMarker, Outcome, is_stand_in};
 pub(crate) use surplus::Surplus;
 pub(crate) use take_in::SyncedRecords;
 pub use view::ReadView;

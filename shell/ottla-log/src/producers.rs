@@ -21,6 +21,7 @@ mod snapshot;
 pub use guards::{TransactionGuard, TransactionRule};
 pub(crate) use guards::{TransactionGuards, has_open_transaction};
 pub use marker::{EndMarker, end_marker};
+pub(crate) use marker::{NO_COORDINATOR, stands_in};
 pub(crate) use rollback::RollbackFacts;
 
 /// Number of batches that are remembered for each producer. Kafka's clients have at most this many in flight.

@@ -37,7 +37,7 @@ struct DirRepairs<E: Env> {
     peers: Arc<BrokerConnections<E>>,
 }
 
-type Log<E> = Arc<PartitionLog<E>>;
+type RepairedLog<E> = Arc<PartitionLog<E>>;
 
 /// Starts the tasks of all directories.
 pub(crate) fn start<E: Env>(
@@ -112,7 +112,7 @@ impl<E: Env> DirRepairs<E> {
     /// Logs the first failure, and finds the rest of the damage in that segment: the operator must see all of it.
     async fn note_stuck(
         &self,
-        log: &Log<E>,
+        log: &RepairedLog<E>,
         damage: &Damage,
         error: &RepairError,
         known: &[Damage],
@@ -130,7 +130,7 @@ impl<E: Env> DirRepairs<E> {
     }
 
     /// Takes a mark one step towards its end. After [`RepairError::Outdated`] the log needs a moment.
-    async fn repair(&self, log: &Log<E>, damage: &Damage) -> Result<(), RepairError> {
+    async fn repair(&self, log: &RepairedLog<E>, damage: &Damage) -> Result<(), RepairError> {
         let Some(patch) = self.begin_patch(log, damage).await? else {
             // The indexes may have been built around the damage, and the segment may have more of it.
             let _retried =
@@ -175,7 +175,7 @@ impl<E: Env> DirRepairs<E> {
 
     async fn begin_patch(
         &self,
-        log: &Log<E>,
+        log: &RepairedLog<E>,
         damage: &Damage,
     ) -> Result<Option<SegmentPatch<E>>, RepairError> {
         let (log, offsets) = (Arc::clone(log), damage.offsets.clone());
@@ -183,7 +183,7 @@ impl<E: Env> DirRepairs<E> {
     }
 
     /// The other replicas, those in sync first.
-    fn sources(&self, log: &Log<E>) -> Vec<i32> {
+    fn sources(&self, log: &RepairedLog<E>) -> Vec<i32> {
         let image = self.metadata.image();
         let Some(state) = image.topics.partition(log.id().topic_id, log.id().partition) else {
             return Vec::new();
@@ -201,7 +201,7 @@ impl<E: Env> DirRepairs<E> {
     /// Readers wait for it, so it does not give way to appends.
     async fn patch(
         &self,
-        log: &Log<E>,
+        log: &RepairedLog<E>,
         source: i32,
         mut patch: SegmentPatch<E>,
     ) -> Result<(), RepairError> {
@@ -221,7 +221,12 @@ impl<E: Env> DirRepairs<E> {
     }
 
     /// Replaces the segment with `offset`, or all sealed ones of a compacted log. The next checkpoint puts them in use.
-    async fn fetch_anew(&self, log: &Log<E>, source: i32, offset: i64) -> Result<(), RepairError> {
+    async fn fetch_anew(
+        &self,
+        log: &RepairedLog<E>,
+        source: i32,
+        offset: i64,
+    ) -> Result<(), RepairError> {
         let (env, own) = (&self.handles.env, Arc::clone(log));
         let mut rewrite = blocking(env, move || own.begin_rewrite(offset, true)).await?;
         loop {

@@ -280,7 +280,7 @@ pub(crate) fn last_batch<D: Disk>(
             let (mut walk, mut last) = (CheckedWalk::new(0, 0..i64::MAX, Vec::new()), None);
             while let Some(part) = walk.next_part(&source)? {
                 if let SegmentPart::Whole(header, batch) = part
-                    && !crate::partition::stands_in(
+                    && !crate::producers::stands_in(
                         &header,
                         crate::producers::end_marker(&header, &batch).ok().flatten(),
                     )

@@ -13,7 +13,7 @@ use crate::error::{Corruption, DiskError};
 use crate::fault::OpenError;
 use crate::index::TxnIndex;
 use crate::kafka_dir::{LEADER_EPOCH_CHECKPOINT, epoch_checkpoint};
-use crate::partition::stands_in;
+use crate::producers::stands_in;
 use crate::producers::{Producers, end_marker};
 use crate::segment::names::{FileStage, SegmentFileKind, name};
 

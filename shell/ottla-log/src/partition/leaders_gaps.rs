@@ -16,11 +16,11 @@ use ottla_protocol::records::batches;
 
 use super::PartitionLog;
 use super::role::AppendSource;
-use super::stand_in::stands_in;
 use crate::fault::ReadError;
 use crate::loss::{LogGap, Loss, LossStage, merged, offsets_where, without};
 use crate::options::{Offsets, ReadOptions};
 use crate::producers::end_marker;
+use crate::producers::stands_in;
 
 /// Bytes that a search for records reads at once.
 const SEARCH_BYTES: usize = 64 << 10;

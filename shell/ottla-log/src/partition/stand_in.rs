@@ -16,6 +16,7 @@ use crate::checkpoint::SegmentRecord;
 use crate::error::{Corruption, DiskError};
 use crate::index::FileView;
 use crate::producers::{EndMarker, end_marker};
+use crate::producers::{NO_COORDINATOR, stands_in};
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{Incoming, Segment};
 
@@ -36,9 +37,6 @@ pub(crate) enum Outcome {
     Unknown,
     Committed,
 }
-
-/// Tells a stand-in's markers from real ones. No coordinator has this epoch, so it fences none.
-const NO_COORDINATOR: i32 = -1;
 
 impl<E: Env> PartitionLog<E> {
     /// Markers at the last offsets of `gap`, as many as fit.
@@ -125,13 +123,6 @@ impl<E: Env> PartitionLog<E> {
         self.volume.handles.forget(&path);
         Ok(record)
     }
-}
-
-/// Whether a batch only fills a gap.
-pub(crate) fn stands_in(header: &BatchHeader, marker: Option<EndMarker>) -> bool {
-    let is_empty = header.records_count == 0 && !header.has_producer_id();
-    is_empty && header.max_timestamp < 0
-        || marker.is_some_and(|marker| marker.coordinator_epoch == NO_COORDINATOR)
 }
 
 /// Whether a segment has batches, and all of them only fill a gap.

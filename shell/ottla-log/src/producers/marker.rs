@@ -13,6 +13,16 @@ pub struct EndMarker {
     pub coordinator_epoch: i32,
 }
 
+/// Tells a stand-in's markers from real ones. No coordinator has this epoch, so it fences none.
+pub(crate) const NO_COORDINATOR: i32 = -1;
+
+/// Whether a batch only fills a gap.
+pub(crate) fn stands_in(header: &BatchHeader, marker: Option<EndMarker>) -> bool {
+    let is_empty = header.records_count == 0 && !header.has_producer_id();
+    is_empty && header.max_timestamp < 0
+        || marker.is_some_and(|marker| marker.coordinator_epoch == NO_COORDINATOR)
+}
+
 /// Reads the marker in a batch. `None` for data and for other control records.
 ///
 /// # Errors

@@ -79,6 +79,7 @@ prop_compose! {
             diverging: diverging.map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
             current_leader: leader.map(|(id, epoch)| CurrentLeader { id, epoch }),
             gaps: Vec::new(),
+            purged_end: None,
             preferred_replica,
             aborted,
             bytes,

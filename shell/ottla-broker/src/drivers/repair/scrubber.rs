@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
 
-use super::{DirRepairs, Log, blocking};
+use super::{DirRepairs, RepairedLog, blocking};
 use crate::drivers::disk::milliseconds;
 use crate::log::{RepairError, ScrubPlace, WorkPiece};
 
@@ -97,7 +97,7 @@ impl<E: Env> DirRepairs<E> {
 }
 
 /// Marks the damage in all segments of a log.
-pub(crate) async fn scrub_log<E: Env>(env: &E, log: &Log<E>) -> Result<(), RepairError> {
+pub(crate) async fn scrub_log<E: Env>(env: &E, log: &RepairedLog<E>) -> Result<(), RepairError> {
     let (mut offset, end) = (0, log.offsets().log_end);
     while offset < end {
         offset = scrub_patiently(env, log, offset).await?.unwrap_or(end);
@@ -107,7 +107,7 @@ pub(crate) async fn scrub_log<E: Env>(env: &E, log: &Log<E>) -> Result<(), Repai
 
 async fn scrub_patiently<E: Env>(
     env: &E,
-    log: &Log<E>,
+    log: &RepairedLog<E>,
     offset: i64,
 ) -> Result<Option<i64>, RepairError> {
     for _ in 1..ATTEMPTS {
@@ -122,7 +122,7 @@ async fn scrub_patiently<E: Env>(
 /// Checks the segment with `offset`. Returns the offset after it, or `None` if no segment is left.
 pub(super) async fn scrub_segment<E: Env>(
     env: &E,
-    log: &Log<E>,
+    log: &RepairedLog<E>,
     offset: i64,
 ) -> Result<Option<i64>, RepairError> {
     let own = Arc::clone(log);

@@ -11,7 +11,7 @@ use crate::epochs::{self, EpochCache};
 use crate::error::{Corruption, DiskError};
 use crate::index::FileView;
 use crate::loss::{merged, without};
-use crate::partition::stands_in;
+use crate::producers::stands_in;
 use crate::producers::{Producers, end_marker};
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 use crate::segment::scan;
