@@ -122,8 +122,10 @@ impl<E: Env> Admin<E> {
             topics: None,
             ..Default::default()
         };
-        let request =
-            DescribeShareGroupOffsetsRequest { groups: vec![asked], ..Default::default() };
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: vec![asked],
+            unknown_tagged_fields: additions::given_up(0),
+        };
         let doing = || format!("read the offsets of share group \"{group}\"");
         let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
             response.groups.iter().try_for_each(|one| {

@@ -35,7 +35,8 @@ pub fn is_from_beginning(fields: &[RawTaggedField]) -> bool {
     data(fields).is_some()
 }
 
-/// In a partition of the answer to DescribeShareGroupOffsets: the records that were given up.
+/// In a partition of the answer to DescribeShareGroupOffsets: the records that were given up. A broker sends it only if
+/// the request has the field too, with any number.
 pub fn given_up(records: u64) -> Vec<RawTaggedField> {
     with(records.to_be_bytes().to_vec())
 }

@@ -45,10 +45,11 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut names) = (Vec::new(), RepeatedNames::default());
+    let has_given_up = additions::given_up_among(&request.unknown_tagged_fields).is_some();
     for asked in request.groups {
         let group_id = asked.group_id.clone();
         let described = match names.admit(&group_id) {
-            Ok(()) => describe(node, asked, context.version >= LAG_VERSION).await,
+            Ok(()) => describe(node, asked, context.version >= LAG_VERSION, has_given_up).await,
             Err(code) => Err(Refusal::bare(code)),
         };
         let (error_code, error_message) = error_of(described.as_ref().err());
@@ -68,6 +69,7 @@ async fn describe<E: Env>(
     node: &Node<E>,
     asked: AskedGroup,
     has_lag: bool,
+    has_given_up: bool,
 ) -> Result<Vec<TopicStarts>, Refusal> {
     let (image, group) = (node.metadata.image(), asked.group_id);
     check_feature(&image)?;
@@ -118,11 +120,12 @@ async fn describe<E: Env>(
                         progress.start_offset.saturating_add(progress.complete_count.into());
                     let lag =
                         ends.get(&place).map_or(UNKNOWN, |end| end.saturating_sub(finished).max(0));
+                    let given_up = has_given_up.then(|| additions::given_up(progress.given_up));
                     PartitionStart {
                         start_offset: progress.start_offset,
                         leader_epoch: *leader_epoch,
                         lag,
-                        unknown_tagged_fields: additions::given_up(progress.given_up),
+                        unknown_tagged_fields: given_up.unwrap_or_default(),
                         ..none
                     }
                 }
