@@ -58,10 +58,12 @@ pub(crate) async fn in_order<E: Env>(
         return Ok(Err(fault));
     }
     Ok(match copies.next().await.map_err(Target)? {
-        Some(extra) if !may_skip => Err(format!(
-            "the source lacks the record at offset {} of the copy of {source}",
-            extra.offset
-        )),
+        Some(extra) if !may_skip || first.is_some_and(|first| first != digest(&extra)) => {
+            Err(format!(
+                "the source lacks the record at offset {} of the copy of {source}",
+                extra.offset
+            ))
+        }
         _ => Ok(count),
     })
 }

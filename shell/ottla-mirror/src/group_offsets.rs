@@ -125,7 +125,7 @@ impl SourceGroup {
         Ok((finished > 0).then(|| format!("will run up to {finished} finished jobs again")))
     }
 
-    /// The settings that a share group lacks in the target, and a warning if the target does not know some.
+    /// The settings that a share group lacks in the target, and a warning if something cannot arrive.
     pub(crate) async fn missing_settings<E: Env>(
         &self,
         context: &MirrorContext<E>,
@@ -136,6 +136,12 @@ impl SourceGroup {
         let mut wanted = self.settings(&context.source).await.map_err(MirrorError::Source)?;
         let found = self.settings(&context.target).await.map_err(MirrorError::Target)?;
         wanted.values.retain(|key, _| wanted.own.contains(key));
+        let is_on = |key: &str| wanted.values.get(key).is_some_and(|one| one == "true");
+        let has_bare_letters = wanted
+            .values
+            .get("errors.deadletterqueue.topic.name")
+            .is_some_and(|one| !one.is_empty())
+            && !is_on("errors.deadletterqueue.copy.record.enable");
         // Workers must not run the copies that a failure of the mirror has aborted.
         wanted.values.insert("share.isolation.level".to_owned(), "read_committed".to_owned());
         if let Some(topic) = wanted.values.get_mut("errors.deadletterqueue.topic.name")
@@ -161,7 +167,9 @@ impl SourceGroup {
             return Ok((missing, Some(warning)));
         }
         missing.splice(..0, additions);
-        Ok((missing, None))
+        let warning = "has dead letters that name their records by the source's offsets; redrive them in the source, because \
+                       the target would send other records";
+        Ok((missing, has_bare_letters.then(|| warning.to_owned())))
     }
 
     async fn takes<E: Env>(&self, target: &Client<E>, values: &[(String, String)]) -> Result<bool> {

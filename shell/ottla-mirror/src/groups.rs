@@ -27,6 +27,9 @@ use crate::settings;
 use crate::state_topic::{NOTES, StateEntry, StateTable};
 use crate::walk::first_record;
 
+/// Begins the warning for a group whose offset in the target is not the mirror's, and is behind unread records.
+pub(crate) const AHEAD: &str = "is ahead in the target";
+
 pub(crate) struct GroupTranslator {
     /// Has the offsets that the mirror has set. Their metadata is the group's own, so it cannot carry a mark.
     notes: StateTable,
@@ -247,6 +250,12 @@ impl GroupTranslator {
             }
         }
         if let Some(existing) = existing.filter(|existing| wanted <= existing.offset) {
+            if origin.is_none() && wanted < existing.offset {
+                let skipped = first_record(&context.target, at, wanted..existing.offset);
+                warnings.extend(skipped.await.map_err(Target)?.map(|first| {
+                    format!("{AHEAD}: it skips the records of {at} from offset {first} on. Unless it has read them, reset it there")
+                }));
+            }
             let is_due = origin.is_some_and(|origin| match wanted < existing.offset {
                 true => place.offset < origin,
                 false => existing.metadata != place.metadata,

@@ -234,6 +234,9 @@ impl<E: Env> MirrorInspection<'_, E> {
                 thing,
                 format!("it should be at offset {} of {at} in the target", wanted.offset),
             ),
+            None if moves.warnings.iter().any(|one| one.starts_with(groups::AHEAD)) => {
+                self.add(Fault, thing, format!("it {}", moves.warnings.join("; it ")))
+            }
             None if places.len() < copied.len() => {
                 self.add(Fault, thing, "the target lacks some of its partitions")
             }

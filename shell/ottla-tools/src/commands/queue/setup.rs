@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use ottla_client::Admin;
 use ottla_client::admin::{
     ConfigChange, ConfigEntry, NewTopic, Resource, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL,
 };
+use ottla_client::{Admin, Target};
 use ottla_env::os::OsEnv;
+use ottla_protocol::messages::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::FinalizedFeatureKey;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::super::{CommandResult, Failure};
@@ -87,10 +89,17 @@ pub(super) async fn set_dead_letters(
     named: Option<&str>,
 ) -> CommandResult<()> {
     let known = settings.and_then(WorkerSettings::dead_letter_topic);
-    if known.is_some() && named.is_none_or(|named| known.as_deref() == Some(named)) {
-        return Ok(());
+    check_feature(admin).await?;
+    if let Some(known) = known.as_ref().filter(|known| named.is_none_or(|named| named == &***known))
+    {
+        // A migration copies the group's setting, and may leave its topic behind.
+        match admin.client().topics(std::slice::from_ref(known), false).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+            _ => return Ok(()),
+        }
     }
-    let topic = named.map_or_else(|| Str::from(format!("dlq.{source}")), Str::copy_from);
+    let topic =
+        named.map(Str::copy_from).or(known).unwrap_or_else(|| Str::from(format!("dlq.{source}")));
     check_prefix(admin, &topic).await?;
     let pair = |key: &'static str, value: &str| (Str::from_static(key), Str::copy_from(value));
     let source = admin.describe_configs(&Resource::Topic(source.clone())).await?;
@@ -118,6 +127,24 @@ pub(super) async fn set_dead_letters(
             Ok(admin.alter_configs(&group, &changes[..2], false).await?)
         }
         altered => Ok(altered?),
+    }
+}
+
+/// Below this level the brokers accept the settings, and write no letter.
+async fn check_feature(admin: &Admin<OsEnv>) -> CommandResult<()> {
+    let request = ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    };
+    let answer = admin.client().retry(Target::Any, &request, |_| Ok(())).await?;
+    let is_low =
+        |one: &FinalizedFeatureKey| &*one.name == "share.version" && one.max_version_level < 2;
+    match answer.finalized_features.iter().any(is_low) {
+        true => Err(Failure::Input(
+            "this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`".to_owned(),
+        )),
+        false => Ok(()),
     }
 }
 

@@ -345,6 +345,10 @@ impl RouteCase {
             "{instance}" => "i".to_owned(),
             "{name}" if pattern.contains("broker") => "log.retention.ms".to_owned(),
             "{name}" => "retention.ms".to_owned(),
+            "{broker}" if pattern.contains("/replicas/") => {
+                user(node, "admin").get("/topics/secret/partitions/0").expect(200)["leader"]
+                    .to_string()
+            }
             "{context}" => ".".to_owned(),
             other if other.starts_with('{') => "1".to_owned(),
             other => other.to_owned(),
