@@ -177,7 +177,9 @@ impl<A> KnownFields<A> {
     fn judge(&self) -> Result<(), String> {
         let FieldRules { known, decisive, .. } = self.rules;
         let Some(first) = self.unknown.keys().next() else { return Ok(()) };
-        for (name, resembled) in &self.unknown {
+        // Kafka's clients have many such settings, which resemble each other.
+        let is_tuning = |name: &str| name.ends_with(".ms") || name.ends_with(".bytes");
+        for (name, resembled) in self.unknown.iter().filter(|(name, _)| !is_tuning(name)) {
             if let Some(meant) = known.get((resembled & !self.present).trailing_zeros() as usize) {
                 return Err(format!(
                     "the field {name:?} is unknown: write {meant:?}, or leave it out"

@@ -17,7 +17,13 @@ pub(super) struct AcquiredOffsets {
     pub(super) fault: Option<BatchError>,
 }
 
-pub(super) fn pick(topic: &Str, answer: &PartitionData, origin: LockOrigin) -> AcquiredOffsets {
+/// Unpacks records while there are `bytes_left`, and releases the others.
+pub(super) fn pick(
+    topic: &Str,
+    answer: &PartitionData,
+    origin: LockOrigin,
+    bytes_left: &mut usize,
+) -> AcquiredOffsets {
     let mut picked = AcquiredOffsets::default();
     let mut ranges = Vec::from_iter(&answer.acquired_records);
     ranges.sort_by_key(|range| range.first_offset);
@@ -34,12 +40,13 @@ pub(super) fn pick(topic: &Str, answer: &PartitionData, origin: LockOrigin) -> A
         };
         let mut next = range.first_offset;
         while next <= range.last_offset {
-            if ahead.is_none() && picked.fault.is_none() {
+            if ahead.is_none() && picked.fault.is_none() && *bytes_left > 0 {
                 ahead = fetched
                     .next_record()
                     .map_err(|error| picked.fault = Some(error))
                     .ok()
                     .flatten();
+                *bytes_left = bytes_left.saturating_sub(ahead.as_ref().map_or(0, unpacked_bytes));
             }
             let Some(record) = ahead.take_if(|record| record.offset <= range.last_offset) else {
                 break;
@@ -60,4 +67,9 @@ pub(super) fn pick(topic: &Str, answer: &PartitionData, origin: LockOrigin) -> A
         unseen(proven, range.last_offset, ShareAck::Release as i8);
     }
     picked
+}
+
+fn unpacked_bytes(record: &crate::ConsumedRecord) -> usize {
+    let headers = record.headers.iter().map(|(_, value)| value);
+    [&record.key, &record.value].into_iter().chain(headers).flatten().map(|part| part.len()).sum()
 }

@@ -109,7 +109,7 @@ impl<E: Env> ShareConsumer<E> {
                     lock: self.serial,
                     until,
                 };
-                let picked = acquired::pick(name, one, origin);
+                let picked = acquired::pick(name, one, origin, &mut { usize::MAX });
                 if let Some(fault) = picked.fault {
                     let code = ErrorCode::CorruptMessage;
                     self.failure = Some(Error::Answer {

@@ -49,8 +49,12 @@ pub struct LeasedRecords {
     pub lock_ms: i32,
     /// The error of one partition. Others may have given records.
     pub trouble: Option<Error>,
+    /// The records have filled the limit for unpacked bytes. Further ones were released.
+    pub is_cut: bool,
 }
 
+/// The unpacked records of a take have at most so many times its `bytes_max`, and one record more.
+const UNPACKED_TIMES: usize = 4;
 /// A lease has no member, but the requests need a name.
 const MEMBER_ID: Str = Str::from_static("lease");
 /// An epoch that continues a session. A leader that knows no leases refuses it, and so locks nothing.
@@ -92,11 +96,12 @@ impl<E: Env> LeaseLine<E> {
         let mut taken =
             LeasedRecords { lock_ms: answer.acquisition_lock_timeout_ms, ..Default::default() };
         let mut gaps = AckQueue::default();
+        let mut bytes_left = UNPACKED_TIMES * terms.bytes_max.unsigned_abs() as usize;
         for one in answer.responses.iter().flat_map(|topic| &topic.partitions) {
             let (partition, until) =
                 ((lease.topic_id, one.partition_index), self.client.env().now());
             let origin = LockOrigin { broker: lease.broker, session: 0, partition, lock: 0, until };
-            let picked = acquired::pick(&lease.topic, one, origin);
+            let picked = acquired::pick(&lease.topic, one, origin, &mut bytes_left);
             let doing = || format!("fetch from {}-{}", lease.topic, one.partition_index);
             let fault = picked.fault.map(|fault| {
                 Error::answer(ErrorCode::CorruptMessage.code(), doing(), Some(&fault.to_string()))
@@ -106,6 +111,7 @@ impl<E: Env> LeaseLine<E> {
             taken.records.extend(picked.records);
             picked.acks.into_iter().for_each(|ack| gaps.push(partition, ack));
         }
+        taken.is_cut = bytes_left == 0;
         // After a failure their locks expire, and the next take finds the gaps again.
         self.send(lease, gaps).await;
         Ok(taken)

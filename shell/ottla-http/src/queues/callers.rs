@@ -30,24 +30,35 @@ const AVOID_TIME: Duration = Duration::from_secs(10);
 /// Whether a group has state in all partitions of a topic. Its lock lets one call at a time see to that.
 pub(super) type StartedMark = Arc<tokio::sync::Mutex<bool>>;
 
+/// The number of jobs that an answer has room for. A job that is locked and left out loses a delivery, so later takes lock fewer.
+pub(super) type FittingJobs = Arc<std::sync::atomic::AtomicI32>;
+
 pub(crate) struct QueueCallers {
     /// The newest last.
     spare: Mutex<Vec<(HttpCaller, LeaseLine<OsEnv>, MonoTime)>>,
     /// By group, topic and number of partitions.
     started: IdleTable<(Str, Uuid, i32), StartedMark>,
+    /// By group and topic.
+    fitting: IdleTable<(Str, Str), FittingJobs>,
     /// The time until which each silent broker is passed over.
     silent: Mutex<BTreeMap<i32, MonoTime>>,
 }
 
 impl QueueCallers {
     pub(crate) fn new() -> Arc<QueueCallers> {
-        let started = IdleTable::new(STARTED_MAX);
-        Arc::new(QueueCallers { spare: Mutex::default(), started, silent: Mutex::default() })
+        let (started, fitting) = (IdleTable::new(STARTED_MAX), IdleTable::new(STARTED_MAX));
+        Arc::new(QueueCallers {
+            spare: Mutex::default(),
+            started,
+            fitting,
+            silent: Mutex::default(),
+        })
     }
 
     pub(crate) fn sweep(&self, now: MonoTime) {
         self.spare.lock().retain(|(.., since)| now < *since + SPARE_TIME_MAX);
         self.started.sweep(now);
+        self.fitting.sweep(now);
         self.silent.lock().retain(|_, until| now < *until);
     }
 
@@ -66,6 +77,10 @@ impl QueueCallers {
             spare.remove(0);
         }
         spare.push((call.caller.clone(), line, call.env.now()));
+    }
+
+    pub(super) fn fitting(&self, group: &Str, topic: &str, now: MonoTime) -> FittingJobs {
+        self.fitting.get(&(group.clone(), Str::copy_from(topic)), now, || Arc::new(i32::MAX.into()))
     }
 
     pub(super) fn avoid(&self, broker: i32, now: MonoTime) {

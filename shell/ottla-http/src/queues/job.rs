@@ -17,6 +17,9 @@ pub(super) struct JobForm {
     pub(super) delivery_limit: i32,
 }
 
+/// A larger value comes undecoded: no answer might ever have room for it.
+const DECODED_BYTES_MAX: usize = 16 << 20;
+
 impl JobForm {
     pub(super) async fn write(
         &self,
@@ -42,7 +45,7 @@ impl JobForm {
             };
             let used = match decoded {
                 Some(Err(DecodeFault::Registry(error))) => return Err(error),
-                Some(Ok((format, json))) => {
+                Some(Ok((format, json))) if json.len() <= DECODED_BYTES_MAX => {
                     text.push_str(&json);
                     PayloadFormat::Schema(format)
                 }

@@ -14,16 +14,17 @@ use ottla_protocol::{ErrorCode, Str};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::callers::{self, QueueCallers};
+use super::callers::{self, FittingJobs, QueueCallers};
 use super::job::JobForm;
 use super::job_id::JobId;
 use crate::answer::{self, HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::records::finder::SchemaAudience;
-use crate::records::payload::PayloadFormat;
+use crate::records::payload::{self, PayloadFormat};
 use crate::records::schemas::RecordSchemas;
 use crate::records::topics::{self, FoundTopic};
+use crate::work::HttpWork;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,6 +40,9 @@ const WAIT_USUAL_MS: u64 = 20_000;
 const WAIT_MAX_MS: u64 = 60_000;
 /// Most bytes of batches for one answer. A larger batch comes alone.
 const FETCH_BYTES: i32 = 4 << 20;
+/// An answer takes no further job once it has this size, or has taken this time.
+const ANSWER_BYTES: usize = 16 << 20;
+const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The leaders share this wait. After each part of it, the node looks whether the caller is still there.
 const ROUND: Duration = Duration::from_millis(500);
 /// The time that a leader may take beyond its wait. It needs up to three seconds to load a queue.
@@ -77,7 +81,9 @@ pub(super) async fn serve(callers: Arc<QueueCallers>, call: HttpCall) -> HttpRes
     let deadline = call.env.now() + Duration::from_millis(wait_ms);
     call.peer.is_watched.store(true, Relaxed);
     let line = callers.line(&call)?;
-    let mut take = JobTake { callers: &callers, call: &call, line, group, max, deadline };
+    let fitting = callers.fitting(&group, &body.topic, call.env.now());
+    let max = max.min(fitting.load(Relaxed));
+    let mut take = JobTake { callers: &callers, call: &call, line, group, max, fitting, deadline };
     let answer = match take.find(&body.topic).await? {
         Some((lease, taken)) => take.answer(&lease, &taken, &form).await,
         None => answer::json(JSON, &json!({"lock_ms": lock_ms, "jobs": []})),
@@ -92,6 +98,7 @@ struct JobTake<'a> {
     line: LeaseLine<OsEnv>,
     group: Str,
     max: i32,
+    fitting: FittingJobs,
     deadline: MonoTime,
 }
 
@@ -213,42 +220,63 @@ impl JobTake<'_> {
         form: &JobForm,
     ) -> HttpResult<HttpResponse> {
         let written = async {
-            let mut memory = self.call.node()?.memory.hold(0)?;
-            let mut text = format!(r#"{{"lock_ms":{},"jobs":["#, taken.lock_ms);
-            for record in &taken.records {
-                let (partition, offset, delivery) =
-                    (record.partition, record.offset, record.delivery_count());
-                let id = JobId {
-                    topic_id: lease.topic_id,
-                    partition,
-                    offset,
-                    delivery,
-                    lease: lease.number,
-                };
-                form.write(&mut text, id, record).await?;
-                text.push(',');
-                memory.resize(text.len())?;
-            }
-            text.pop();
-            text.push_str("]}");
-            match self.call.peer.has_left.load(Relaxed) {
-                true => {
-                    Err(HttpError::new(400, "keep the connection open until the jobs have come"))
-                }
-                false => Ok(answer::whole(JSON, memory.with(text))),
-            }
+            let records = taken.records.iter().map(|one| &**one);
+            let work = self.call.work(payload::is_long_work(records, form.format.is_none()))?;
+            work.run(self.write_jobs(&work, (lease, taken), form)).await
         };
-        // Decoding may take long, so it runs in the caller's turns.
-        let written = match self.call.work(true) {
-            Ok(work) => work.run(written).await,
-            Err(error) => Err(error),
-        };
-        if written.is_err() {
-            let acks =
-                taken.records.iter().map(|one| (one.partition, one.offset, ShareAck::Release));
+        let written = written.await;
+        let left_out = &taken.records[written.as_ref().map_or(0, |(count, _)| *count)..];
+        if !left_out.is_empty() {
+            let acks = left_out.iter().map(|one| (one.partition, one.offset, ShareAck::Release));
             let _or_their_locks_expire = self.line.acknowledge(lease, &Vec::from_iter(acks)).await;
         }
-        written
+        written.map(|(_, answer)| answer)
+    }
+
+    /// Returns the number of jobs that fit, and their answer.
+    async fn write_jobs(
+        &self,
+        work: &HttpWork,
+        (lease, taken): (&ShareLease, &LeasedRecords),
+        form: &JobForm,
+    ) -> HttpResult<(usize, HttpResponse)> {
+        let (mut memory, mut count) = (self.call.node()?.memory.hold(0)?, 0);
+        let mut text = format!(r#"{{"lock_ms":{},"jobs":["#, taken.lock_ms);
+        for record in &taken.records {
+            let (partition, offset, delivery) =
+                (record.partition, record.offset, record.delivery_count());
+            let id = JobId {
+                topic_id: lease.topic_id,
+                partition,
+                offset,
+                delivery,
+                lease: lease.number,
+            };
+            let before = text.len();
+            let written = form.write(&mut text, id, record).await;
+            text.push(',');
+            match written.and_then(|()| memory.resize(text.len())) {
+                Ok(()) => count += 1,
+                Err(error) if count == 0 => return Err(error),
+                Err(_) => text.truncate(before),
+            }
+            if text.len() == before || text.len() >= ANSWER_BYTES || work.spent() >= ANSWER_TIME {
+                break;
+            }
+            work.give_way().await;
+        }
+        let jobs = i32::try_from(count).unwrap_or(JOBS_MAX);
+        if taken.is_cut || count < taken.records.len() {
+            self.fitting.store((jobs - 1).max(1), Relaxed);
+        } else if text.len() < ANSWER_BYTES / 4 && work.spent() < ANSWER_TIME / 4 {
+            self.fitting.fetch_max(2 * jobs, Relaxed);
+        }
+        text.pop();
+        text.push_str("]}");
+        match self.call.peer.has_left.load(Relaxed) {
+            true => Err(HttpError::new(400, "keep the connection open until the jobs have come")),
+            false => Ok((count, answer::whole(JSON, memory.with(text)))),
+        }
     }
 }
 

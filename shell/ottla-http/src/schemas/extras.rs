@@ -47,7 +47,7 @@ pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpR
     for (name, value) in &given {
         let is_flag = rows.iter().any(|(own, kind, _)| own == name && *kind == "boolean");
         // Python's clients write `True`, and `None` for no value.
-        if is_flag && !["true", "false", "none", ""].contains(&&*value.to_ascii_lowercase()) {
+        if is_flag && !["true", "false", "0", "none", ""].contains(&&*value.to_ascii_lowercase()) {
             return Err(HttpError::new(400, format!("the parameter {name} takes true or false")));
         }
     }

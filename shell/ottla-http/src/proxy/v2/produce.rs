@@ -178,7 +178,8 @@ async fn schema_of(
     let schema = WriterSchemas::new(call).find(&subject, Some(format), choice).await?;
     if let (Some(id), Some(text)) = (id, text)
         && text != schema.parsed.canonical()
-        && schemas::parse(format, text)?.normalized() != schema.parsed.normalized()
+        // A text with references does not parse alone.
+        && schemas::parse(format, text).is_ok_and(|own| own.normalized() != schema.parsed.normalized())
     {
         let text = format!("{name}_schema is not schema {id}; send only one of them");
         return Err(HttpError::new(42205, text));

@@ -91,3 +91,30 @@ fn a_wrong_call_says_so() {
         assert_eq!(answer.refusal(), code, "{route} {body}");
     }
 }
+
+#[test]
+fn a_take_of_large_jobs_is_cut_and_costs_them_one_delivery_at_most() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.run("topic create jobs --partitions 1 -c compression.type=zstd");
+    node.run("config set ottla.share.retry.backoff.ms=0 --group g");
+    let body = json!({"records": [{"value": "x".repeat(900_000)}]}).to_string();
+    for _ in 0..40 {
+        client
+            .with("application/vnd.kafka.json.v2+json")
+            .send("POST", "/topics/jobs", &body)
+            .expect(200);
+    }
+    let mut left = 40;
+    while left > 0 {
+        let jobs = take(&client, 100, 20_000);
+        assert!((1..20).contains(&jobs.len()), "{}", jobs.len());
+        assert!(jobs.iter().all(|job| job["delivery"].as_i64().unwrap() <= 2));
+        acknowledge(
+            &client,
+            &json!({"accept": Vec::from_iter(jobs.iter().map(|job| &job["id"]))}),
+            200,
+        );
+        left -= jobs.len();
+    }
+}
