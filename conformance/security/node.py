@@ -98,7 +98,8 @@ class Node(harness.Node):
 
     @property
     def ports(self) -> dict[str, int]:
-        return {name: int(address.split(":")[1]) for name, address in self.addresses.items()}
+        # The banner also names the console, if its port was free.
+        return {name: int(address.split(":")[1]) for name, address in self.addresses.items() if name != "console"}
 
     def write(self, name: str, settings: dict[str, str]) -> str:
         path = self.folder / f"{name}.properties"

@@ -332,8 +332,10 @@ impl SwarmRun<'_> {
             let is_metadata = partition.starts_with("__cluster_metadata");
             let is_compacted =
                 partition.starts_with(TABLE) || (partition.starts_with("__") && !is_metadata);
-            if is_compacted && self.setup.choice.compaction.is_some() {
-                // Each replica is compacted on its own.
+            let is_cleaned =
+                self.setup.choice.compaction.is_some() || !self.trouble.rotten.is_empty();
+            if is_compacted && is_cleaned {
+                // Each replica is compacted on its own. Damage ends a segment, and so gives the cleaner work.
                 continue;
             }
             let below = if is_metadata { quorum.high_watermark } else { i64::MAX };
