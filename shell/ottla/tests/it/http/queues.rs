@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::client::WebClient;
-use super::{WebNode, until, write_numbers};
+use super::{JSON_RECORDS, WebNode, until, write_numbers};
 
 fn take(client: &WebClient, max: i32, wait_ms: i32) -> Vec<Value> {
     let body = json!({"topic": "jobs", "max": max, "wait_ms": wait_ms}).to_string();
@@ -100,10 +100,7 @@ fn a_take_of_large_jobs_is_cut_and_costs_them_one_delivery_at_most() {
     node.run("config set ottla.share.retry.backoff.ms=0 --group g");
     let body = json!({"records": [{"value": "x".repeat(900_000)}]}).to_string();
     for _ in 0..40 {
-        client
-            .with("application/vnd.kafka.json.v2+json")
-            .send("POST", "/topics/jobs", &body)
-            .expect(200);
+        client.with(JSON_RECORDS).send("POST", "/topics/jobs", &body).expect(200);
     }
     let mut left = 40;
     while left > 0 {
