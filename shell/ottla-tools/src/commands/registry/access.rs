@@ -22,7 +22,7 @@ pub(in crate::commands) struct RegistryClient {
     pub(super) tls: Option<ClientTls>,
     pub(super) login: RegistryLogin,
     pub(in crate::commands) timeout: Duration,
-    /// Nobody has named the registry, and no broker was asked for it yet.
+    /// The address is the default one: the user has named none, and the command has not asked a broker yet.
     pub(super) is_guessed: bool,
     pub(super) bootstrap: String,
     settings: BTreeMap<String, String>,
