@@ -24,6 +24,7 @@ pub mod topic_name;
 
 pub mod image;
 
+pub mod hand_over;
 pub mod log_report;
 
 pub mod authorizer;

@@ -16,6 +16,7 @@ use crate::callers::CallerGateway;
 use crate::drivers::audit;
 use crate::drivers::cleaner;
 use crate::drivers::disk::{watch_calls, watch_directories};
+use crate::drivers::repair;
 use crate::founding::{self, Beginning};
 use crate::home::find_metadata;
 use crate::identity::ConfigCell;
@@ -157,7 +158,13 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         tasks.drivers.extend(cleaner::start(&node.handles()));
-        tasks.drivers.extend(crate::drivers::repair::start(&node.handles(), &node.metadata));
+        let replicas = node.partitions.node_wide();
+        tasks.drivers.extend(repair::start(
+            &node.handles(),
+            &node.metadata,
+            &node.channel,
+            replicas,
+        ));
         // The metadata may name other stores than the settings of the start.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));

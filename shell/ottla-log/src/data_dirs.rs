@@ -143,7 +143,6 @@ impl<E: Env> DataDirs<E> {
                 loss::read(env.disk(), &one.path).map_err(|error| error.advised(env.disk()))?,
             );
         }
-        losses.retain(|loss| loss.stage != loss::LossStage::Unshared);
         let node_losses: Arc<[_]> =
             losses.into_iter().map(|loss| (loss.id, loss.offsets)).collect();
         for mut options in options {

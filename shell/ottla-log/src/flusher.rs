@@ -25,7 +25,7 @@ use crate::headway::Headway;
 use crate::partition::{FlushError, PartitionLog};
 use crate::registry::LogRegistry;
 use crate::removal::{expire_aside, free_space, remove_deleted_folders};
-use crate::review::{review_aside, review_losses};
+use crate::review::review_aside;
 use crate::space::{Needs, Space};
 use crate::trouble::DiskTask;
 use crate::unsynced::{SyncWork, Unsynced};
@@ -388,7 +388,7 @@ impl<E: Env> Flusher<E> {
 
     async fn save_all(&mut self) -> Result<(), Halt> {
         self.flush().await?;
-        review_losses(&self.volume, &self.registry);
+        self.volume.save_losses();
         for partition in self.registry.all() {
             let saved = partition.save_indexes();
             self.or_halt(saved)?;
@@ -512,7 +512,7 @@ impl<E: Env> Flusher<E> {
     fn retention(&mut self) {
         review_aside(&self.volume);
         expire_aside(&self.volume, self.space.is_short());
-        review_losses(&self.volume, &self.registry);
+        self.volume.save_losses();
         let held = std::mem::take(&mut *self.volume.cleaner.expired.lock());
         for partition in held.into_iter().filter_map(|number| self.registry.by_number(number)) {
             retain(&partition, self.volume.env.wall_ms());

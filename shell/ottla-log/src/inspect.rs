@@ -20,12 +20,14 @@ use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirRole};
 use crate::ledger::{Ledger, RemovalReason};
-use crate::loss::{self, Loss, LossStage, merged, without};
+use crate::loss::{self, Loss, merged, without};
 use crate::options::TopicIdPartition;
 use crate::owner::{FolderOwner, LogIdentity};
 use crate::partition::Surplus;
 use crate::producers::{Producers, end_marker};
-use crate::recovery::{Findings, RecoveryCase, RecoveryPlan, Survey, compare, plan, survey};
+use crate::recovery::{
+    ComparisonTerms, Findings, RecoveryCase, RecoveryPlan, Survey, compare, plan, survey,
+};
 use crate::segment::names::{SegmentFileKind, name};
 use crate::segment::{HeaderWalk, scan};
 
@@ -78,7 +80,8 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), O
             (inventory.has_checkpoint, inventory.is_clean) = (true, case == RecoveryCase::Clean)
         }
     }
-    let mut findings = compare(disk, root, directory, &mut found, &recorded, !inventory.is_clean)?;
+    let terms = ComparisonTerms { follows_crash: !inventory.is_clean, may_mark: false };
+    let mut findings = compare(disk, root, directory, &mut found, &recorded, terms)?;
     let records = found.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
     for record in records {
         let Some(broken) = findings.with_surplus.get(&record.number) else { continue };
@@ -92,8 +95,6 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), O
             broken,
         )?);
     }
-    let unshared = recorded.iter().filter(|loss| loss.stage == LossStage::Unshared).cloned();
-    inventory.losses = findings.fetching.drain(..).chain(unshared).collect();
     let mut known = BTreeSet::from([METADATA_FOLDER.to_owned()]);
     for log in logs(&found) {
         let folder = root.join(log.id.to_string());
@@ -117,7 +118,7 @@ fn take_stock<D: Disk>(disk: &D, root: &Path) -> Result<(Inventory, Findings), O
             id: log.id.clone(),
             path: root.to_path_buf(),
             offsets,
-            stage: LossStage::Gap,
+            is_accepted: false,
         };
         inventory.losses.extend(merged(gaps).into_iter().map(loss));
     }
@@ -236,7 +237,7 @@ fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
-/// Accepts the losses that [`check`] finds, of one topic or of all, and forgets that records are unshared. Returns both.
+/// Accepts the losses that [`check`] finds, of one topic or of all. Returns them.
 ///
 /// # Errors
 /// If the node runs, and those of the disk.
@@ -244,14 +245,12 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     let _lock = handover::lock(disk, root)?;
     let is_meant = |loss: &Loss| topic.is_none_or(|topic| topic == &*loss.id.topic);
     let (Inventory { losses: mut accepted, .. }, findings) = take_stock(disk, root)?;
-    accepted.retain(|loss| is_meant(loss) && loss.stage != LossStage::Accepted);
-    let gaps = accepted.iter().filter(|loss| loss.is_gap());
+    accepted.retain(|loss| is_meant(loss) && loss.is_awaited());
     let gaps: Vec<Loss> =
-        gaps.map(|loss| Loss { stage: LossStage::Accepted, ..loss.clone() }).collect();
+        accepted.iter().map(|loss| Loss { is_accepted: true, ..loss.clone() }).collect();
     // Every gap stays on record. Only a start can tell that one has ended: it replays the log, and lists files that are back.
     let recorded = loss::read(disk, root)?;
     let mut kept = recorded.clone();
-    kept.retain(|loss| !is_meant(loss) || loss.is_gap());
     loss::mark_accepted(&mut kept, &gaps);
     let key = |loss: &Loss| (loss.id.clone(), loss.offsets.start, loss.offsets.end);
     let listed: BTreeSet<_> = kept.iter().map(key).collect();
@@ -276,8 +275,7 @@ fn refuse_open_end<D: Disk>(
     let Some(exported) = handover::unused_export(disk, root)? else { return Ok(()) };
     let ends: BTreeSet<_> = exported.partitions.iter().map(|log| (&log.id, log.log_end)).collect();
     let known: BTreeSet<_> = recorded.iter().map(|loss| (&loss.id, loss.offsets.end)).collect();
-    let mut gaps =
-        losses.iter().filter(|loss| loss.is_gap()).map(|loss| (&loss.id, loss.offsets.end));
+    let mut gaps = losses.iter().map(|loss| (&loss.id, loss.offsets.end));
     let Some((id, _)) = gaps.find(|end| ends.contains(end) && !known.contains(end)) else {
         return Ok(());
     };
@@ -414,10 +412,7 @@ pub fn check_unrivalled<D: Disk>(disk: &D, root: &Path, log: &AsideLog) -> Resul
                 matches!(log.reason, AsideReason::Duplicate | AsideReason::UnknownFolder);
             (gap.start <= log.offsets.start || was_moved) && gap.end >= one.log_end
         };
-        one.bytes == 0
-            && losses
-                .iter()
-                .any(|loss| loss.id == *one.id && loss.is_gap() && covers(&loss.offsets))
+        one.bytes == 0 && losses.iter().any(|loss| loss.id == *one.id && covers(&loss.offsets))
     };
     let is_used =
         |one: &SurveyedLog<'_>| one.id.to_string() == name && one.log_end > 0 && !is_awaited(one);
@@ -447,7 +442,7 @@ fn is_outrun<D: Disk>(
     let losses = loss::read(disk, root)?;
     let is_own =
         |loss: &&Loss| (loss.id.topic_id, loss.id.partition) == (log.topic_id, log.partition);
-    let gaps = losses.iter().filter(is_own).filter(|loss| loss.is_gap());
+    let gaps = losses.iter().filter(is_own);
     let end = files.last().map_or(0, |(base_offset, _)| *base_offset);
     let start = gaps.map(|loss| loss.offsets.start).fold(end, i64::min);
     let start =

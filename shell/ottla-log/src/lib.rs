@@ -65,7 +65,7 @@ pub use data_dirs::{DataDirs, IntactRun, Mark, RunStage};
 pub use fault::{AppendError, Failed, LogError, OpenError, ReadError, RepairError};
 pub use headway::Headway;
 pub use ledger::RemovalReason;
-pub use loss::{LogGap, Loss, LossStage};
+pub use loss::{LogGap, Loss};
 pub use open_file::FileRange;
 pub use options::{
     AppendOptions, Appended, DataDirOptions, DeletedRecords, DirIndex, FlushMode, Offsets,
@@ -75,7 +75,7 @@ pub use pacer::WorkPiece;
 pub use partition::{
     CleaningHold, CleaningNeed, ColdRead, ColdRecords, FileRun, FormerRole, LogDoubt, MovedOffset,
     PURGED_AND_DAMAGED, PartitionLog, ProgressListener, ReadOutcome, ReadView, SegmentPatch,
-    SegmentScrub, Sendable,
+    SegmentScrub, Sendable, has_records_below,
 };
 pub use rewrite::SegmentRewrite;
 pub use validate::BatchOrigin;

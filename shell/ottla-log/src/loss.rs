@@ -1,5 +1,5 @@
-//! Records that a directory should have and lacks, and those that it has while other replicas lack them. The file
-//! `ottla.losses` keeps them over restarts, until the records are back or the log start passes them.
+//! Records that a directory should have and lacks. The file `ottla.losses` keeps them over restarts, until the records are
+//! back, the log is cut back to fetch them anew, or the log start passes them.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -15,33 +15,18 @@ use crate::error::{DiskError, SYNC, if_there};
 use crate::fault::OpenError;
 use crate::options::TopicIdPartition;
 
-/// Offsets of a partition whose files are missing.
+/// Offsets of a partition whose files are missing. The log has a gap there, and serves its other records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loss {
     pub id: TopicIdPartition,
     /// The data directory.
     pub path: PathBuf,
     pub offsets: Range<i64>,
-    pub stage: LossStage,
-}
-
-/// The state of a loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LossStage {
-    /// The log has a gap there, and serves its other records.
-    Gap,
-    /// The log has led with this gap, or its leader has it too. The replica may be in sync, so it does not fetch the gap
-    /// anew before the next start.
-    Served,
     /// The operator has accepted the gap. It is neither reported nor fetched anew, but files that come back fill it.
-    Accepted,
-    /// The replica was cut back to the gap, and fetches from its leader.
-    Fetching,
-    /// This log has the records, and other replicas may lack them. It sets them aside before it removes them.
-    Unshared,
+    pub is_accepted: bool,
 }
 
-/// A gap of a leader's log, as its followers learn it.
+/// A gap of a log, as other replicas learn it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogGap {
     pub offsets: Range<i64>,
@@ -56,17 +41,18 @@ impl LogGap {
             false => start,
         })
     }
+
+    /// The first gap of a log that a follower must not pass on its way from `offset`. The follower would not know that it
+    /// lacks those records. A gap below the `log_start` is only a later start.
+    pub fn barrier(gaps: &[LogGap], log_start: i64, offset: i64) -> Option<&LogGap> {
+        gaps.iter().find(|gap| !gap.is_accepted && gap.offsets.end > offset.max(log_start))
+    }
 }
 
 impl Loss {
-    /// Whether the log goes on behind these offsets without their records.
-    pub(crate) fn is_gap(&self) -> bool {
-        matches!(self.stage, LossStage::Gap | LossStage::Served | LossStage::Accepted)
-    }
-
-    /// Whether the log lacks these records, and they may still come back.
+    /// Whether the records may still come back.
     pub(crate) fn is_awaited(&self) -> bool {
-        !matches!(self.stage, LossStage::Accepted | LossStage::Unshared)
+        !self.is_accepted
     }
 
     /// Drops the offsets below `start`, so that files which come back do not revive them. Returns whether any are left.
@@ -80,18 +66,10 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, path, from, last) =
             (&self.id, self.path.display(), self.offsets.start, self.offsets.end - 1);
-        match self.stage {
-            LossStage::Unshared => write!(f, "{id} has the offsets {from} to {last} in {path}; "),
-            _ => write!(
-                f,
-                "{id} lacks the offsets {from} to {last}: their files are missing in {path}; "
-            ),
-        }?;
-        f.write_str(match self.stage {
-            LossStage::Gap | LossStage::Served => "a follower fetches them anew, otherwise put the files back or run `ottla cluster accept-loss`",
-            LossStage::Accepted => "their loss is accepted",
-            LossStage::Fetching => "the replica is fetching them anew",
-            LossStage::Unshared => "other replicas may lack them: make this one the leader, restart the others, and run `ottla storage accept`",
+        write!(f, "{id} lacks the offsets {from} to {last}: their files are missing in {path}; ")?;
+        f.write_str(match self.is_accepted {
+            true => "their loss is accepted",
+            false => "a follower fetches them anew, otherwise put the files back or run `ottla cluster accept-loss`",
         })
     }
 }
@@ -99,8 +77,10 @@ impl fmt::Display for Loss {
 const FILE_NAME: &str = "ottla.losses";
 const HEAD: &str =
     "# topic, partition, topic id, first missing offset, offset after the last, stage\nversion ";
-/// The stage of a line with a leader's gap, which the follower may not have reached.
-const NAMED: &str = "named";
+/// The stage of records that the log has, and that other replicas may lack. Only release 0.3.0 writes it.
+const UNSHARED: &str = "unshared";
+/// The stages of release 0.3.0 that are no gap of the log.
+const RETIRED: [&str; 3] = ["fetching", "named", UNSHARED];
 const BYTES_MAX: u64 = 1 << 30;
 /// Has the node's last run. Without it, the node registers as after an unclean stop.
 pub(crate) const RUN_FILE: &str = "ottla.run";
@@ -108,26 +88,26 @@ pub(crate) const RUN_FILE: &str = "ottla.run";
 /// Marks the gaps that lie within an accepted one of `known`.
 pub(crate) fn mark_accepted(losses: &mut [Loss], known: &[Loss]) {
     let mut accepted: BTreeMap<_, Vec<Range<i64>>> = BTreeMap::new();
-    for loss in known.iter().filter(|loss| loss.stage == LossStage::Accepted) {
+    for loss in known.iter().filter(|loss| loss.is_accepted) {
         accepted.entry(&loss.id).or_default().push(loss.offsets.clone());
     }
-    for loss in losses.iter_mut().filter(|loss| loss.stage == LossStage::Gap) {
+    for loss in losses {
         let covers =
             |range: &Range<i64>| range.start <= loss.offsets.start && loss.offsets.end <= range.end;
-        if accepted.get(&loss.id).is_some_and(|ranges| merged(ranges.clone()).iter().any(covers)) {
-            loss.stage = LossStage::Accepted;
-        }
+        loss.is_accepted |=
+            accepted.get(&loss.id).is_some_and(|ranges| merged(ranges.clone()).iter().any(covers));
     }
 }
 
 /// Reads the losses of a directory.
 pub(crate) fn read<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
-    read_lines(disk, root, |line| !line.ends_with(NAMED))
+    read_lines(disk, root, |line| !RETIRED.iter().any(|stage| line.ends_with(stage)))
 }
 
-/// Reads the gaps that the leaders of a directory's logs have named.
-pub(crate) fn read_named<D: Disk>(disk: &D, root: &Path) -> Result<Vec<Loss>, OpenError> {
-    read_lines(disk, root, |line| line.ends_with(NAMED))
+/// Reads the records that release 0.3.0 has noted as unshared. `None` if the file has no line of a retired stage.
+pub(crate) fn read_retired<D: Disk>(disk: &D, root: &Path) -> Result<Option<Vec<Loss>>, OpenError> {
+    let all = read_lines(disk, root, |line| RETIRED.iter().any(|stage| line.ends_with(stage)))?;
+    (!all.is_empty()).then(|| read_lines(disk, root, |line| line.ends_with(UNSHARED))).transpose()
 }
 
 fn read_lines<D: Disk>(
@@ -157,34 +137,18 @@ fn parse(line: &str, root: &Path) -> Option<Loss> {
         path: root.to_path_buf(),
         offsets: Some(from.parse().ok()?..to.parse().ok()?)
             .filter(|offsets| 0 <= offsets.start && !offsets.is_empty())?,
-        stage: match stage {
-            "fetching" => LossStage::Fetching,
-            "accepted" => LossStage::Accepted,
-            "unshared" => LossStage::Unshared,
-            _ => LossStage::Gap,
-        },
+        is_accepted: stage == "accepted",
     })
 }
 
-/// Replaces the losses of a directory durably. The gaps that leaders have named stay.
-pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), OpenError> {
-    Ok(write_with_named(disk, root, losses, &read_named(disk, root)?)?)
-}
-
-fn write_with_named<D: Disk>(
-    disk: &D,
-    root: &Path,
-    losses: &[Loss],
-    named: &[Loss],
-) -> Result<(), DiskError> {
-    let (path, mut text) = (root.join(FILE_NAME), String::new());
-    let own = losses.iter().map(|loss| match loss.stage {
-        LossStage::Fetching => (loss, "fetching"),
-        LossStage::Accepted => (loss, "accepted"),
-        LossStage::Unshared => (loss, "unshared"),
-        LossStage::Gap | LossStage::Served => (loss, "gap"),
-    });
-    for (Loss { id, offsets, .. }, stage) in own.chain(named.iter().map(|gap| (gap, NAMED))) {
+/// Replaces the losses of a directory durably.
+pub(crate) fn write<D: Disk>(disk: &D, root: &Path, losses: &[Loss]) -> Result<(), DiskError> {
+    if losses.is_empty() {
+        return remove(disk, root, FILE_NAME);
+    }
+    let (path, mut text) = (root.join(FILE_NAME), format!("{HEAD}1\n"));
+    for Loss { id, offsets, is_accepted, .. } in losses {
+        let stage = if *is_accepted { "accepted" } else { "gap" };
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
@@ -192,13 +156,6 @@ fn write_with_named<D: Disk>(
             id.topic, id.partition, id.topic_id, offsets.start, offsets.end
         );
     }
-    if text.is_empty() {
-        return remove(disk, root, FILE_NAME);
-    }
-    // A reader of version 1 would take these lines for gaps.
-    let has_unshared = losses.iter().any(|loss| loss.stage == LossStage::Unshared);
-    let version = if has_unshared || !named.is_empty() { 2 } else { 1 };
-    let text = format!("{HEAD}{version}\n{text}");
     disk.replace_file(&path, text.as_bytes()).map_err(DiskError::at("replace", &path))
 }
 
@@ -227,8 +184,6 @@ pub(crate) struct Losses {
 struct LossList {
     /// By topic id and partition.
     by_log: BTreeMap<(Uuid, i32), Vec<Loss>>,
-    /// The gaps that the leader of each log has named. Only a start uses them.
-    named: BTreeMap<(Uuid, i32), Vec<Loss>>,
     /// The file is out of date. It may be written once the write-ahead log is stable up to here.
     due_lsn: Option<u64>,
     changes: u64,
@@ -275,57 +230,12 @@ impl Losses {
             .collect()
     }
 
-    /// From the first to the last offset in the gaps of a partition.
-    pub(crate) fn gaps(&self, topic_id: Uuid, partition: i32) -> Option<Range<i64>> {
-        if !self.is_used.load(Ordering::Acquire) {
-            return None;
-        }
-        let inner = self.inner.lock();
-        let own = inner.by_log.get(&(topic_id, partition))?.iter();
-        let gaps = own.filter(|loss| loss.stage == LossStage::Gap).map(|loss| loss.offsets.clone());
-        gaps.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
-    }
-
-    /// Whether these are the gaps that the leader of a log has named last.
-    pub(crate) fn are_named(&self, id: &TopicIdPartition, gaps: &[LogGap]) -> bool {
-        if !self.is_used.load(Ordering::Acquire) {
-            return gaps.is_empty();
-        }
-        let inner = self.inner.lock();
-        let named = inner.named.get(&(id.topic_id, id.partition)).into_iter().flatten();
-        named.map(|gap| &gap.offsets).eq(gaps.iter().map(|gap| &gap.offsets))
-    }
-
-    /// The offsets of the gaps that the leader of a log has named last.
-    pub(crate) fn named(&self, id: &TopicIdPartition) -> Vec<Range<i64>> {
-        let inner = self.inner.lock();
-        inner
-            .named
-            .get(&(id.topic_id, id.partition))
-            .map_or(Vec::new(), |gaps| offsets_where(gaps, |_| true))
-    }
-
-    /// Replaces the gaps that the leader of a log has named. Returns the earlier ones.
-    pub(crate) fn name(&self, id: &TopicIdPartition, gaps: Vec<Loss>) -> Vec<Loss> {
-        let (mut inner, key) = (self.inner.lock(), (id.topic_id, id.partition));
-        let earlier = inner.named.remove(&key).unwrap_or_default();
-        if earlier != gaps {
-            inner.changed(0);
-        }
-        if !gaps.is_empty() {
-            self.is_used.store(true, Ordering::Release);
-            inner.named.insert(key, gaps);
-        }
-        earlier
-    }
-
     /// Adds a loss. Returns false if it is known.
     pub(crate) fn add(&self, loss: Loss) -> bool {
         let mut inner = self.inner.lock();
         let own = inner.by_log.entry((loss.id.topic_id, loss.id.partition)).or_default();
-        let is_new = !own
-            .iter()
-            .any(|known| (known.offsets.start, known.stage) == (loss.offsets.start, loss.stage));
+        let key = |loss: &Loss| (loss.offsets.start, loss.is_accepted);
+        let is_new = !own.iter().any(|known| key(known) == key(&loss));
         if is_new {
             self.is_used.store(true, Ordering::Release);
             own.push(loss);
@@ -373,17 +283,14 @@ impl Losses {
         stable_lsn: u64,
     ) -> Result<Option<u64>, DiskError> {
         let _saving = self.saving.lock();
-        let all = |logs: &BTreeMap<_, Vec<Loss>>| -> Vec<Loss> {
-            logs.values().flatten().cloned().collect()
-        };
-        let (own, named, changes) = {
+        let (all, changes) = {
             let inner = self.inner.lock();
             if inner.due_lsn.is_none_or(|lsn| lsn > stable_lsn) {
                 return Ok(inner.due_lsn);
             }
-            (all(&inner.by_log), all(&inner.named), inner.changes)
+            (inner.by_log.values().flatten().cloned().collect::<Vec<_>>(), inner.changes)
         };
-        write_with_named(disk, root, &own, &named)?;
+        write(disk, root, &all)?;
         let mut inner = self.inner.lock();
         if inner.changes == changes {
             inner.due_lsn = None;

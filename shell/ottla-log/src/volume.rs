@@ -83,8 +83,6 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) taken_in: Mutex<Vec<u64>>,
     /// The gaps that the logs had before this start.
     pub(crate) earlier_gaps: Mutex<Vec<Loss>>,
-    /// The unshared records that the logs had before this start. Their folder may be in another directory now.
-    pub(crate) earlier_unshared: Mutex<Vec<Loss>>,
     /// The path and the error of the first sync that has failed for good.
     failed_sync: OnceLock<(PathBuf, String)>,
     /// The log starts in the entries that this start has replayed, by the log's number. One may lie beyond the end of a log
@@ -127,7 +125,6 @@ impl<E: Env> Volume<E> {
             damage: DamageMarks::default(),
             taken_in: Mutex::default(),
             earlier_gaps: Mutex::default(),
-            earlier_unshared: Mutex::default(),
             failed_sync: OnceLock::new(),
             replayed_starts: Mutex::default(),
             failed_read: Mutex::default(),

@@ -21,6 +21,7 @@ mod group;
 mod large;
 mod lifecycle;
 mod linger;
+mod newest;
 mod pace;
 mod positions;
 mod scan;
@@ -66,6 +67,7 @@ pub(crate) use files::file_name;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use group::GroupHeader;
 pub(crate) use group::{PAGE_BYTES, WalSession};
+pub(crate) use newest::NewestNote;
 pub(crate) use scan::{FoundGroup, WalFile, files as scan_files, groups, read, read_payloads};
 pub(crate) use staging::{
     Author, EntryPayload, RunMark, Staged, StagedEntry, StoreAnswer, Urgency,
@@ -127,7 +129,8 @@ impl<E: Env> Wal<E> {
         let file_bytes = options.wal_file_bytes;
         // As many files as fill up between two checkpoints, and one more.
         let free_max = usize::try_from(options.checkpoint_bytes / file_bytes).unwrap_or(0) + 2;
-        let files = WalFiles::new(disk, &folder, options.flush, file_bytes, free_max);
+        let files =
+            WalFiles::new(disk, &folder, options.flush, file_bytes, free_max).noting(session.epoch);
         let limits = StagingLimits {
             session,
             boundary: match options.flush {

@@ -11,6 +11,7 @@ use super::heartbeat;
 use super::leaders::{Leaders, TopicRules};
 use super::partition_change::PartitionChange;
 use super::{ControllerDecision, ControllerReply, ControllerSoftState};
+use crate::hand_over::LeadershipOffer;
 use crate::image::{
     BrokerRegistration, MetadataImage, NO_LEADER_CHANGE, PartitionId, PartitionRegistration,
     RECOVERED, RECOVERING,
@@ -102,16 +103,19 @@ fn decide(
     let members = members(wanted, version);
     check(image, soft, leader, partition, wanted, &members)?;
     let leaders = Leaders::of(image, soft);
-    let change = PartitionChange::new(partition, id, rules)
+    let mut change = PartitionChange::new(partition, id, rules)
         .election_by_rules()
         .isr(members.iter().map(|member| member.id).collect())
         .leader_recovery_state(wanted.leader_recovery_state);
+    if let Some(offer) = LeadershipOffer::read(&wanted.unknown_tagged_fields) {
+        change = change.hand_over(offer, &leaders);
+    }
     let Some(change) = change.build(&leaders) else { return Ok(partition.clone()) };
     let next = partition.merged(&change);
     let moves = change.leader != leader && change.leader != NO_LEADER_CHANGE;
     records.push(change.into());
-    // The new ISR completed a reassignment, which made another broker the leader. The change is written, but
-    // the sender must stop leading.
+    // The new ISR completed a reassignment, or the leader has handed over. The change is written, but the
+    // sender must stop leading.
     if moves { Err(ErrorCode::NewLeaderElected) } else { Ok(next) }
 }
 

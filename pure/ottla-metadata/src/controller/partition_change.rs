@@ -11,6 +11,7 @@ use super::after_crash;
 use super::leaders::{Leaders, TopicRules};
 use super::most_data::{self, Among, Winner};
 use super::reassignment;
+use crate::hand_over::LeadershipOffer;
 use crate::image::{
     NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionId, PartitionRegistration, RECOVERING,
 };
@@ -34,6 +35,8 @@ pub(super) struct PartitionChange<'a> {
     id: PartitionId,
     rules: TopicRules,
     election: ElectionKind,
+    /// The in-sync replica to which the leader hands over.
+    successor: Option<i32>,
     isr: Vec<i32>,
     replicas: Vec<i32>,
     removing: Vec<i32>,
@@ -77,6 +80,7 @@ impl<'a> PartitionChange<'a> {
             id,
             rules,
             election: ElectionKind::Online,
+            successor: None,
             isr: partition.isr.to_vec(),
             replicas: partition.replicas.to_vec(),
             removing: partition.removing_replicas.to_vec(),
@@ -122,6 +126,18 @@ impl<'a> PartitionChange<'a> {
     pub(super) fn replaced(mut self, broker: i32) -> Self {
         self.is_replaced = true;
         self.unclean_shutdown(Some(broker)).without(Some(broker))
+    }
+
+    /// Elects the successor if it is in sync and available. Otherwise nothing changes.
+    pub(super) fn hand_over(mut self, offer: LeadershipOffer, leaders: &Leaders<'_>) -> Self {
+        let (leader, successor) = (self.partition.leader, offer.successor);
+        let is_in_sync = self.partition.isr.contains(&successor) && self.isr.contains(&successor);
+        if successor == leader || !is_in_sync || !leaders.may_lead(self.partition, successor) {
+            return self;
+        }
+        self.successor = Some(successor);
+        let lacking = offer.lacks_records.then_some(leader);
+        self.unclean_shutdown(lacking).without(lacking)
     }
 
     pub(super) fn leader_recovery_state(mut self, state: i8) -> Self {
@@ -256,7 +272,7 @@ impl<'a> PartitionChange<'a> {
         };
         let first =
             self.replicas.first().copied().filter(|_| self.election == ElectionKind::Preferred);
-        let candidates = first.into_iter().chain([self.partition.leader]);
+        let candidates = self.successor.or(first).into_iter().chain([self.partition.leader]);
         let mut candidates = candidates.chain(self.replicas.iter().copied());
         if let Some(leader) = candidates.find(|id| is_valid(*id)) {
             // A broker that restarts leaves the ISR of a partition that keeps its leader, and catches up before it is back.

@@ -27,7 +27,7 @@ pub struct FollowerFetch {
 pub struct FollowerGaps {
     /// Its log start without the gaps at its front, whose files may come back.
     pub deleted_to: i64,
-    /// The offset after its last gap that the leader has not named.
+    /// The offset after its last gap.
     pub end: i64,
 }
 

@@ -38,10 +38,6 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         "replicas lack records whose files are gone: put them back, or run `ottla cluster accept-loss`",
         &mut node.data_dirs.losses().into_iter().map(place),
     );
-    add(
-        "replicas have records that others may lack: let them lead, restart the others, and run `ottla storage accept`",
-        &mut node.data_dirs.unshared().into_iter().map(place),
-    );
     let Coordinators { groups, transactions, shares, .. } = &node.coordinators;
     add(
         "coordinators cannot load their partitions: the node's log says why",

@@ -1,8 +1,8 @@
 //! Keeps the logs of this node whole. For each data directory, one task scrubs, one repairs the records that anybody has marked
 //! as damaged, and one removes the set-aside logs whose records the partition provably has (ADR 48).
 //!
-//! A repair changes no role and no ISR. It reads committed records from any other replica as a consumer does, so brokers of
-//! Apache Kafka are sources too.
+//! A repair reads committed records from any other replica as a consumer does, so brokers of Apache Kafka are sources too. A
+//! leader hands over to a whole replica unless one round trip repairs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,13 @@ use ottla_env::{Env, Task};
 use ottla_protocol::Uuid;
 
 use super::NodeHandles;
+use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use crate::log::{Damage, DataDir, PartitionLog, RepairError, SegmentPatch, WorkPiece};
+use crate::partition::replica_context::ReplicaContext;
 
+mod hand_over;
 mod leftovers;
 mod scrubber;
 mod source;
@@ -35,6 +38,8 @@ struct DirRepairs<E: Env> {
     dir: DataDir<E>,
     metadata: Arc<MetadataDriver<E>>,
     peers: Arc<BrokerConnections<E>>,
+    channel: Arc<ControllerChannel<E>>,
+    replicas: Arc<ReplicaContext<E>>,
 }
 
 type RepairedLog<E> = Arc<PartitionLog<E>>;
@@ -43,6 +48,8 @@ type RepairedLog<E> = Arc<PartitionLog<E>>;
 pub(crate) fn start<E: Env>(
     handles: &NodeHandles<E>,
     metadata: &Arc<MetadataDriver<E>>,
+    channel: &Arc<ControllerChannel<E>>,
+    replicas: &Arc<ReplicaContext<E>>,
 ) -> Vec<Task> {
     let env = &handles.env;
     let peers =
@@ -51,7 +58,9 @@ pub(crate) fn start<E: Env>(
     for dir in handles.data_dirs.iter().cloned() {
         let (handles, metadata, peers) =
             (handles.clone(), Arc::clone(metadata), Arc::clone(&peers));
-        let repairs = Arc::new(DirRepairs { handles, dir, metadata, peers });
+        let (channel, replicas) = (Arc::clone(channel), Arc::clone(replicas));
+        let repairs = Arc::new(DirRepairs { handles, dir, metadata, peers, channel, replicas });
+        tasks.push(env.spawn_lasting("hand-over", Arc::clone(&repairs).hand_over_gaps()));
         tasks.push(env.spawn_lasting("repair", Arc::clone(&repairs).repair_all()));
         tasks.push(env.spawn_lasting("scrubber", Arc::clone(&repairs).scrub_all()));
         tasks.push(env.spawn_lasting("leftovers", repairs.drop_leftovers()));
@@ -159,6 +168,7 @@ impl<E: Env> DirRepairs<E> {
         }
         let offset = offset.max(damage.offsets.start);
         for source in differing {
+            self.hand_over(log, source, offset..damage.offsets.end.max(offset + 1), false).await;
             match self.fetch_anew(log, source, offset).await {
                 Ok(()) | Err(RepairError::Outdated) => return Err(RepairError::Outdated),
                 Err(error) => failure = error,
@@ -208,6 +218,9 @@ impl<E: Env> DirRepairs<E> {
         // No replica serves the deleted records in the damaged part.
         if patch.wanted().start < log.offsets().log_start {
             return Err(RepairError::Differs);
+        }
+        if patch.wanted_bytes() > PIECE_BYTES {
+            self.hand_over(log, source, patch.wanted(), false).await;
         }
         loop {
             let question =

@@ -31,7 +31,34 @@ pub(crate) enum PartitionFetchResponse {
     /// epoch.
     Diverging(EpochEnd),
     OutOfRange,
+    /// The follower's log ends with records in an accepted gap of the leader, which begins at this offset. The leader's
+    /// stand-in would not end the transactions that these records open.
+    WithinGap {
+        gap_start: i64,
+        log_start: i64,
+    },
     Refused,
+}
+
+impl PartitionFetchResponse {
+    /// Drops the batches from the first gap on that a follower at `offset` must not pass. Returns that gap if nothing is left.
+    pub(crate) fn stop_at_gap<'a>(
+        &mut self,
+        gaps: &'a [LogGap],
+        offset: i64,
+    ) -> Option<&'a LogGap> {
+        let PartitionFetchResponse::Records { records, log_start, .. } = self else { return None };
+        let gap = LogGap::barrier(gaps, *log_start, offset)?;
+        let before = batches(records).map_while(Result::ok);
+        let before = before.take_while(|(header, _)| header.last_offset() < gap.offsets.start);
+        let bytes = before.map(|(_, batch)| batch.len()).sum();
+        if bytes == 0 {
+            *self = PartitionFetchResponse::Refused;
+            return Some(gap);
+        }
+        records.truncate(bytes);
+        None
+    }
 }
 
 /// Work that remains after a response was applied.
@@ -63,7 +90,7 @@ impl<E: Env> HostedPartition<E> {
 
     /// The gaps of this replica, as it reports them to its leader.
     pub(crate) fn own_gaps(&self) -> Option<FollowerGaps> {
-        let end = self.log.unnamed_end()?;
+        let end = self.log.gaps().last()?.offsets.end;
         Some(FollowerGaps { deleted_to: self.log.deleted_to(), end })
     }
 
@@ -87,7 +114,7 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Applies the response to a fetch from `point`. The log must have noted the leader's `gaps`. After
+    /// Applies the response to a fetch from `point`, with the leader's `gaps`. After
     /// [`AppendError::Busy`] nothing has changed: retry when the log has room.
     pub(crate) fn take_in(
         &self,
@@ -167,7 +194,7 @@ impl<E: Env> HostedPartition<E> {
         let lacked = lacks();
         if leader_epoch == follower.leader_epoch() {
             if lacked.0.is_some() {
-                self.log.share_missing_below(log_start);
+                self.log.keep_gaps_below(log_start);
             }
             self.log.settle_start(log_start);
         }
@@ -184,9 +211,9 @@ impl<E: Env> HostedPartition<E> {
         actions.into_iter().find_map(cut_of).or(ends_gaps.then_some(Cut::LogStart(deleted_to)))
     }
 
-    /// Carries out a cut that the follower asked for in `epoch`. Blocks, as it reads and deletes files. Returns the
-    /// position in the write-ahead log to wait for.
-    pub(crate) fn cut(&self, epoch: i32, cut: Cut) -> Result<u64, LogError> {
+    /// Carries out a cut that the follower asked for in `epoch`, beside a leader with these `gaps`. Blocks, as it reads and
+    /// deletes files. Returns the position in the write-ahead log to wait for.
+    pub(crate) fn cut(&self, epoch: i32, cut: Cut, gaps: &[LogGap]) -> Result<u64, LogError> {
         let partition = self.log.id();
         match cut {
             Cut::Truncate { to, below_high_watermark } => {
@@ -211,11 +238,13 @@ impl<E: Env> HostedPartition<E> {
                     %partition, at, epoch,
                     "restarted the replica's log at the start of the leader's log"
                 );
+                // The leader has not deleted the records in a gap at its front, so these may be their only copy.
+                self.log.copy_aside(LogGap::deleted_to(gaps, at)..at)?;
                 self.log.restart_following(epoch, at)
             }
             Cut::LogStart(offset) => {
                 let offset = offset.min(self.log.offsets().high_watermark);
-                self.log.delete_following(offset).map(|deleted| deleted.lsn)
+                self.log.delete_records_before(offset).map(|deleted| deleted.lsn)
             }
         }
     }
@@ -255,16 +284,22 @@ impl<E: Env> HostedPartition<E> {
         {
             return LeaderResponse::Overlapping { log_start: *log_start };
         }
-        if let PartitionFetchResponse::Records { log_start, .. } = found
-            && let Some(end_offset) = self.log.rewind_for(gaps)
-        {
-            let gap = EpochEnd { epoch: 0, end_offset };
-            return match own.log_start < end_offset.min(own.log_end) {
-                true => LeaderResponse::Diverging { leaders: gap, own: gap },
-                false => LeaderResponse::Overlapping { log_start: *log_start },
-            };
-        }
         match found {
+            PartitionFetchResponse::WithinGap { gap_start, log_start } => {
+                let gap = EpochEnd { epoch: 0, end_offset: *gap_start };
+                match own.log_start < own.log_end.min(*gap_start) {
+                    true => LeaderResponse::Diverging { leaders: gap, own: gap },
+                    false => LeaderResponse::Overlapping { log_start: *log_start },
+                }
+            }
+            // The records behind this log's gap may be the only good copy of those that the leader lacks.
+            PartitionFetchResponse::Records { log_start, purged_end, .. }
+                if self.log.missing().is_some()
+                    && (*purged_end == Some(ottla_log::PURGED_AND_DAMAGED)
+                        || LogGap::barrier(gaps, *log_start, own.log_end).is_some()) =>
+            {
+                LeaderResponse::Refused
+            }
             // The leader has the offset at which the log's first gap begins, so the log is cut back to it.
             PartitionFetchResponse::Records { .. } if self.log.missing().is_some() => {
                 let gap = EpochEnd { epoch: 0, end_offset: own.log_end };

@@ -1,5 +1,5 @@
-//! A leader names the gaps of its log in each response to a follower (ADR 25). They travel in a tagged field of the
-//! partition in Fetch, which Apache Kafka ignores.
+//! A leader names the gaps of its log in each response to a follower, which stops before them and deletes nothing because of
+//! them (ADR 25). They travel in a tagged field of the partition in Fetch, which Apache Kafka ignores.
 //!
 //! Each gap has 17 bytes, big-endian: its first offset, the offset after its last, and 1 if it is accepted.
 //!

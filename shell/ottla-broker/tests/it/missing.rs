@@ -64,8 +64,7 @@ async fn served(sim: &Sim, cluster: &Cluster<'_>, at: usize) -> Vec<i64> {
 fn on_record(sim: &Sim, at: usize) -> Vec<String> {
     let bytes = sim.disk(&name(at)).read_file_if_any(Path::new("/data/ottla.losses"), 1 << 20);
     let text = String::from_utf8(bytes.unwrap().unwrap_or_default()).unwrap();
-    let own = text.lines().skip(2).filter(|line| !line.ends_with("named"));
-    own.map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
+    text.lines().skip(2).map(|line| line.splitn(4, ' ').last().unwrap().to_owned()).collect()
 }
 
 /// Waits until a node has set a log aside. Returns its offsets.
@@ -110,6 +109,7 @@ fn a_follower_fetches_missing_segments_anew() {
             let at = (cluster.leader().await + 1) % NODES;
             remove(&sim, &mut cluster, at, removed).await;
             until_whole(&sim, &cluster, at).await;
+            assert_eq!(served(&sim, &cluster, at).await, [0, 1, 2, 3], "without {removed:?}");
             cluster.reassign(&[at]).await;
             cluster.partition(|now| now.replica_nodes.len() == 1).await;
             for offset in 0..RECORDS {
@@ -121,15 +121,18 @@ fn a_follower_fetches_missing_segments_anew() {
     }
 }
 
-/// Goal: a follower whose log ends in its leader's gap gets the leader's log, and its own records are set aside.
+/// Stops a node in order, accepts its losses, and starts it.
+async fn accept(sim: &Sim, cluster: &mut Cluster<'_>, at: usize) {
+    stop(cluster, at).await;
+    ottla_log::inspect::accept(&sim.disk(&name(at)), Path::new("/data"), None).unwrap();
+    cluster.restart(at).await;
+}
+
+/// Goal: a follower whose log ends in an accepted gap of its leader gets the leader's log, and its own records are set aside.
 #[test]
 fn a_follower_does_not_go_on_from_within_a_gap() {
-    let cases: [(&[i64], &[i64], Range<i64>); 4] = [
-        (&[1], &[0, 2, 3], 1..2),
-        (&[1, 2], &[0, 3], 1..2),
-        (&[0, 1, 2], &[3], 0..2),
-        (&[1, 3], &[0, 2], 1..2),
-    ];
+    let cases: [(&[i64], &[i64], Range<i64>); 3] =
+        [(&[1], &[0, 2, 3], 1..2), (&[1, 2], &[0, 3], 1..2), (&[0, 1, 2], &[3], 0..2)];
     for (removed, left, aside) in cases {
         let sim = Sim::new(42);
         sim.block_on(async {
@@ -138,82 +141,81 @@ fn a_follower_does_not_go_on_from_within_a_gap() {
             stop(&mut cluster, 1).await;
             produce(&cluster, 2..RECORDS).await;
             remove(&sim, &mut cluster, 0, removed).await;
+            accept(&sim, &mut cluster, 0).await;
             cluster.partition(|now| now.leader_id == 1).await;
             cluster.restart(1).await;
             cluster.partition(|now| now.isr_nodes.len() == 2).await;
             assert_eq!(served(&sim, &cluster, 1).await, left, "without {removed:?}");
-            assert_eq!(on_record(&sim, 1), on_record(&sim, 0), "without {removed:?}");
             assert_eq!(until_aside(&sim, 1).await, aside, "without {removed:?}");
         });
     }
 }
 
-/// Goal: a whole follower keeps the records that its leader lacks, and no reassignment deletes them.
+/// Goal: a leader gets its missing records from a whole follower that returns, without a person.
 #[test]
-fn a_follower_keeps_the_records_in_a_gap_of_its_leader() {
-    for removed in [0, 1, 2] {
+fn a_leader_that_lacks_files_becomes_whole() {
+    for removed in [&[0][..], &[1], &[3], &[0, 2]] {
         let sim = Sim::new(43);
         sim.block_on(async {
             let mut cluster = placed(&sim, &[0, 1]).await;
             produce(&cluster, 0..RECORDS).await;
             stop(&mut cluster, 1).await;
-            remove(&sim, &mut cluster, 0, &[removed]).await;
+            remove(&sim, &mut cluster, 0, removed).await;
             cluster.partition(|now| now.leader_id == 1).await;
             cluster.restart(1).await;
+            sim.sleep(Duration::from_secs(20)).await;
             cluster.partition(|now| now.isr_nodes.len() == 2).await;
-            cluster.produce("later").await;
-            assert_eq!(served(&sim, &cluster, 1).await, [0, 1, 2, 3], "without {removed}");
-            assert_eq!(on_record(&sim, 1), [format!("{removed} {} unshared", removed + 1)]);
-            cluster.reassign(&[0]).await;
-            assert_eq!(until_aside(&sim, 1).await, 0..RECORDS + 1, "without {removed}");
-        });
-    }
-}
-
-/// Goal: a gap stays known through copies of copies, also if the power fails before a checkpoint.
-#[test]
-fn a_copied_gap_is_passed_on() {
-    let sim = Sim::new(44);
-    sim.block_on(async {
-        let mut cluster = placed(&sim, &[0]).await;
-        produce(&cluster, 0..RECORDS).await;
-        remove(&sim, &mut cluster, 0, &[1]).await;
-        cluster.reassign(&[1]).await;
-        cluster.cut_power(1);
-        cluster.restart(1).await;
-        cluster.reassign(&[2]).await;
-        assert_eq!(on_record(&sim, 2), ["1 2 gap"]);
-    });
-}
-
-/// Goal: files that are back after their gap was copied reach the follower, or outlive the removal of their replica.
-#[test]
-fn files_that_are_back_reach_the_follower_or_are_set_aside() {
-    for (removed, is_shared) in [(0, true), (1, true), (2, true), (0, false), (1, false)] {
-        let sim = Sim::new(45);
-        sim.block_on(async {
-            let mut cluster = placed(&sim, &[0]).await;
-            produce(&cluster, 0..RECORDS).await;
-            stop(&mut cluster, 0).await;
-            let bytes = sim.disk(&name(0)).read_file(&segment(removed), 1 << 20).unwrap();
-            sim.disk(&name(0)).remove_file(&segment(removed)).unwrap();
-            cluster.restart(0).await;
-            cluster.reassign(&[0, 1]).await;
-            stop(&mut cluster, 0).await;
-            sim.disk(&name(0)).replace_file(&segment(removed), &bytes).unwrap();
-            cluster.restart(0).await;
-            cluster.partition(|now| now.isr_nodes.len() == 2).await;
-            assert_eq!(on_record(&sim, 0), [format!("{removed} {} unshared", removed + 1)]);
-            if is_shared {
-                stop(&mut cluster, 1).await;
-                cluster.partition(|now| now.leader_id == 1).await;
-                cluster.restart(1).await;
+            for at in 0..2 {
+                assert_eq!(served(&sim, &cluster, at).await, [0, 1, 2, 3], "without {removed:?}");
+                assert_eq!(on_record(&sim, at), [""; 0]);
             }
-            cluster.reassign(&[1]).await;
-            assert_eq!(served(&sim, &cluster, 1).await.contains(&removed), is_shared, "{removed}");
-            assert_eq!(until_aside(&sim, 0).await, 0..RECORDS, "without {removed}");
         });
     }
+}
+
+#[test]
+fn a_new_replica_copies_no_gap_until_it_is_accepted_or_filled() {
+    for is_put_back in [false, true] {
+        let sim = Sim::new(44);
+        sim.block_on(async {
+            let mut cluster = filled(&sim).await;
+            cluster.reassign(&[0]).await;
+            stop(&mut cluster, 0).await;
+            let bytes = sim.disk(&name(0)).read_file(&segment(1), 1 << 20).unwrap();
+            sim.disk(&name(0)).remove_file(&segment(1)).unwrap();
+            cluster.restart(0).await;
+            cluster.begin_reassignment(&[0, 1]).await;
+            sim.sleep(Duration::from_secs(10)).await;
+            assert_eq!(cluster.fetch(1, 0).await.high_watermark, 1);
+            if is_put_back {
+                stop(&mut cluster, 0).await;
+                sim.disk(&name(0)).replace_file(&segment(1), &bytes).unwrap();
+                cluster.restart(0).await;
+            } else {
+                accept(&sim, &mut cluster, 0).await;
+            }
+            cluster.partition(|now| now.isr_nodes.len() == 2).await;
+            assert_eq!(served(&sim, &cluster, 1).await.contains(&1), is_put_back);
+        });
+    }
+}
+
+/// Goal: the follower is not cut back while it has the only copy of the leader's last records.
+#[test]
+fn a_follower_without_its_first_segment_and_a_leader_without_its_last_end_whole() {
+    let sim = Sim::new(48);
+    sim.block_on(async {
+        let mut cluster = placed(&sim, &[0, 1]).await;
+        produce(&cluster, 0..RECORDS).await;
+        sim.sleep(Duration::from_secs(1)).await;
+        stop(&mut cluster, 1).await;
+        remove(&sim, &mut cluster, 0, &[RECORDS - 1]).await;
+        cluster.partition(|now| now.leader_id == 1).await;
+        sim.disk(&name(1)).remove_file(&segment(0)).unwrap();
+        cluster.restart(1).await;
+        cluster.partition(|now| now.isr_nodes.len() == 2).await;
+        assert_eq!(served(&sim, &cluster, 1).await, [0, 1, 2, 3]);
+    });
 }
 
 /// Goal: a deletion within a gap at the front is on the follower's disk when it is answered, so files that are back revive nothing.
@@ -221,15 +223,14 @@ fn files_that_are_back_reach_the_follower_or_are_set_aside() {
 fn a_deletion_within_a_gap_reaches_the_follower() {
     let sim = Sim::new(46);
     sim.block_on(async {
-        let mut cluster = placed(&sim, &[0]).await;
+        let mut cluster = placed(&sim, &[0, 1]).await;
         produce(&cluster, 0..RECORDS).await;
         stop(&mut cluster, 0).await;
         let files =
             [0, 1].map(|base| (base, sim.disk(&name(0)).read_file(&segment(base), 1 << 20)));
         (0..2).for_each(|base| sim.disk(&name(0)).remove_file(&segment(base)).unwrap());
-        cluster.restart(0).await;
-        cluster.reassign(&[0, 1]).await;
-        stop(&mut cluster, 0).await;
+        remove(&sim, &mut cluster, 1, &[0, 1]).await;
+        cluster.partition(|now| now.leader_id == 2).await;
         cluster.restart(0).await;
         cluster.partition(|now| now.leader_id == 2 && now.isr_nodes.len() == 2).await;
         let answer = cluster.client(1).await.call(2, &delete_before(1)).await;
@@ -239,7 +240,7 @@ fn a_deletion_within_a_gap_reaches_the_follower() {
             sim.disk(&name(0)).replace_file(&segment(base), &bytes.unwrap()).unwrap();
         }
         cluster.restart(0).await;
-        assert_eq!(on_record(&sim, 0), ["1 2 unshared"]);
+        assert_eq!(cluster.fetch(0, RECORDS).await.log_start_offset, 1);
     });
 }
 
@@ -280,21 +281,5 @@ fn a_follower_serves_no_consumer_before_a_gap_of_its_own() {
         ottla_log::inspect::accept(&sim.disk(&name(1)), Path::new("/data"), None).unwrap();
         cluster.restart(1).await;
         assert_eq!(served(&sim, &cluster, 1).await, [2, 3]);
-    });
-}
-
-#[test]
-fn a_follower_without_its_first_segment_joins_a_leader_without_its_last() {
-    let sim = Sim::new(48);
-    sim.block_on(async {
-        let mut cluster = placed(&sim, &[0, 1]).await;
-        produce(&cluster, 0..RECORDS).await;
-        stop(&mut cluster, 1).await;
-        remove(&sim, &mut cluster, 0, &[RECORDS - 1]).await;
-        cluster.partition(|now| now.leader_id == 1).await;
-        sim.disk(&name(1)).remove_file(&segment(0)).unwrap();
-        cluster.restart(1).await;
-        cluster.partition(|now| now.isr_nodes.len() == 2).await;
-        assert_eq!(served(&sim, &cluster, 1).await, [0, 1, 2]);
     });
 }

@@ -153,8 +153,8 @@ impl<'a> Cluster<'a> {
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }
 
-    /// Moves the partition to these nodes, and waits until exactly they are in sync.
-    pub(crate) async fn reassign(&self, places: &[usize]) {
+    /// Begins to move the partition to these nodes. Returns their ids.
+    pub(crate) async fn begin_reassignment(&self, places: &[usize]) -> Vec<i32> {
         let ids: Vec<i32> = places.iter().map(|at| i32::try_from(at + 1).unwrap()).collect();
         let replicas = Some(ids.clone());
         let partition =
@@ -172,7 +172,12 @@ impl<'a> Cluster<'a> {
         let response = self.client(self.any_up()).await.call(0, &request).await;
         let answer = &response.responses[0].partitions[0];
         assert_eq!((response.error_code, answer.error_code), (0, 0), "{:?}", answer.error_message);
-        let mut sorted = ids.clone();
+        ids
+    }
+
+    /// Moves the partition to these nodes, and waits until exactly they are in sync.
+    pub(crate) async fn reassign(&self, places: &[usize]) {
+        let mut sorted = self.begin_reassignment(places).await;
         sorted.sort_unstable();
         let same = |found: &[i32]| {
             let mut found = found.to_vec();

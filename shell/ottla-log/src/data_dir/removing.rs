@@ -11,7 +11,7 @@ use crate::aside::{AsideLog, AsideReason};
 use crate::error::DiskError;
 use crate::fault::LogError;
 use crate::ledger::RemovalReason;
-use crate::loss::{Loss, LossStage};
+use crate::loss::Loss;
 use crate::options::TopicIdPartition;
 use crate::partition::PartitionLog;
 
@@ -83,11 +83,6 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.losses.matching(Loss::is_awaited)
     }
 
-    /// The records that other replicas may lack. Reads no file.
-    pub fn unshared(&self) -> Vec<Loss> {
-        self.inner.volume.losses.matching(|loss| loss.stage == LossStage::Unshared)
-    }
-
     /// Makes all entries and losses survive a power cut. Blocks, so only for a start.
     pub(crate) fn make_stable(&self) -> Result<(), LogError> {
         self.inner.volume.make_stable()
@@ -122,12 +117,6 @@ impl<E: Env> DataDir<E> {
         earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
     }
 
-    /// The unshared records that a log had before this start.
-    pub(crate) fn earlier_unshared(&self, id: &TopicIdPartition) -> Vec<Loss> {
-        let earlier = self.inner.volume.earlier_unshared.lock();
-        earlier.iter().filter(|loss| loss.id == *id).cloned().collect()
-    }
-
     /// Records gaps that a log has brought from another directory.
     pub(crate) fn note_gaps(&self, id: &TopicIdPartition, gaps: Vec<Range<i64>>) {
         for offsets in gaps {
@@ -135,7 +124,7 @@ impl<E: Env> DataDir<E> {
                 id: id.clone(),
                 path: self.path().to_path_buf(),
                 offsets,
-                stage: LossStage::Gap,
+                is_accepted: false,
             };
             tracing::error!(topic_id = %id.topic_id, "{loss}");
             self.inner.volume.losses.add(loss);

@@ -52,9 +52,4 @@ impl<E: Env> DataDirs<E> {
     pub fn damage(&self) -> Vec<crate::damage::Damage> {
         self.iter().flat_map(DataDir::damage).collect()
     }
-
-    /// The records that other replicas may lack. Reads no file.
-    pub fn unshared(&self) -> Vec<Loss> {
-        self.iter().flat_map(DataDir::unshared).collect()
-    }
 }

@@ -13,7 +13,7 @@ use crate::aside::AsideReason;
 use crate::data_dir::DataDir;
 use crate::fault::{LogError, OpenError, ReadError};
 use crate::ledger::RemovalReason;
-use crate::loss::{LossStage, confess, merged, without};
+use crate::loss::{confess, merged, without};
 use crate::options::{AppendOptions, ReadOptions, TopicIdPartition};
 use crate::partition::{LostMarker, Outcome, PartitionLog};
 use crate::producers::ProducerState;
@@ -117,18 +117,15 @@ fn settle<E: Env>(
     match lost.and_then(|lost| Some((continue_with(old, new, &lost)?, lost))) {
         Some((kept_end, lost)) => {
             let mut earlier = from.earlier_gaps(id);
-            let mut lacked = from.earlier_unshared(id);
-            lacked.extend(earlier.iter().cloned());
             // An interrupted start has recorded the absence of the whole folder.
             earlier.retain(|loss| loss.offsets != lost);
             let mut gaps = without(&[lost], std::slice::from_ref(&(has.log_start..kept_end)));
-            let open = earlier.iter().filter(|loss| loss.stage == LossStage::Gap);
+            let open = earlier.iter().filter(|loss| loss.is_awaited());
             gaps.extend(
                 open.map(|loss| loss.offsets.clone()).filter(|gap| gap.start > has.log_start),
             );
             to.note_gaps(id, merged(gaps));
             new.inherit_losses(earlier, 0);
-            new.inherit_unshared(lacked);
             let is_empty = had.log_start == had.log_end && kept_end >= had.log_end;
             end_old(from, to, id, is_empty.then_some(RemovalReason::Moved))
         }

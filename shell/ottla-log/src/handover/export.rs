@@ -21,7 +21,7 @@ use crate::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use crate::kafka_dir::{
     self, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, epoch_checkpoint, partition_metadata,
 };
-use crate::loss::{self, Loss};
+use crate::loss;
 use crate::partition::Surplus;
 use crate::recovery::{RecoveryCase, RecoveryPlan, plan, survey};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
@@ -105,7 +105,7 @@ fn refuse_surplus<D: Disk>(
     records: &[PartitionRecord],
 ) -> Result<(), OpenError> {
     let mut gaps: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for loss in loss::read(disk, root)?.into_iter().filter(Loss::is_gap) {
+    for loss in loss::read(disk, root)? {
         gaps.entry(loss.id).or_default().push(loss.offsets);
     }
     for record in records.iter().filter(|record| record.id.topic_id != Uuid::ONE) {

@@ -146,21 +146,20 @@ impl<E: Env> PartitionLog<E> {
         self.volume.env.disk().sync_dir(root).map_err(DiskError::at(SYNC, root))
     }
 
-    /// Saves the records from `offset` on if some are committed or unshared, before a follower in `epoch` cuts them off.
+    /// Saves the records from `offset` on if some are committed, before a follower in `epoch` cuts them off.
     ///
     /// # Errors
-    /// If the log's role has changed, and those of [`PartitionLog::save`].
+    /// If the log's role has changed, and those of [`PartitionLog::copy_aside`].
     pub(super) fn save_committed(
         self: &Arc<Self>,
         epoch: i32,
         offset: i64,
     ) -> Result<(), LogError> {
-        let unshared_end = self.unshared().last().map_or(0, |last| last.end);
         let offsets = {
             let state = self.state.lock();
             state.role.source.check_truncation(Some(epoch))?;
             let committed = state.offsets.high_watermark.max(state.role.presumed_commit);
-            let offsets = offset.max(state.offsets.log_start)..committed.max(unshared_end);
+            let offsets = offset.max(state.offsets.log_start)..committed;
             // The original of a copy saves its own records.
             if offsets.is_empty() || state.role.copying.is_copy || self.id.topic_id == Uuid::ONE {
                 return Ok(());
@@ -168,24 +167,20 @@ impl<E: Env> PartitionLog<E> {
             // A follower learns late of the high watermark, so the records above it may have been acknowledged too.
             offsets.start..state.offsets.log_end
         };
-        self.save(offsets)
+        self.save(offsets, false)
     }
 
-    /// Sets a copy of these records aside. It holds no lock, because the copy may take long.
+    /// Sets a copy of records aside that no other log may have. Blocks.
     ///
     /// # Errors
-    /// If the disk fails. A full disk is an error only for unshared records.
-    pub(super) fn save(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
-        let is_unshared = self.unshared().iter().any(|own| own.end > offsets.start);
-        self.save_as(offsets, is_unshared)
+    /// If the disk fails or is full.
+    pub fn copy_aside(self: &Arc<Self>, offsets: Range<i64>) -> Result<(), LogError> {
+        let own = self.offsets();
+        self.save(offsets.start.max(own.log_start)..offsets.end.min(own.log_end), true)
     }
 
-    /// Like [`PartitionLog::save`]. `is_unshared` says that no other log may have the records.
-    pub(super) fn save_as(
-        self: &Arc<Self>,
-        offsets: Range<i64>,
-        is_unshared: bool,
-    ) -> Result<(), LogError> {
+    /// It holds no lock, because the copy may take long. A full disk is an error only for a sole copy.
+    fn save(self: &Arc<Self>, offsets: Range<i64>, is_sole_copy: bool) -> Result<(), LogError> {
         let last_epoch = self.state.lock().derived.epochs.epoch_for_offset(offsets.end - 1);
         let last_epoch = last_epoch.unwrap_or(-1);
         if offsets.is_empty()
@@ -215,7 +210,7 @@ impl<E: Env> PartitionLog<E> {
             Ok(log) => {
                 log.into_iter().for_each(|log| self.volume.shelf.add(log, 0, Some(last_epoch)))
             }
-            Err(error) if error.wants_room() && !is_unshared => tracing::error!(
+            Err(error) if error.wants_room() && !is_sole_copy => tracing::error!(
                 partition = %self.id, from = offsets.start, to = offsets.end,
                 "the disk has no room to set committed records aside; the replica cuts them off without a copy"
             ),

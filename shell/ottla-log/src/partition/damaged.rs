@@ -76,6 +76,16 @@ impl<E: Env> PartitionLog<E> {
         self.is_last_damaged(&self.state.lock())
     }
 
+    /// Marks the segment with these offsets, because a start has found that its file is gone or cut short.
+    pub(crate) fn mark_absent(&self, offsets: Range<i64>) {
+        tracing::error!(
+            path = %self.log_path(offsets.start).display(),
+            "the file with the offsets {} to {} of {} is gone or cut short; the node repairs it if a replica has them",
+            offsets.start, offsets.end - 1, self.id
+        );
+        self.volume.damage.add(self.number, DamageMark { offsets, bytes: 0, is_accepted: false });
+    }
+
     /// Marks a part of a segment, unless the log has changed since `view`.
     pub(super) fn mark(&self, view: &SegmentView, part: &DamagedPart, failure: Option<&str>) {
         let state = self.state.lock();

@@ -71,7 +71,6 @@ impl<E: Env> PartitionLog<E> {
         };
         // A person may have put a missing file back since the start. The next one takes it in.
         let mut gaps = self.volume.losses.of(&self.id);
-        gaps.retain(Loss::is_gap);
         // A swap may have the only copy of such records.
         let awaited = offsets_where(&gaps, Loss::is_awaited);
         gaps.retain(|_| !self.volume.is_recovering());

@@ -1,8 +1,6 @@
-//! Gaps that missing files leave in a log. The log serves its other records and keeps its end. A follower is cut back to
-//! its first gap, and fetches the rest anew.
+//! Gaps that missing files leave in a log. The log serves its other records and keeps its end.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -14,40 +12,11 @@ use crate::aside::log_files;
 use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::FileView;
-use crate::loss::{Loss, LossStage, offsets_where};
+use crate::loss::{Loss, offsets_where};
 use crate::segment::HeaderWalk;
 use crate::tail::BatchLocation;
 
 impl<E: Env> PartitionLog<E> {
-    /// From the first to the last offset that a follower must fetch anew. `None` for a log without gaps, and once the log
-    /// has led with them or has found them in its leader.
-    pub fn missing(&self) -> Option<Range<i64>> {
-        self.volume.losses.gaps(self.id.topic_id, self.id.partition)
-    }
-
-    /// The first offset of each gap that missing files have left, accepted ones too, in ascending order.
-    pub fn gap_starts(&self) -> Vec<i64> {
-        let is_gap = |loss: &Loss| {
-            loss.id == self.id && (loss.is_gap() || loss.stage == LossStage::Fetching)
-        };
-        let gaps = self.volume.losses.matching(is_gap);
-        let mut starts: Vec<i64> = gaps.iter().map(|gap| gap.offsets.start).collect();
-        starts.sort_unstable();
-        starts
-    }
-
-    /// Gives up fetching the missing records below the leader's log start. Their gaps stay until a deletion ends them, because
-    /// the leader may only lack their files too.
-    pub fn share_missing_below(&self, log_start: i64) {
-        self.volume.losses.update(&self.id, 0, |loss| {
-            let is_below = loss.offsets.end <= log_start;
-            if is_below && loss.stage == LossStage::Gap {
-                loss.stage = LossStage::Served;
-            }
-            !is_below || loss.stage != LossStage::Fetching
-        });
-    }
-
     /// The offset below which the entries of this start's replay have deleted all records.
     pub(crate) fn replayed_start(&self) -> i64 {
         self.volume.replayed_starts.lock().get(&self.number).copied().unwrap_or(0)
@@ -74,44 +43,21 @@ impl<E: Env> PartitionLog<E> {
         self.volume.losses.concern(&self.id)
     }
 
-    /// Keeps the lasting ones among the `losses` that the replica had in another directory. It is here since `lsn`.
+    /// Keeps the accepted ones among the `losses` that the replica had in another directory. It is here since `lsn`.
     pub(crate) fn inherit_losses(&self, losses: Vec<Loss>, lsn: u64) {
-        for loss in losses {
-            if matches!(loss.stage, LossStage::Served | LossStage::Accepted | LossStage::Unshared) {
-                self.volume.losses.put(self.loss(loss.offsets, loss.stage), lsn);
-            }
+        for loss in losses.into_iter().filter(|loss| loss.is_accepted) {
+            self.volume.losses.put(self.loss(loss.offsets, true), lsn);
         }
     }
 
-    /// Counts the records as unshared that a folder has brought within the `losses` of its old directory. Files may have come
-    /// back with the move; their gap then lasts until the next start has read them.
-    pub(crate) fn inherit_unshared(self: &Arc<Self>, losses: Vec<Loss>) {
-        let own = self.offsets();
-        for Loss { offsets: Range { start, end }, .. } in losses {
-            let offsets = start.max(own.log_start)..end.min(own.log_end);
-            if self.has_records_in(&offsets).unwrap_or(true) {
-                self.volume.losses.add(self.loss(offsets, LossStage::Unshared));
-            }
-        }
-    }
-
-    /// The log leads, so its gaps are those of the partition. Offsets that it has not fetched anew get other records.
-    /// Without other replicas, none lacks a record of this log.
-    pub(super) fn serve_gaps(&self) {
-        let is_replicated = self.is_replicated();
-        self.volume.losses.name(&self.id, Vec::new());
-        self.volume.losses.update(&self.id, 0, |loss| {
-            if loss.stage == LossStage::Gap {
-                loss.stage = LossStage::Served;
-            }
-            loss.stage != LossStage::Fetching
-                && (is_replicated || loss.stage != LossStage::Unshared)
-        });
+    /// The offsets of all gaps, accepted ones too.
+    pub(super) fn gap_ranges(&self) -> Vec<Range<i64>> {
+        offsets_where(&self.volume.losses.of(&self.id), |_| true)
     }
 
     /// The offset at which to cut the log instead of `offset`. A part of a gap would lack the markers of its stand-in.
     pub(super) fn outside_gaps(&self, offset: i64) -> i64 {
-        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
+        let gaps = self.gap_ranges();
         let within = gaps.iter().find(|gap| gap.contains(&offset));
         within.map_or(offset, |gap| gap.start.max(self.offsets().log_start).min(offset))
     }
@@ -168,7 +114,7 @@ impl<E: Env> PartitionLog<E> {
         self.volume.epochs_with_gaps.lock().entry(self.number).or_insert(epochs);
         self.roll_behind_gap()?;
         self.flush(None)?;
-        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
+        let gaps = self.gap_ranges();
         let (last, log_end) = {
             let mut state = self.state.lock();
             // Files that are back may lie below the log start.
@@ -216,7 +162,7 @@ impl<E: Env> PartitionLog<E> {
             (state.segments.list.last().copied(), state.offsets)
         };
         let from = offsets.flushed_end;
-        let ends_here = |loss: &Loss| loss.offsets.end == from && loss.is_gap();
+        let ends_here = |loss: &Loss| loss.offsets.end == from;
         if from < offsets.log_end
             && last.is_some_and(|last| last.base_offset < from)
             && self.volume.losses.of(&self.id).iter().any(ends_here)

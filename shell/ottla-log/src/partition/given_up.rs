@@ -15,7 +15,6 @@ use super::stand_in::{LostMarker, Outcome};
 use crate::error::DiskError;
 use crate::fault::RepairError;
 use crate::index::AbortedTransaction;
-use crate::loss::LossStage;
 use crate::producers::end_marker;
 use crate::segment::{DamagedPart, SegmentPart};
 
@@ -33,10 +32,11 @@ impl<E: Env> PartitionLog<E> {
             mark.is_accepted = true;
             true
         });
-        // A gap that has not been served is about to be fetched from the leader.
+        // A gap that the log does not keep is about to be fetched from the leader.
+        let kept_end = self.state.lock().role.kept_gaps_end;
         self.volume.losses.update(&self.id, 0, |loss| {
-            if loss.stage == LossStage::Served {
-                loss.stage = LossStage::Accepted;
+            if loss.is_awaited() && loss.offsets.end <= kept_end {
+                loss.is_accepted = true;
                 accepted.push(loss.offsets.clone());
             }
             true
@@ -53,7 +53,7 @@ impl<E: Env> PartitionLog<E> {
     pub(crate) fn note_given_up(&self, offsets: Range<i64>) {
         let offsets = offsets.start.max(self.offsets().log_start)..offsets.end;
         if !offsets.is_empty() {
-            self.volume.losses.put(self.loss(offsets.clone(), LossStage::Accepted), 0);
+            self.volume.losses.put(self.loss(offsets.clone(), true), 0);
             self.note_removed(offsets, crate::ledger::RemovalReason::Operator);
         }
     }

@@ -114,8 +114,7 @@ impl<E: Env> PartitionLog<E> {
     pub fn become_replica(self: &Arc<Self>, original: &PartitionLog<E>) -> Result<u64, LogError> {
         let (log_end, producers, doubts, start) = {
             let theirs = original.state.lock();
-            let doubts =
-                (theirs.role.presumed_commit, theirs.role.doubt, theirs.role.end_within_gap);
+            let doubts = (theirs.role.presumed_commit, theirs.role.doubt);
             let start = (theirs.role.is_start_guessed, theirs.role.may_lead);
             (theirs.offsets.log_end, (*theirs.derived.producers).clone(), doubts, start)
         };
@@ -136,7 +135,7 @@ impl<E: Env> PartitionLog<E> {
             placed => placed?.lsn,
         };
         state.role.copying = copying;
-        (state.role.presumed_commit, state.role.doubt, state.role.end_within_gap) = doubts;
+        (state.role.presumed_commit, state.role.doubt) = doubts;
         (state.role.is_start_guessed, state.role.may_lead) = start;
         take_producers(&mut state, log_end, producers);
         self.inherit_losses(original.volume.losses.of(&self.id), lsn);

@@ -15,14 +15,14 @@ use super::{FlushError, PartitionLog};
 use crate::checkpoint::SegmentRecord;
 use crate::error::DiskError;
 use crate::index::AbortedTransaction;
-use crate::loss::{Loss, offsets_where, without};
+use crate::loss::{offsets_where, without};
 use crate::producers::{EndMarker, ProducerState, Producers};
 
 impl<E: Env> PartitionLog<E> {
     /// Writes the stand-ins of all gaps anew. The log's state has never seen the batches in the `unseen` gaps. Reads all
     /// headers, unless only the oldest segments are gone.
     pub(crate) fn settle_outcomes(&self, unseen: &[Range<i64>]) -> Result<(), FlushError> {
-        let gaps = offsets_where(&self.volume.losses.of(&self.id), Loss::is_gap);
+        let gaps = self.gap_ranges();
         let earlier = self.volume.earlier_gaps.lock();
         let returned = without(&offsets_where(&earlier, |one| one.id == self.id), &gaps);
         drop(earlier);

@@ -5,7 +5,7 @@ use ottla_env::Env;
 
 use super::PartitionLog;
 
-/// The [`PartitionLog::purged_end`] of a log with marks. An outdated follower must keep its log: it may have the only good copy.
+/// The [`PartitionLog::purged_end`] of any log with marks. A follower must not begin anew then: it may have the only good copy.
 pub const PURGED_AND_DAMAGED: i64 = i64::MAX;
 
 impl<E: Env> PartitionLog<E> {
@@ -13,8 +13,8 @@ impl<E: Env> PartitionLog<E> {
     /// however long it was away. `None` for other logs.
     pub fn purged_end(&self) -> Option<i64> {
         let (is_damaged, state) = (self.is_damaged(), self.state.lock());
-        let end = if is_damaged { PURGED_AND_DAMAGED } else { state.role.purged_end };
-        state.config.cleanup_policy.compact.then_some(end)
+        let end = state.config.cleanup_policy.compact.then_some(state.role.purged_end);
+        if is_damaged { Some(PURGED_AND_DAMAGED) } else { end }
     }
 
     /// Notes that the cleaner drops tombstones or markers below `offset`.

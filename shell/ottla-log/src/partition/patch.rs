@@ -15,7 +15,6 @@ use super::PartitionLog;
 use super::cold::{SegmentView, view_in};
 use crate::error::{DiskError, SYNC};
 use crate::fault::RepairError;
-use crate::loss::LossStage;
 use crate::salvage::PAGE_BYTES;
 use crate::segment::{DamagedPart, SegmentPart, contradicted_epoch};
 
@@ -114,9 +113,7 @@ impl<E: Env> PartitionLog<E> {
         self.note_changed(&state);
         drop(state);
         let is_lost = |loss: &crate::loss::Loss| {
-            loss.stage == LossStage::Accepted
-                && loss.offsets.start < offsets.end
-                && offsets.start < loss.offsets.end
+            loss.is_accepted && loss.offsets.start < offsets.end && offsets.start < loss.offsets.end
         };
         if has_ended && !self.volume.losses.of(&self.id).iter().any(is_lost) {
             self.volume.damage.counts.repairs.fetch_add(1, Ordering::Relaxed);

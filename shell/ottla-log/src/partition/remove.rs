@@ -8,7 +8,6 @@ use ottla_env::Env;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::encode_name;
 use crate::ledger::RemovalReason;
-use crate::loss::LossStage;
 use crate::volume::DeletedFolder;
 use crate::wal::{EntryHead, EntryKind, EntryPayload, StageError, Urgency};
 
@@ -49,20 +48,11 @@ impl<E: Env> PartitionLog<E> {
             // The same offsets and epochs may come back with other batches, which a copy would not notice.
             state.cleaning.restarts += 1;
         }
-        self.volume.losses.update(&self.id, lsn, |loss| {
-            let is_unshared = loss.stage == LossStage::Unshared;
-            match part {
-                // The records would be gone by now in any case.
-                RemovedPart::Below(offset) => return loss.keep_from(offset),
-                RemovedPart::From(offset) if is_unshared => {
-                    loss.offsets.end = loss.offsets.end.min(offset);
-                    return !loss.offsets.is_empty();
-                }
-                RemovedPart::All(_) if is_unshared => return false,
-                RemovedPart::From(offset) if offset > loss.offsets.start => {}
-                RemovedPart::From(_) | RemovedPart::All(_) => loss.stage = LossStage::Fetching,
-            }
-            true
+        self.volume.losses.update(&self.id, lsn, |loss| match part {
+            // The records would be gone by now in any case.
+            RemovedPart::Below(offset) => loss.keep_from(offset),
+            RemovedPart::From(offset) => offset > loss.offsets.start,
+            RemovedPart::All(_) => false,
         });
         Ok(lsn)
     }
@@ -113,6 +103,5 @@ impl<E: Env> PartitionLog<E> {
         state.deleted = true;
         state.tail.clear();
         self.volume.losses.update(&self.id, lsn, |_| false);
-        self.volume.losses.name(&self.id, Vec::new());
     }
 }

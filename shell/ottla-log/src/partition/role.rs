@@ -13,7 +13,6 @@ use super::{LogState, MovedOffset, PartitionLog};
 use crate::checkpoint::CopyState;
 use crate::epochs::EpochEntry;
 use crate::fault::LogError;
-use crate::loss::LossStage;
 use crate::validate::BatchOrigin;
 use crate::wal::EntryKind;
 
@@ -34,10 +33,8 @@ pub(crate) struct LogRole {
     pub(crate) is_start_guessed: bool,
     /// The replica is in sync or eligible. It must keep its log end, so its start counts as proven.
     pub(crate) may_lead: bool,
-    /// The log end of a follower that has copied only a part of its leader's gap.
-    pub(crate) end_within_gap: Option<i64>,
-    /// The named gaps are those of the current leader.
-    pub(crate) has_current_names: bool,
+    /// The log is not cut back for a gap that ends here or earlier.
+    pub(crate) kept_gaps_end: i64,
     pub(crate) copying: CopyState,
     /// The log has every tombstone and marker from this offset on. A start knows nothing of those before its end.
     pub(crate) purged_end: i64,
@@ -75,8 +72,7 @@ impl Default for LogRole {
             doubt: None,
             is_start_guessed: false,
             may_lead: false,
-            end_within_gap: None,
-            has_current_names: false,
+            kept_gaps_end: 0,
             copying: CopyState::default(),
             purged_end: 0,
         }
@@ -96,27 +92,20 @@ impl<E: Env> PartitionLog<E> {
     /// If the directory is offline.
     pub fn lead(self: &Arc<Self>, epoch: i32) -> Result<(), LogError> {
         self.assign_leader_epoch(epoch)?;
-        {
-            let role = &mut self.state.lock().role;
-            (role.source, role.doubt) = (AppendSource::Leading(epoch), None);
-            role.is_start_guessed = false;
-        }
-        self.serve_gaps();
+        let mut state = self.state.lock();
+        let (log_end, role) = (state.offsets.log_end, &mut state.role);
+        (role.source, role.doubt) = (AppendSource::Leading(epoch), None);
+        (role.is_start_guessed, role.kept_gaps_end) = (false, log_end);
         Ok(())
     }
 
     /// Makes this node a follower in `epoch`: the log accepts only records of that epoch's leader.
     pub fn follow(&self, epoch: i32) {
-        let mut state = self.state.lock();
-        (state.role.source, state.role.has_current_names) = (AppendSource::Following(epoch), false);
-        // The new leader may not have the rest of the stand-in. The replica is not in sync, so it may be cut back.
-        if state.role.end_within_gap.take() == Some(state.offsets.log_end) {
-            self.volume.losses.update(&self.id, 0, |loss| {
-                if loss.stage == LossStage::Served {
-                    loss.stage = LossStage::Gap;
-                }
-                true
-            });
+        let role = &mut self.state.lock().role;
+        let before = std::mem::replace(&mut role.source, AppendSource::Following(epoch));
+        // Only a fetch in this epoch can bring the replica into the ISR, so it may be cut back before that.
+        if before != role.source && !role.may_lead {
+            role.kept_gaps_end = 0;
         }
     }
 

@@ -52,7 +52,7 @@ impl<E: Env> PartitionLog<E> {
 
     /// Like [`PartitionLog::truncate_to`], but sets the records aside first. Fails if the disk has no room for that.
     pub(crate) fn cut_aside(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
-        self.save_as(offset..self.offsets().log_end, true)?;
+        self.copy_aside(offset..self.offsets().log_end)?;
         self.truncate_to(offset)
     }
 
@@ -149,9 +149,8 @@ impl<E: Env> PartitionLog<E> {
     /// Those of [`PartitionLog::restart_at`].
     pub fn restart_following(self: &Arc<Self>, epoch: i32, offset: i64) -> Result<u64, LogError> {
         // The leader has deleted the records below `offset`, unless it never had them.
-        let from = self.unshared().first().map_or(offset, |first| first.start.min(offset));
         let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
-        self.save_committed(epoch, if is_passed_over { 0 } else { from })?;
+        self.save_committed(epoch, if is_passed_over { 0 } else { offset })?;
         self.restart_in(Some(epoch), offset)
     }
 
@@ -207,17 +206,6 @@ impl<E: Env> PartitionLog<E> {
             self.stage_removal(&mut state, RemovedPart::Below(offset), why)?;
         }
         self.advance_log_start(&mut state, offset, why)
-    }
-
-    /// Moves the log start of a follower to `offset`, where its leader's log starts. Unshared records are set aside first.
-    ///
-    /// # Errors
-    /// Those of [`PartitionLog::delete_records_before`].
-    pub fn delete_following(self: &Arc<Self>, offset: i64) -> Result<DeletedRecords, LogError> {
-        for unshared in self.unshared() {
-            self.save(unshared.start..unshared.end.min(offset))?;
-        }
-        self.delete_records_before(offset)
     }
 
     /// Prepares an empty log for a batch that begins before its log start. DeleteRecords can leave a leader's log start

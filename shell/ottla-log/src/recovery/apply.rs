@@ -20,7 +20,7 @@ use crate::fault::OpenError;
 use crate::flusher::{sync_all, write_checkpoint};
 use crate::kafka_dir::dir_name::{DirRole, parse};
 use crate::partition::{FlushError, PartitionLog};
-use crate::recovery::compare::compare;
+use crate::recovery::compare::{ComparisonTerms, compare};
 use crate::recovery::mend::{FolderReaders, Mending};
 use crate::recovery::plan::RecoveryCase;
 use crate::recovery::stored::{EntryReplayError, StoredReplay};
@@ -61,7 +61,8 @@ pub(crate) fn apply<E: Env>(
     let known = crate::loss::read(disk, root)?;
     *volume.replayed_starts.lock() = survey.log_starts();
     let follows_crash = case != RecoveryCase::Clean;
-    let mut findings = compare(disk, root, directory, &mut survey, &known, follows_crash)?;
+    let terms = ComparisonTerms { follows_crash, may_mark: true };
+    let mut findings = compare(disk, root, directory, &mut survey, &known, terms)?;
     let cut = survey.cut_logs();
     let Survey {
         checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
@@ -75,6 +76,7 @@ pub(crate) fn apply<E: Env>(
         })?;
         registry.insert(partition);
     }
+    mark_absent(registry, &findings.marked);
     let mut replay = Replay {
         volume,
         registry,
@@ -116,6 +118,12 @@ pub(crate) fn apply<E: Env>(
     begin_session(volume, begin)?;
     volume.wal.adopt(files.into_iter().map(|file| file.path).collect())?;
     Ok(recovered)
+}
+
+fn mark_absent<E: Env>(registry: &LogRegistry<E>, marked: &[(u64, Range<i64>)]) {
+    for (number, offsets) in marked {
+        registry.by_number(*number).into_iter().for_each(|log| log.mark_absent(offsets.clone()));
+    }
 }
 
 /// Names each log in its folder. A person may move a folder, and one without a name would pass for that of a copy or of a

@@ -19,7 +19,7 @@ use crate::error::DiskError;
 use crate::fault::OpenError;
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
-use crate::loss::{Loss, LossStage, without};
+use crate::loss::{Loss, without};
 use crate::owner::FolderOwner;
 use crate::recovery::absent::{self, AbsentSegments, SegmentEnds};
 use crate::recovery::findings::Findings;
@@ -27,7 +27,16 @@ use crate::recovery::survey::{SegmentChanges, Survey};
 use crate::segment::HeaderWalk;
 use crate::segment::names::{self, FileStage, SegmentFileKind};
 
+mod marking;
 mod relist;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ComparisonTerms {
+    /// The last session did not stop in order.
+    pub(crate) follows_crash: bool,
+    /// A repair follows, so a missing segment of a replicated log needs no gap.
+    pub(crate) may_mark: bool,
+}
 
 /// Compares all logs. `known` are the losses of earlier starts.
 ///
@@ -39,17 +48,16 @@ pub(crate) fn compare<D: Disk>(
     directory: Uuid,
     survey: &mut Survey,
     known: &[Loss],
-    follows_crash: bool,
+    ComparisonTerms { follows_crash, may_mark }: ComparisonTerms,
 ) -> Result<Findings, OpenError> {
     // The directory has forgotten that log, so a start would take its segments for leftovers.
     if read_note(disk, &root.join(METADATA_FOLDER))?.is_some() {
         let what = "this metadata was given up, and cannot come back; run `ottla storage accept --metadata` again";
         return Err(OpenError::Foreign { path: root.join(METADATA_FOLDER), what: what.to_owned() });
     }
-    let cuts = survey.changes.iter().filter_map(|(number, one)| Some((*number, one.cut_from?)));
-    let mut findings = Findings { cuts: cuts.collect(), ..Findings::default() };
+    let mut findings = Findings::default();
     let mut by_id: BTreeMap<_, Vec<&Loss>> = BTreeMap::new();
-    for loss in known.iter().filter(|loss| loss.stage != LossStage::Unshared) {
+    for loss in known {
         by_id.entry(&loss.id).or_default().push(loss);
     }
     let mut absent =
@@ -75,6 +83,7 @@ pub(crate) fn compare<D: Disk>(
             changes: changes.unwrap_or(&unchanged),
             has_entries: changes.is_some(),
             follows_crash,
+            may_mark,
             files: Vec::new(),
             is_nameless: false,
             is_longer: Cell::new(false),
@@ -115,6 +124,7 @@ struct ComparedLog<'a, D> {
     /// The write-ahead log has entries of the log behind the checkpoint.
     has_entries: bool,
     follows_crash: bool,
+    may_mark: bool,
     /// The files of segments, sorted by base offset. None if the folder is not the log's.
     files: Vec<(i64, SegmentFileKind, FileStage)>,
     is_nameless: bool,
@@ -137,9 +147,15 @@ impl<D: Disk> ComparedLog<'_, D> {
     ) -> Result<(), DiskError> {
         let has_folder = self.list(record, directory)?;
         self.uncleaned = self.find_uncleaned(record)?;
-        if has_folder && self.gaps.is_empty() && self.all_fit(record)? {
+        if has_folder
+            && self.gaps.is_empty()
+            && let Some(marked) = self.find_marked(record)?
+        {
+            let is_marked =
+                |base: i64| marked.binary_search_by_key(&base, |offsets| offsets.start).is_ok();
+            let sealed = record.segments.iter().rev().skip(1);
             let sealed =
-                record.segments.iter().rev().skip(1).filter(|one| one.size > 0 && !one.is_swap);
+                sealed.filter(|one| one.size > 0 && !one.is_swap && !is_marked(one.base_offset));
             let kinds = [SegmentFileKind::Index, SegmentFileKind::TimeIndex];
             let is_indexed = |one: &&SegmentRecord| {
                 kinds.iter().all(|kind| self.has(one.base_offset, *kind, FileStage::Live))
@@ -147,6 +163,7 @@ impl<D: Disk> ComparedLog<'_, D> {
             findings.unindexed.extend(
                 sealed.filter(|one| !is_indexed(one)).map(|one| (record.number, one.base_offset)),
             );
+            findings.marked.extend(marked.into_iter().map(|offsets| (record.number, offsets)));
             return Ok(());
         }
         let (listed, earlier) = (record.segments.clone(), self.gaps.clone());
@@ -272,15 +289,6 @@ impl<D: Disk> ComparedLog<'_, D> {
 
     fn is_uncleaned(&self, base_offset: i64) -> bool {
         self.uncleaned.binary_search(&base_offset).is_ok()
-    }
-
-    fn all_fit(&self, record: &PartitionRecord) -> Result<bool, DiskError> {
-        for at in 0..record.segments.len() {
-            if !self.fits(record, at)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     /// Whether a segment's file is as the checkpoint says, or a later entry explains the difference.

@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_env::Disk;
 
 use crate::error::DiskError;
-use crate::loss::{Loss, LossStage, merged};
+use crate::loss::{Loss, merged};
 use crate::recovery::absent::{self, AbsentSegments};
 use crate::recovery::survey::SegmentChanges;
 
@@ -16,12 +16,10 @@ use crate::recovery::survey::SegmentChanges;
 pub(crate) struct Findings {
     /// The gaps of each log that has any, by its number.
     pub(crate) gaps: BTreeMap<u64, Vec<Range<i64>>>,
-    /// The losses of the last session that are no gaps.
-    pub(crate) fetching: Vec<Loss>,
+    /// The segments that stay listed although their files lack bytes: the log's number and the segment's offsets.
+    pub(crate) marked: Vec<(u64, Range<i64>)>,
     /// The gaps of the last session. Files may have filled them since.
     pub(crate) earlier: Vec<Loss>,
-    /// The lowest offset at which an entry behind the checkpoint cuts a log, by its number.
-    pub(crate) cuts: BTreeMap<u64, i64>,
     /// The logs whose folders may have records that the log does not list, by number. Each has the base offsets of its files
     /// that go on behind the start of a gap.
     pub(crate) with_surplus: BTreeMap<u64, Vec<i64>>,
@@ -54,14 +52,11 @@ impl Findings {
         changes: &SegmentChanges,
     ) -> Vec<Range<i64>> {
         let (mut gaps, cut) = (Vec::new(), changes.cut_from.unwrap_or(i64::MAX));
-        for loss in losses.iter().filter(|loss| loss.offsets.end > changes.start) {
-            if loss.stage == LossStage::Fetching || cut <= loss.offsets.start {
-                self.fetching.push(Loss { stage: LossStage::Fetching, ..(*loss).clone() });
-            } else {
-                let offsets = loss.offsets.start.max(changes.start)..loss.offsets.end.min(cut);
-                self.earlier.push(Loss { offsets: offsets.clone(), ..(*loss).clone() });
-                gaps.push(offsets);
-            }
+        let is_left = |loss: &&&Loss| loss.offsets.end > changes.start && loss.offsets.start < cut;
+        for loss in losses.iter().filter(is_left) {
+            let offsets = loss.offsets.start.max(changes.start)..loss.offsets.end.min(cut);
+            self.earlier.push(Loss { offsets: offsets.clone(), ..(*loss).clone() });
+            gaps.push(offsets);
         }
         merged(gaps)
     }

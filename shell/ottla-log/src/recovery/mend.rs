@@ -1,7 +1,7 @@
 //! Acts on the differences between the checkpoint and the files, once the replay has succeeded: makes the node say that it
 //! has lost records, takes unknown folders in or sets them aside, and writes the list of losses.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use ottla_protocol::Uuid;
 use crate::aside::{has_records, read_note};
 use crate::checkpoint::PartitionRecord;
 use crate::error::{DiskError, SYNC};
-use crate::fault::{OpenError, ReadError};
+use crate::fault::OpenError;
 use crate::index::FileView;
 use crate::kafka_dir::METADATA_FOLDER;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
-use crate::loss::{self, Loss, LossStage, merged, without};
+use crate::loss::{self, Loss, merged, without};
 use crate::owner::FolderOwner;
 use crate::partition::{PartitionLog, is_stand_in, remove_if_empty, set_unknown_aside};
 use crate::recovery::absent;
@@ -62,9 +62,7 @@ impl<E: Env> Mending<'_, E> {
         let (disk, root) = (self.volume.env.disk(), self.volume.path());
         let mut empty = Vec::new();
         let unknown = self.unknown_folders(entries, &mut empty)?;
-        let named = loss::read_named(disk, root)?;
-        self.keep_copied_gaps(known)?;
-        self.find_copied_gaps(&named, known)?;
+        let retired = loss::read_retired(disk, root)?;
         let key = |loss: &Loss| {
             (loss.id.topic_id, loss.id.partition, loss.offsets.start, loss.offsets.end)
         };
@@ -75,9 +73,8 @@ impl<E: Env> Mending<'_, E> {
                 .by_id(loss.id.topic_id, loss.id.partition)
                 .is_some_and(|log| log.is_replicated())
         };
-        let matters = |loss: &Loss| {
-            !old.contains(&key(loss)) || loss.stage == LossStage::Gap && is_replicated(loss)
-        };
+        let matters =
+            |loss: &Loss| !old.contains(&key(loss)) || loss.is_awaited() && is_replicated(loss);
         if has_lost_groups || !unknown.is_empty() || self.losses(known)?.iter().any(matters) {
             loss::confess(disk, root)?;
         }
@@ -91,24 +88,21 @@ impl<E: Env> Mending<'_, E> {
         }
         self.remove_empty(&empty)?;
         self.save_absent(entries)?;
-        let mut losses = self.losses(known)?;
+        retired.iter().flatten().for_each(|unshared| self.copy_aside(unshared));
+        let losses = self.losses(known)?;
         // Until a checkpoint lists the files that are back, only their gaps make a start read them.
         let new: BTreeSet<_> = losses.iter().map(key).collect();
-        losses.extend(self.unshared(known));
         let ended = self.findings.earlier.iter().filter(|loss| !new.contains(&key(loss)));
         let recorded: Vec<Loss> = losses.iter().chain(ended).cloned().collect();
-        if recorded != known {
+        if recorded != known || retired.is_some() {
             loss::write(disk, root, &recorded)?;
         }
         let later = (recorded != losses).then(|| losses.clone());
-        for loss in losses.iter().filter(|loss| loss.stage != LossStage::Accepted) {
+        for loss in losses.iter().filter(|loss| loss.is_awaited()) {
             tracing::error!(topic_id = %loss.id.topic_id, "{loss}");
         }
         self.volume.losses.fill(losses);
-        self.keep_named(&named);
         *self.volume.earlier_gaps.lock() = std::mem::take(&mut self.findings.earlier);
-        let unshared = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
-        *self.volume.earlier_unshared.lock() = unshared.cloned().collect();
         for (number, broken) in &self.findings.with_surplus {
             let Some(log) = self.registry.by_number(*number) else { continue };
             let gaps = self.findings.gaps.get(number).map_or(&[][..], Vec::as_slice);
@@ -167,19 +161,20 @@ impl<E: Env> Mending<'_, E> {
         Ok(())
     }
 
-    /// Keeps the gaps that leaders have named. Those of deleted logs leave the file at its next write.
-    fn keep_named(&self, named: &[Loss]) {
-        for gaps in named.chunk_by(|one, next| one.id == next.id) {
-            let id = &gaps[0].id;
-            self.volume.losses.name(id, gaps.to_vec());
-            if self.registry.by_id(id.topic_id, id.partition).is_none() {
-                self.volume.losses.name(id, Vec::new());
-            }
+    /// No state protects these records from a leader that lacks them, so they get a copy.
+    fn copy_aside(&self, Loss { id, offsets, .. }: &Loss) {
+        let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { return };
+        if let Err(error) = log.copy_aside(offsets.clone()) {
+            tracing::error!(
+                partition = %id, %error,
+                "other replicas may lack the offsets {} to {}; copy the partition's folder to keep them",
+                offsets.start, offsets.end - 1
+            );
         }
     }
 
     fn losses(&self, known: &[Loss]) -> Result<Vec<Loss>, OpenError> {
-        let mut losses = self.findings.fetching.clone();
+        let mut losses = Vec::new();
         for (number, gaps) in &self.findings.gaps {
             let Some(log) = self.registry.by_number(*number) else { continue };
             for offsets in merged(gaps.clone()) {
@@ -187,87 +182,11 @@ impl<E: Env> Mending<'_, E> {
                     return Err(metadata_lost(log.folder(), &offsets));
                 }
                 let (id, path) = (log.id().clone(), self.volume.path().to_path_buf());
-                losses.push(Loss { id, path, offsets, stage: LossStage::Gap });
+                losses.push(Loss { id, path, offsets, is_accepted: false });
             }
         }
         loss::mark_accepted(&mut losses, known);
         Ok(losses)
-    }
-
-    /// The comparison drops a known gap if the log was made or cut behind the checkpoint. A follower may have copied the gap
-    /// after that.
-    fn keep_copied_gaps(&mut self, known: &[Loss]) -> Result<(), DiskError> {
-        let Findings { gaps, fetching, earlier, .. } = &mut self.findings;
-        for loss in known.iter().filter(|loss| loss.is_gap()) {
-            let Some(log) = self.registry.by_id(loss.id.topic_id, loss.id.partition) else {
-                continue;
-            };
-            let is_kept =
-                |other: &Loss| other.id == loss.id && other.offsets.end == loss.offsets.end;
-            if earlier.iter().any(is_kept) {
-                continue;
-            }
-            let own = log.offsets();
-            // A follower begins behind the gaps at the front of its leader's log. Only a deletion ends those.
-            let runs = loss::offsets_where(known, |other| other.id == loss.id && other.is_gap());
-            let front = runs.iter().find(|run| (run.start..=run.end).contains(&own.log_start));
-            let start = front.map_or(own.log_start, |run| run.start).max(log.replayed_start());
-            let gap = loss.offsets.start.max(start)..loss.offsets.end;
-            if !gap.is_empty() && gap.end <= own.log_end && is_copied_gap(&log, &gap)? {
-                fetching.retain(|other| !is_kept(other));
-                gaps.entry(log.number()).or_default().push(gap);
-            }
-        }
-        Ok(())
-    }
-
-    /// A follower may have stopped after it copied a gap that its leader had `named`, and before it noted the gap as its own.
-    fn find_copied_gaps(&mut self, named: &[Loss], known: &[Loss]) -> Result<(), DiskError> {
-        for Loss { id, offsets: gap, .. } in named {
-            let Some(log) = self.registry.by_id(id.topic_id, id.partition) else { continue };
-            let own = log.offsets();
-            let copied = gap.start.max(log.replayed_start())..gap.end.min(own.log_end);
-            // The log had records there, and its own cleaner may have removed them since. The file may not know of a cut.
-            let cut = self.findings.cuts.get(&log.number()).copied().unwrap_or(i64::MAX);
-            let is_unshared = |loss: &Loss| {
-                let overlaps = loss.offsets.start < copied.end && copied.start < loss.offsets.end;
-                loss.id == *id
-                    && loss.stage == LossStage::Unshared
-                    && overlaps
-                    && loss.offsets.start.max(copied.start) < cut
-            };
-            if !copied.is_empty()
-                && !known.iter().any(is_unshared)
-                && copied.end >= own.log_start
-                && is_copied_gap(&log, &copied)?
-            {
-                self.findings
-                    .fetching
-                    .retain(|other| other.id != *id || other.offsets.end > copied.end);
-                self.findings.gaps.entry(log.number()).or_default().push(copied);
-            }
-        }
-        Ok(())
-    }
-
-    /// The records that other replicas may lack: the known ones, and those whose files are back.
-    fn unshared(&self, known: &[Loss]) -> Vec<Loss> {
-        let known = known.iter().filter(|loss| loss.stage == LossStage::Unshared);
-        let mut by_log: BTreeMap<u64, (Log<E>, Vec<Range<i64>>)> = BTreeMap::new();
-        for loss in known.chain(&self.findings.earlier) {
-            let log = self.registry.by_id(loss.id.topic_id, loss.id.partition);
-            let Some(log) = log.filter(|log| log.is_replicated()) else { continue };
-            let (own, Range { start, end }) = (log.offsets(), loss.offsets.clone());
-            let (_, ranges) = by_log.entry(log.number()).or_insert((log, Vec::new()));
-            ranges.push(start.max(own.log_start)..end.min(own.log_end));
-        }
-        let mut unshared = Vec::new();
-        for (number, (log, ranges)) in by_log {
-            let gaps = merged(self.findings.gaps.get(&number).cloned().unwrap_or_default());
-            let present = without(&merged(ranges), &gaps).into_iter();
-            unshared.extend(present.map(|offsets| log.loss(offsets, LossStage::Unshared)));
-        }
-        unshared
     }
 
     /// Folders with records that no log of the directory accounts for, each with the log that has its name. Those without
@@ -404,17 +323,6 @@ impl<E: Env> Mending<'_, E> {
         record.high_watermark = record.log_start;
         (record.replicated, record.copying) = (log.is_replicated(), log.copying());
         true
-    }
-}
-
-/// Whether the log has only stand-ins at these offsets. A failed read proves neither, so it fails the start.
-fn is_copied_gap<E: Env>(log: &Log<E>, offsets: &Range<i64>) -> Result<bool, DiskError> {
-    match log.has_records_in(offsets) {
-        Err(ReadError::Io { path, what }) => {
-            Err(DiskError::at("read", &path)(std::io::Error::other(what)))
-        }
-        // Readers report damage.
-        read => Ok(read.is_ok_and(|has_records| !has_records)),
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) enum RecoveryCase {
     /// All groups of the last session are there, without a gap.
     Replay,
     /// There is a gap between the groups, and no group after it was acknowledged. This happens after a power cut in
-    /// `flush=none`.
+    /// `flush=none`. Or the newest file is gone, and other replicas have its records.
     ReplayToHole,
     /// There was a session, but the checkpoint is missing.
     CheckpointLost,
@@ -91,6 +91,19 @@ fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
     if planted(Plant::RecoveryDropsLastGroup) {
         taken = taken.saturating_sub(1);
     }
+    if let Some(note) = survey.lost_file() {
+        // The node then says that it may have lost records, and fetches them from the other replicas.
+        if survey.is_all_replicated() && beyond.is_empty() {
+            return go(RecoveryCase::ReplayToHole, taken, end_lsn, 0);
+        }
+        let why = format!(
+            "the newest file of the write-ahead log is gone, which began at position {}. Put it back. Without the note {}, \
+             the node would start without the records in it, and give their offsets again",
+            note.start_lsn,
+            note.path.display()
+        );
+        return RecoveryPlan::Refuse { case: RecoveryCase::GroupLost, why };
+    }
     if beyond.is_empty() {
         return go(RecoveryCase::Replay, taken, end_lsn, 0);
     }
@@ -99,7 +112,7 @@ fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
         Some(witness) => {
             let why = format!(
                 "the write-ahead log has a gap at position {end_lsn}, but the group at {} says that \
-                 entries up to {} were on stable storage. Without its files *.wal, the node would start from its checkpoint, \
+                 entries up to {} were on stable storage. Without its files *.wal*, the node would start from its checkpoint, \
                  and give the later offsets again",
                 witness.header.start_lsn, witness.header.durable_lsn
             );

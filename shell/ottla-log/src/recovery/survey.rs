@@ -15,8 +15,8 @@ use crate::fault::OpenError;
 use crate::options::TopicIdPartition;
 use crate::owner::{FolderOwner, LogIdentity};
 use crate::wal::{
-    EntryKind, EpochFile, FoundGroup, OPEN_END, WalEntry, WalFile, WalSession, entries, groups,
-    read, scan_files,
+    EntryKind, EpochFile, FoundGroup, NewestNote, OPEN_END, WalEntry, WalFile, WalSession, entries,
+    groups, read, scan_files,
 };
 
 /// Facts about a data directory.
@@ -25,6 +25,7 @@ pub(crate) struct Survey {
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) epoch: Option<EpochFile>,
     pub(crate) files: Vec<WalFile>,
+    pub(crate) notes: Vec<NewestNote>,
     /// Valid groups of the newest session, in order of position.
     pub(crate) groups: Vec<FoundGroup>,
     /// The entries behind the checkpoint, by the number of their log.
@@ -82,7 +83,8 @@ pub(crate) fn survey<D: Disk>(
     let wal = folder.join("wal");
     let epoch = EpochFile::read(disk, folder)?;
     let files = scan_files(disk, &wal)?;
-    let mut survey = Survey { checkpoint, epoch, files, ..Survey::default() };
+    let notes = NewestNote::list(disk, &wal)?;
+    let mut survey = Survey { checkpoint, epoch, files, notes, ..Survey::default() };
     read_groups(disk, &mut survey, directory)?;
     survey.find_aside(disk, folder, directory)?;
     Ok(survey)
@@ -131,6 +133,37 @@ impl Survey {
         self.checkpoint.as_ref().is_some_and(|Checkpoint { header, .. }| {
             header.clean && self.epoch.is_none_or(|epoch| epoch.epoch <= header.epoch)
         })
+    }
+
+    /// The note of the last session's newest write-ahead file, if that file is gone.
+    pub(super) fn lost_file(&self) -> Option<&NewestNote> {
+        let epoch = self.epoch?.epoch;
+        let notes = self.notes.iter().filter(|note| note.epoch == epoch);
+        let newest = notes.max_by_key(|note| note.start_lsn)?;
+        // The session may have gone on in a later file, and have recycled this one.
+        self.files.iter().all(|file| file.start_lsn < newest.start_lsn).then_some(newest)
+    }
+
+    /// Removes the notes of the newest write-ahead file, because the start may remove that file. If it is gone already, the node
+    /// first notes that it may have lost records.
+    pub(crate) fn forget_notes<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
+        if self.lost_file().is_some() && !self.has_stopped_in_order() {
+            crate::loss::confess(disk, root)?;
+            tracing::error!(
+                path = %root.display(),
+                "the newest file of the write-ahead log is gone; the node fetches its records from the other replicas"
+            );
+        }
+        NewestNote::remove_all(disk, &self.notes)
+    }
+
+    /// Whether the directory has logs of topics, and each is known to have other replicas.
+    pub(super) fn is_all_replicated(&self) -> bool {
+        let records = self.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
+        let mut logs = records.filter(|record| record.id.topic_id != Uuid::ONE).peekable();
+        logs.peek().is_some()
+            && logs.all(|record| record.replicated)
+            && self.changes.values().all(|changes| changes.created.is_none())
     }
 
     /// Numbers of the logs whose records in the checkpoint a later entry cuts off. Their files may be shorter or gone

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_plant::{Plant, planted};
 
+use super::newest::NewestWriter;
 use crate::error::{DiskError, SYNC};
 use crate::options::FlushMode;
 
@@ -74,6 +75,7 @@ pub(crate) struct WalFiles<D: Disk> {
     /// Full files that were not synced yet (`flush=none`).
     unsynced: Vec<(D::File, PathBuf)>,
     free: Vec<FreeFile>,
+    newest: Option<NewestWriter>,
 }
 
 impl<D: Disk> WalFiles<D> {
@@ -96,7 +98,13 @@ impl<D: Disk> WalFiles<D> {
             full: VecDeque::new(),
             unsynced: Vec::new(),
             free: Vec::new(),
+            newest: None,
         }
+    }
+
+    /// Notes each file that the session of this `epoch` begins.
+    pub(crate) fn noting(self, epoch: u64) -> WalFiles<D> {
+        WalFiles { newest: Some(NewestWriter::new(epoch)), ..self }
     }
 
     /// Takes over files of earlier sessions. Recycles those of a usual size and removes the others.
@@ -228,6 +236,9 @@ impl<D: Disk> WalFiles<D> {
         match self.begin(&path) {
             Ok(file) => {
                 self.current = Some(CurrentFile { file, path, position: 0, bytes });
+                if let Some(newest) = &mut self.newest {
+                    newest.note(&self.disk, &self.folder, start_lsn);
+                }
                 Ok(())
             }
             Err(error) => {

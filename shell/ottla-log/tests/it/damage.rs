@@ -135,7 +135,8 @@ fn a_flipped_bit_in_the_write_ahead_log_loses_at_most_the_last_group() {
     let mut refused = 0;
     for path in files(&disk, Path::new("/data/wal")) {
         let len = disk.metadata(&path).unwrap().len;
-        for _ in 0..150 {
+        // The note of the newest file is empty.
+        for _ in 0..if len == 0 { 0 } else { 150 } {
             let (byte, bit) = (random.below(len), random.below(8) as u8);
             let copy = disk.after(&LossPlan::kill());
             copy.flip_bit(&path, byte, bit).unwrap();

@@ -9,8 +9,8 @@ use std::time::Duration;
 use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, Sim, SimDisk, SimEnv};
 use ottla_log::{
-    AppendOptions, AsideReason, BatchOrigin, CleaningLimits, DataDirOptions, DataDirs, LossStage,
-    ReadOptions, inspect,
+    AppendOptions, AsideReason, BatchOrigin, CleaningLimits, DataDirOptions, DataDirs, ReadOptions,
+    inspect,
 };
 use ottla_protocol::records::BatchOptions;
 
@@ -327,8 +327,8 @@ fn a_set_aside_log_comes_back_with_its_offsets() {
 }
 
 #[test]
-fn a_loss_lasts_until_the_follower_has_fetched_the_records() {
-    let (leader, disk) = (Node::filled(), Node::filled().stop(Stop::InOrder));
+fn a_loss_ends_when_the_follower_is_cut_back() {
+    let disk = Node::filled().stop(Stop::InOrder);
     disk.remove_file(&segment(3)).unwrap();
     let node = Node::start(&disk);
     node.log().follow(0);
@@ -336,13 +336,7 @@ fn a_loss_lasts_until_the_follower_has_fetched_the_records() {
     let lsn = node.log().truncate_following(0, 3).unwrap();
     node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
     let node = Node::start(&node.stop(Stop::Killed));
-    let stages: Vec<_> = node.dirs.losses().iter().map(|loss| loss.stage).collect();
-    assert_eq!((node.log().missing(), stages), (None, vec![LossStage::Fetching]));
-    let read = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: 6 };
-    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-    node.log().append(leader.log().read_blocking(3, &read).unwrap().into_bytes(), &copy).unwrap();
-    node.sim.advance(Duration::from_secs(3));
-    assert_eq!(Node::start(&node.stop(Stop::Killed)).lost(), []);
+    assert_eq!((node.lost(), node.log().offsets().log_end), (vec![], 3));
 }
 
 #[test]

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use ottla_config::BrokerConfig;
 use ottla_env::os::OsDisk;
-use ottla_log::LossStage;
 use ottla_log::data_dir::read_identity;
 use ottla_log::data_dirs::check_roll;
 use ottla_log::inspect::{self, Inventory};
@@ -107,11 +106,8 @@ pub(super) fn accept(config: &BrokerConfig, topic: Option<&str>) -> Result<(), S
     for root in super::directories(config) {
         for loss in inspect::accept(&OsDisk, root, topic).map_err(|error| error.to_string())? {
             let (from, last) = (loss.offsets.start, loss.offsets.end - 1);
-            let done = match loss.stage {
-                LossStage::Unshared => "Confirmed that the other replicas have",
-                _ => "Accepted the loss of",
-            };
-            let _ = writeln!(text, "{done} the offsets {from} to {last} of {}.", loss.id);
+            let _ =
+                writeln!(text, "Accepted the loss of the offsets {from} to {last} of {}.", loss.id);
         }
     }
     let none = "There is no loss to accept.\n";

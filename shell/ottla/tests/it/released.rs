@@ -151,17 +151,28 @@ fn directories_that_releases_exported_open_whole_and_open_again() {
     all_open("exported");
 }
 
+/// The broker opens its directory, and ends because its controller does not answer.
 #[test]
-fn a_follower_of_a_release_keeps_its_unshared_records_and_its_leaders_gap() {
+fn a_follower_of_a_release_sets_its_unshared_records_aside() {
     for archive in archives("follower") {
-        let folder = unpack(&archive);
-        let storage = |command| finish(ottla(&folder).args(["storage", command, "--data", "data"]));
-        let checked = storage("check");
+        let (folder, silent) =
+            (unpack(&archive), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let voters = format!("controller.quorum.voters=1@{}", silent.local_addr().unwrap());
+        let settings = [
+            "node.id=3",
+            "process.roles=broker",
+            "listeners=PLAINTEXT://127.0.0.1:0",
+            "controller.listener.names=CONTROLLER",
+            "ottla.http.listen=off",
+            "initial.broker.registration.timeout.ms=200",
+            &voters,
+        ];
+        let settings = settings.iter().flat_map(|setting| ["--set", setting]);
+        let ended = finish(ottla(&folder).args(["server", "--data", "data"]).args(settings));
+        let checked = finish(ottla(&folder).args(["storage", "check", "--data", "data"]));
         assert_eq!(checked.code, Some(0), "{checked:?}");
-        let confirmed = "Confirmed that the other replicas have the offsets 1 to 1 of t-0.\n";
-        assert_eq!(storage("accept").out, confirmed);
-        let losses = std::fs::read_to_string(folder.path().join("data/ottla.losses")).unwrap();
-        assert!(losses.ends_with(" 1 2 named\n"), "{losses}");
+        assert!(checked.out.contains("aside: t-0"), "{checked:?}, {ended:?}");
+        assert!(!folder.path().join("data/ottla.losses").exists());
     }
 }
 

@@ -112,3 +112,24 @@ fn a_smaller_isr_keeps_the_leader_epoch() {
     world.alter_isr("t", &[0, 1]);
     assert_eq!(world.led("t"), (0, vec![0, 1], 1));
 }
+
+#[test]
+fn a_leader_hands_over_only_to_a_replica_in_sync() {
+    let rows = [
+        (1, false, (1, vec![0, 1], 1)),
+        (1, true, (1, vec![1], 1)),
+        (2, true, (0, vec![0, 1], 0)),
+        (0, true, (0, vec![0, 1], 0)),
+    ];
+    for (successor, lacks_records, expected) in rows {
+        let mut world = World::cluster(3);
+        world.topic_on("t", &[&[0, 2, 1]]);
+        world.alter_isr("t", &[0, 1]);
+        let mut request = world.alter_request("t", 0, &[0, 1]);
+        let offer = crate::hand_over::LeadershipOffer { successor, lacks_records };
+        first(&mut request).unknown_tagged_fields = vec![offer.field()];
+        world.alter(request, 3);
+        assert_eq!(world.led("t"), expected, "{offer:?}");
+        assert!(world.partition("t", 0).eligible_leader_replicas.is_empty(), "{offer:?}");
+    }
+}

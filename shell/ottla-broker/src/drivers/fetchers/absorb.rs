@@ -12,7 +12,7 @@ use ottla_replica::follower::EpochEnd;
 use super::Fetchers;
 use super::line::LeaderConnection;
 use super::members::{DueFetch, FetchSchedule};
-use crate::log::{AppendError, LogError, LogGap, Mark};
+use crate::log::{AppendError, LogError, LogGap, Mark, ReadError};
 use crate::partition::follow::{AppliedFetch, Cut, PartitionFetchResponse, found_error};
 use crate::partition::gap_field;
 use crate::partition::registry::HostedPartition;
@@ -41,7 +41,7 @@ pub(super) async fn absorb<E: Env>(
     }
     let mut lag = 0;
     let mut mark = Mark::default();
-    let (mut appended, mut cut_back, mut with_gaps) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut appended, mut cut_back) = (Vec::new(), Vec::new());
     for topic in response.responses {
         for answer in topic.partitions {
             let index = answer.partition_index;
@@ -53,11 +53,14 @@ pub(super) async fn absorb<E: Env>(
                 .meters
                 .replicated_in
                 .add(answer.records.as_ref().map_or(0, |records| records.len()));
-            let (gaps, found) = (gap_field::read(&answer.unknown_tagged_fields), found(answer));
+            let (gaps, mut found) = (gap_field::read(&answer.unknown_tagged_fields), found(answer));
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
             {
                 fetchers.node_wide.fetches(records.len());
+            }
+            if !gaps.is_empty() {
+                face_gaps(fetchers, line, due, &mut found, &gaps).await;
             }
             let Some(taken) = take_in(fetchers, line, due, &found, &gaps).await else { continue };
             let place = due.partition.log.dir_index();
@@ -66,7 +69,6 @@ pub(super) async fn absorb<E: Env>(
                 appended.push(due);
             }
             let cut = truncate_if_asked(fetchers, leader, line, due, (&taken, &gaps)).await;
-            with_gaps.extend((!gaps.is_empty()).then_some((due, gaps)));
             if let Some((done, lsn)) = cut {
                 mark.raise(place, lsn);
                 if !matches!(done, Cut::LogStart(_)) {
@@ -80,10 +82,6 @@ pub(super) async fn absorb<E: Env>(
     fetchers.data_dirs.commit().await;
     // If a log has failed, its records are not durable, and nothing more is fetched for it.
     let is_durable = fetchers.data_dirs.wait_durable(&mark).await.is_ok();
-    // The next fetch may bring the replica into the ISR, so it must know the gaps that it has just copied.
-    for (due, gaps) in with_gaps {
-        note_gaps(fetchers, line, due, &gaps).await;
-    }
     let now_ms = fetchers.node_wide.now_ms();
     for due in appended {
         if is_durable || !due.partition.log.is_offline() {
@@ -126,28 +124,44 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
     }
 }
 
-/// Lets the log compare itself with its leader's gaps. Returns whether it has done so.
-async fn note_gaps<E: Env>(
+/// Changes the response of a leader with gaps, so that the follower copies no gap that may still be filled.
+async fn face_gaps<E: Env>(
     fetchers: &Fetchers<E>,
     line: &mut LeaderConnection<E>,
     due: &DueFetch<E>,
+    found: &mut PartitionFetchResponse,
     gaps: &[LogGap],
-) -> bool {
-    if due.partition.log.knows_leaders_gaps(gaps) {
-        return true;
+) {
+    let (log, end, now_ms) = (&due.partition.log, due.point.offset, fetchers.node_wide.now_ms());
+    log.compare_gaps(due.point.leader_epoch, gaps);
+    if let Some(LogGap { offsets, .. }) = found.stop_at_gap(gaps, end) {
+        let why = format!(
+            "it lacks the offsets {} to {}; put its files back, or run `ottla cluster accept-loss`",
+            offsets.start,
+            offsets.end - 1
+        );
+        line.trouble.partition_failed(log.id(), "this replica waits for its leader", &why, now_ms);
     }
-    let (log, epoch, gaps) =
-        (Arc::clone(&due.partition.log), due.point.leader_epoch, gaps.to_vec());
-    match fetchers.env.run_blocking(move || log.note_leaders_gaps(epoch, &gaps)).await {
-        Ok(Ok(())) => true,
+    let is_around =
+        |gap: &&LogGap| gap.is_accepted && gap.offsets.start < end && end <= gap.offsets.end;
+    let (&PartitionFetchResponse::Records { log_start, .. }, Some(gap)) =
+        (&*found, gaps.iter().find(is_around))
+    else {
+        return;
+    };
+    let (own, gap_start) = (Arc::clone(log), gap.offsets.start);
+    match fetchers.env.run_blocking(move || own.has_records_in(&(gap_start..end))).await {
+        Ok(Ok(false)) => {}
+        // Damaged records are records too.
+        Ok(Ok(true) | Err(ReadError::Corrupt { .. })) => {
+            *found = PartitionFetchResponse::WithinGap { gap_start, log_start };
+        }
         Ok(Err(error)) => {
             let problem = "cannot compare this replica with the gaps of its leader";
-            let now_ms = fetchers.node_wide.now_ms();
-            line.trouble.partition_failed(due.partition.log.id(), problem, &error, now_ms);
-            due.partition.unreachable(epoch, now_ms);
-            false
+            line.trouble.partition_failed(log.id(), problem, &error, now_ms);
+            *found = PartitionFetchResponse::Refused;
         }
-        Err(_stopped) => false,
+        Err(_stopped) => *found = PartitionFetchResponse::Refused,
     }
 }
 
@@ -159,11 +173,6 @@ async fn take_in<E: Env>(
     found: &PartitionFetchResponse,
     gaps: &[LogGap],
 ) -> Option<AppliedFetch> {
-    // A node that rejects the fetch may not be the leader, and then knows no gaps.
-    let is_told = !gaps.is_empty() || matches!(found, PartitionFetchResponse::Records { .. });
-    if is_told && !note_gaps(fetchers, line, due, gaps).await {
-        return None;
-    }
     loop {
         match due.partition.take_in(due.point, found, gaps, fetchers.node_wide.now_ms()) {
             Ok(taken) => return Some(taken),
@@ -211,7 +220,7 @@ async fn truncate_if_asked<E: Env>(
         }
     }
     let cut_now = cut_now?;
-    Some((cut_now, cut(fetchers, line, partition, epoch, cut_now).await?))
+    Some((cut_now, cut(fetchers, line, partition, epoch, (cut_now, gaps)).await?))
 }
 
 async fn cut<E: Env>(
@@ -219,11 +228,11 @@ async fn cut<E: Env>(
     line: &mut LeaderConnection<E>,
     partition: &Arc<HostedPartition<E>>,
     epoch: i32,
-    cut: Cut,
+    (cut, gaps): (Cut, &[LogGap]),
 ) -> Option<u64> {
     loop {
-        let work = Arc::clone(partition);
-        let done = fetchers.env.run_blocking(move || work.cut(epoch, cut)).await;
+        let (work, gaps) = (Arc::clone(partition), gaps.to_vec());
+        let done = fetchers.env.run_blocking(move || work.cut(epoch, cut, &gaps)).await;
         let now_ms = fetchers.node_wide.now_ms();
         match done {
             Ok(Ok(lsn)) => {

@@ -122,7 +122,7 @@ impl<E: Env> MoveDriver<E> {
         let cut: Cut = cut?;
         loop {
             let work = Arc::clone(copy);
-            match self.env.run_blocking(move || work.cut(epoch, cut)).await {
+            match self.env.run_blocking(move || work.cut(epoch, cut, &[])).await {
                 Ok(Ok(lsn)) => return Some(lsn),
                 Ok(Err(LogError::Busy)) => self.data_dirs.wait_for_space().await,
                 Ok(Err(error)) => {

@@ -44,6 +44,8 @@ pub(super) struct SourceAnswer {
     pub(super) records: Bytes,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
+    /// The replica knows of no damage, and awaits no missing records.
+    pub(super) is_whole: bool,
 }
 
 impl<E: Env> DirRepairs<E> {
@@ -80,7 +82,10 @@ impl<E: Env> DirRepairs<E> {
             }
             ErrorCode::None => {
                 let (high_watermark, log_start) = (answer.high_watermark, answer.log_start_offset);
+                let purged_end = gap_field::read_purged_end(&answer.unknown_tagged_fields);
                 return Ok(SourceAnswer {
+                    is_whole: purged_end != Some(ottla_log::PURGED_AND_DAMAGED)
+                        && gaps.iter().all(|gap| gap.is_accepted),
                     records: answer.records.unwrap_or_default(),
                     high_watermark,
                     log_start,

@@ -63,9 +63,7 @@ impl<E: Env> ReplicaDriver<E> {
             return Ok(());
         };
         let clear = || match fate {
-            StrayFate::Delete(RemovalReason::ReplicaRemoved)
-                if !log.unshared().is_empty() || dirs.has_arrived(log) =>
-            {
+            StrayFate::Delete(RemovalReason::ReplicaRemoved) if dirs.has_arrived(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)
             }
             StrayFate::Delete(_) if dirs.has_arrived(log) => {

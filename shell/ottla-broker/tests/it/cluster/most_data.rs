@@ -125,33 +125,27 @@ fn the_operator_elects_the_live_replica_with_the_most_data() {
     });
 }
 
-/// Goal: both logs have the same start and end, so only the report of the gap keeps the first replica from leading.
+/// Goal: a leader that would need more than one fetch to get a segment back hands over.
 #[test]
-fn the_last_leader_does_not_lead_again_without_one_of_its_segments() {
+fn a_leader_does_not_go_on_without_one_of_its_segments() {
     Cluster::new(273, &ROLES).run(async |cluster| {
-        let mut nodes = cluster.start_with(&[("log.segment.bytes", "1048576")]).await;
+        let settings = [("log.segment.bytes", "2000000"), ("ottla.scrub.interval.ms", "3000")];
+        let _nodes = cluster.start_with(&settings).await;
         let mut request = create_request("t", -1, -1);
         let broker_ids = vec![LEADER, COMPLETE];
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
         let mut client = client_of(cluster, LEADER).await;
         assert_eq!(client.call(7, &request).await.topics[0].error_code, 0);
-        for _ in 0..3 {
+        for _ in 0..9 {
             let records = batch(BatchOptions::default(), &[&"v".repeat(600_000)]);
             assert_eq!(client.produce(9, "t", records).await.error_code, 0);
         }
-        for at in [COMPLETE, LEADER].map(index_of) {
-            nodes.remove(at).broker.shutdown().await;
-            cluster.kill(at);
-            cluster.revive(at);
-        }
+        cluster.client.sleep(Duration::from_secs(6)).await;
         let env = cluster.seats[index_of(LEADER)].env();
-        env.disk().remove_file(Path::new("/data/t-0/00000000000000000001.log")).unwrap();
-        for id in [COMPLETE, LEADER] {
-            nodes.push(cluster.start_one(index_of(id)).await);
-        }
+        env.disk().remove_file(Path::new("/data/t-0/00000000000000000003.log")).unwrap();
         until(cluster, WITNESS, COMPLETE, 2).await;
-        assert_eq!(write(cluster, COMPLETE).await, 3);
+        assert_eq!(write(cluster, COMPLETE).await, 9);
     });
 }
 

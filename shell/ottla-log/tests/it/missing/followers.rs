@@ -1,4 +1,4 @@
-//! Goal: a follower knows how it differs from its leader, and removes no record that the leader may lack.
+//! Goal: a follower gets back what it lacks, and removes no record that the leader may lack.
 
 use ottla_log::{LogDoubt, LogGap};
 
@@ -8,13 +8,12 @@ fn gap(offsets: Range<i64>, is_accepted: bool) -> Vec<LogGap> {
     vec![LogGap { offsets, is_accepted }]
 }
 
-/// A follower with the records 0 to 11, except those of the segments `removed`.
+/// A follower with the records 0 to 11. It has lost the segments `removed` while it was the only replica, so it has gaps.
 fn follower(removed: &[i64]) -> Node {
-    let node = Node::filled();
-    node.log().set_replicated(true).unwrap();
-    let disk = node.stop(Stop::InOrder);
+    let disk = Node::filled().stop(Stop::InOrder);
     removed.iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
     let node = Node::start(&disk);
+    node.log().set_replicated(true).unwrap();
     node.log().follow(0);
     node
 }
@@ -32,62 +31,81 @@ fn a_follower_is_cut_back_only_if_its_leader_has_more() {
         (gap(3..20, false), Some(3..6), gap(3..6, false)),
     ] {
         let node = follower(&[3]);
-        node.log().note_leaders_gaps(0, &leaders).unwrap();
-        assert!(node.log().knows_leaders_gaps(&leaders), "{leaders:?}");
+        node.log().compare_gaps(0, &leaders);
         assert_eq!((node.log().missing(), node.log().gaps()), (missing, gaps), "{leaders:?}");
     }
 }
 
 #[test]
-fn a_truncation_leaves_no_part_of_a_gap() {
-    let node = follower(&[3]);
-    node.log().note_leaders_gaps(0, &gap(3..6, false)).unwrap();
-    node.log().truncate_following(0, 5).unwrap();
-    assert_eq!(node.log().offsets().log_end, 3);
-}
-
-#[test]
-fn a_part_of_a_gap_is_fetched_anew_from_the_next_leader() {
-    let (node, leaders) = (follower(&[]), gap(12..20, true));
-    let part = BatchOptions { base_offset: 18, leader_epoch: 0, ..BatchOptions::default() };
-    let part = ottla_protocol::records::BatchBuilder::new(part).build();
-    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-    node.log().append(part, &copy).unwrap();
-    node.log().note_leaders_gaps(0, &leaders).unwrap();
-    assert_eq!((node.log().rewind_for(&leaders), node.log().missing()), (None, None));
-    node.log().follow(1);
-    assert_eq!(node.log().missing(), Some(12..19));
-}
-
-#[test]
-fn unshared_records_outlast_a_crash_and_are_set_aside_before_any_removal() {
-    type Removal = fn(&Log) -> bool;
-    let cases: [(Removal, (i64, i64)); 3] = [
-        (|log| log.truncate_following(0, 4).is_ok(), (4, 12)),
-        (|log| log.restart_following(0, 20).is_ok(), (3, 12)),
-        (|log| log.delete_following(9).is_ok(), (3, 6)),
-    ];
-    for (remove, expected) in cases {
-        let node = follower(&[]);
-        node.log().note_leaders_gaps(0, &gap(3..6, true)).unwrap();
-        let node = Node::start(&node.stop(Stop::Killed));
-        node.log().follow(0);
-        assert!(remove(&node.log()));
-        assert_eq!(aside(&node), [expected]);
+fn a_former_leader_is_cut_back_only_if_it_cannot_be_elected() {
+    for (may_lead, missing) in [(true, None), (false, Some(3..6))] {
+        let node = follower(&[3]);
+        node.log().lead(1).unwrap();
+        node.log().note_may_lead(may_lead);
+        node.log().follow(2);
+        assert_eq!(node.log().missing(), missing);
     }
 }
 
 #[test]
-fn files_that_are_back_are_unshared_until_the_operator_confirms() {
-    let bytes = follower(&[]).disk.read_file(&segment(3), 1 << 20).unwrap();
-    let disk = follower(&[3]).stop(Stop::InOrder);
-    disk.replace_file(&segment(3), &bytes).unwrap();
-    let disk = Node::start(&disk).stop(Stop::Killed);
-    let node = Node::start(&disk);
-    assert_eq!((node.log().unshared().pop(), node.lost()), (Some(3..6), vec![]));
-    let disk = node.stop(Stop::InOrder);
-    inspect::accept(&disk, Path::new("/a"), None).unwrap();
-    assert_eq!(Node::start(&disk).dirs.unshared(), []);
+fn a_start_marks_the_missing_segments_of_a_replicated_log_and_a_repair_fills_them() {
+    let whole = Node::filled();
+    let cases = [(3, Stop::InOrder), (3, Stop::Killed), (6, Stop::Killed), (9, Stop::InOrder)];
+    for ((base, stop), left) in
+        cases.into_iter().flat_map(|case| [(case, None), (case, Some(1500))])
+    {
+        let node = Node::start(&follower(&[]).stop(Stop::InOrder));
+        node.write(12..13);
+        let node = if base == 9 { follower(&[]) } else { node };
+        let (end, disk) = (node.log().offsets().log_end, node.stop(stop));
+        let bytes = disk.read_file(&segment(base), 1 << 20).unwrap();
+        match left {
+            Some(len) => disk.replace_file(&segment(base), &bytes[..len]).unwrap(),
+            None => disk.remove_file(&segment(base)).unwrap(),
+        }
+        // The mark outlasts appends and another start.
+        let node = Node::start(&disk);
+        node.write(end as u8..end as u8 + 1);
+        let node = Node::start(&node.stop(stop));
+        let marks: Vec<_> = node.log().damage().into_iter().map(|one| one.offsets.end).collect();
+        assert_eq!((marks, node.lost()), (vec![base + 3], vec![]), "{base}, {stop:?}, {left:?}");
+        while let Some(damage) = node.log().damage().pop() {
+            let Some(mut patch) = node.log().begin_patch(&damage.offsets).unwrap() else {
+                continue;
+            };
+            let read = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: base + 3 };
+            let records = whole.log().read_blocking(patch.wanted().start, &read).unwrap();
+            assert!(patch.take(&records.into_bytes()).unwrap());
+        }
+        assert_eq!(node.disk.read_file(&segment(base), 1 << 20).unwrap(), bytes);
+        assert_eq!(
+            numbers(&Node::start(&node.stop(Stop::Killed)).log()),
+            all_but(end as u8 + 1, &[])
+        );
+    }
+}
+
+#[test]
+fn a_start_reads_the_retired_stages_and_sets_unshared_records_aside_once() {
+    let disk = follower(&[]).stop(Stop::InOrder);
+    let head = "# topic, partition, topic id, first missing offset, offset after the last, stage";
+    let line = |rest: &str| format!("t 0 {} {rest}\n", id("t", 1, 0).topic_id);
+    let lines = ["3 6 unshared", "3 6 named", "12 15 fetching"].map(line).concat();
+    let path = Path::new("/a/ottla.losses");
+    disk.replace_file(path, format!("{head}\nversion 2\n{lines}").as_bytes()).unwrap();
+    let node = Node::start(&Node::start(&disk).stop(Stop::Killed));
+    assert_eq!(
+        (numbers(&node.log()), node.lost(), aside(&node)),
+        (all_but(12, &[]), vec![], vec![(3, 6)])
+    );
+    assert!(!node.disk.try_exists(path).unwrap());
+}
+
+#[test]
+fn a_truncation_leaves_no_part_of_a_gap() {
+    let node = follower(&[3]);
+    node.log().truncate_following(0, 5).unwrap();
+    assert_eq!(node.log().offsets().log_end, 3);
 }
 
 /// Without a batch of the new epoch in the gap, a copy would take a deposed leader's records there for its own.
@@ -110,58 +128,6 @@ fn a_leader_epoch_that_begins_in_a_gap_has_a_batch_there() {
 }
 
 #[test]
-fn records_stay_unshared_in_a_folder_that_is_moved_by_hand() {
-    let bytes = follower(&[]).disk.read_file(&segment(3), 1 << 20).unwrap();
-    for is_back_before in [true, false] {
-        let mut disk = follower(&[3, 6]).stop(Stop::InOrder);
-        disk.replace_file(&segment(3), &bytes).unwrap();
-        if is_back_before {
-            disk = Node::start(&disk).stop(Stop::InOrder);
-        }
-        put_back::move_by_hand(&disk);
-        let node = Node::start(&disk);
-        assert!(node.log().unshared()[0].contains(&5));
-        let node = Node::start(&node.stop(Stop::InOrder));
-        assert_eq!((node.log().unshared().pop(), node.lost()), (Some(3..6), vec![(6, 9)]));
-    }
-}
-
-#[test]
-fn no_stop_hides_a_gap_that_was_just_copied() {
-    for (leaders, is_copied, lost) in
-        [(12..20, false, None), (12..20, true, Some((12, 20))), (0..20, true, Some((0, 20)))]
-    {
-        let node = follower(&[]);
-        node.log().note_leaders_gaps(0, &gap(leaders.clone(), false)).unwrap();
-        if leaders.start == 0 {
-            node.log().restart_following(0, 20).unwrap();
-        }
-        if is_copied {
-            let options =
-                BatchOptions { base_offset: 20, leader_epoch: 0, ..BatchOptions::default() };
-            let copy =
-                AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-            let lsn = node.log().append(keyed(options, &[(0, Some(&[20]))]), &copy).unwrap().lsn;
-            node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
-        }
-        let killed = node.disk.after(&LossPlan::kill());
-        for disk in [killed, node.stop(Stop::InOrder)] {
-            let node = Node::start(&Node::start(&disk).stop(Stop::Killed));
-            assert_eq!(node.lost(), Vec::from_iter(lost), "{leaders:?}");
-        }
-    }
-}
-
-#[test]
-fn records_in_a_gap_are_kept_only_if_a_later_one_matches() {
-    for (offsets, rewind) in [(0..11, None), (0..12, Some(0)), (3..12, Some(3))] {
-        let (node, leaders) = (follower(&[]), gap(offsets, true));
-        node.log().note_leaders_gaps(0, &leaders).unwrap();
-        assert_eq!(node.log().rewind_for(&leaders), rewind);
-    }
-}
-
-#[test]
 fn oldest_files_come_back_with_their_leader_epochs() {
     let node = Node::filled();
     node.log().truncate_to(1).unwrap();
@@ -177,32 +143,6 @@ fn oldest_files_come_back_with_their_leader_epochs() {
     let disk = Node::start(&disk).stop(Stop::InOrder);
     disk.replace_file(&segment(0), &bytes).unwrap();
     assert_eq!((epochs.len(), Node::start(&disk).log().epochs()), (4, epochs));
-}
-
-#[test]
-fn a_folder_that_comes_back_in_another_directory_is_unshared() {
-    let whole = follower(&[]).stop(Stop::InOrder);
-    let disk = follower(&[0, 3, 6, 9]).stop(Stop::InOrder);
-    disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
-    copy_folder((&whole, "/a/t-0"), (&disk, "/b/t-0"));
-    assert_eq!(Node::start(&disk).log().unshared().pop(), Some(0..12));
-}
-
-#[test]
-fn a_gap_that_replaces_unshared_records_is_found_without_a_current_list() {
-    let (node, leaders) = (follower(&[]), gap(9..12, false));
-    node.log().note_leaders_gaps(0, &leaders).unwrap();
-    let stale = node.disk.read_file(Path::new("/a/ottla.losses"), 1 << 20).unwrap();
-    let stale = String::from_utf8(stale).unwrap().replace("9 12 unshared", "6 12 unshared");
-    node.log().truncate_following(0, 9).unwrap();
-    let options = BatchOptions { base_offset: 12, leader_epoch: 0, ..BatchOptions::default() };
-    let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-    let lsn = node.log().append(keyed(options, &[(0, Some(&[12]))]), &copy).unwrap().lsn;
-    node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
-    let disk = node.stop(Stop::Killed);
-    disk.replace_file(Path::new("/a/ottla.losses"), stale.as_bytes()).unwrap();
-    let node = Node::start(&disk);
-    assert_eq!((node.lost(), node.log().unshared().pop()), (vec![(9, 12)], Some(6..9)));
 }
 
 #[test]
@@ -269,64 +209,13 @@ fn a_copy_of_a_compacted_log_lets_an_epoch_begin_with_the_hole_before_it() {
     assert_eq!(Node::start(&node.stop(Stop::Killed)).log().end_offset_for_epoch(0), (0, 12));
 }
 
-/// Goal: only a replay finds the records around this gap, so `accept` must not take it for ended.
-#[test]
-fn accepting_other_losses_keeps_a_gap_that_was_copied_before_a_crash() {
-    let node = Node::start(&SimDisk::new(1));
-    let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
-    log.set_replicated(true).unwrap();
-    log.follow(0);
-    log.note_leaders_gaps(0, &gap(1..5, false)).unwrap();
-    for base_offset in [0, 5] {
-        let options = BatchOptions { base_offset, leader_epoch: 0, ..BatchOptions::default() };
-        let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-        let lsn = log.append(keyed(options, &[(0, Some(&[0]))]), &copy).unwrap().lsn;
-        node.sim.block_on(node.dirs.main().wait_durable(lsn)).unwrap();
-    }
-    let disk = node.disk.after(&LossPlan::kill());
-    let path = Path::new("/a/ottla.losses");
-    // A replica that leads keeps the gap as its own.
-    let named = String::from_utf8(disk.read_file(path, 1 << 20).unwrap().to_vec()).unwrap();
-    disk.replace_file(path, named.replace(" named", " gap").as_bytes()).unwrap();
-    assert_eq!(inspect::accept(&disk, Path::new("/a"), Some("other")).unwrap(), []);
-    assert_eq!(Node::start(&disk).lost(), [(1, 5)]);
-}
-
-/// Goal: the log's start lies behind the gap, and no leader names the gap any longer.
-#[test]
-fn a_kill_hides_no_gap_that_was_copied_at_the_front() {
-    for (deleted_to, lost) in [(0, Some((0, 20))), (5, Some((5, 20))), (20, None)] {
-        let (node, leaders) = (follower(&[]), gap(0..20, false));
-        node.log().restart_following(0, 20).unwrap();
-        node.log().note_leaders_gaps(0, &leaders).unwrap();
-        node.log().note_leaders_gaps(0, &gap(30..40, false)).unwrap();
-        node.log().delete_following(deleted_to).unwrap();
-        node.sim.block_on(node.dirs.main().wait_durable(node.dirs.main().staged())).unwrap();
-        assert_eq!(Node::start(&node.stop(Stop::Killed)).lost(), Vec::from_iter(lost));
-    }
-}
-
 /// Goal: the leader's start may only be behind a gap, so the follower keeps its own gap until a deletion ends it.
 #[test]
 fn a_gap_below_the_start_of_the_leader_ends_only_by_a_deletion() {
     let node = follower(&[3, 9]);
-    node.log().share_missing_below(6);
+    node.log().keep_gaps_below(6);
     assert_eq!((node.log().missing(), node.lost()), (Some(9..12), vec![(3, 6), (9, 12)]));
     node.log().advance_high_watermark(12);
-    node.log().delete_following(6).unwrap();
+    node.log().delete_records_before(6).unwrap();
     assert_eq!(node.lost(), [(9, 12)]);
-}
-
-#[test]
-fn only_the_current_leader_shares_a_gap() {
-    let (node, leaders) = (follower(&[3]), gap(3..6, false));
-    for epoch in 1..3 {
-        node.log().follow(epoch);
-        assert_eq!(
-            (node.log().unnamed_end(), node.log().knows_leaders_gaps(&leaders)),
-            (Some(6), false)
-        );
-        node.log().note_leaders_gaps(epoch, &leaders).unwrap();
-        assert_eq!(node.log().unnamed_end(), Some(0));
-    }
 }

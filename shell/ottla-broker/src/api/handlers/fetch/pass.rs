@@ -308,7 +308,7 @@ fn look<E: Env>(
         }
         FetchingClient::Consumer { .. } if reader.is_repair => {
             partition.check_replica()?;
-            fetched.gaps = partition.log.gaps();
+            (fetched.gaps, fetched.purged_end) = (partition.log.gaps(), partition.log.purged_end());
         }
         FetchingClient::Consumer { may_read_followers: true, .. } => {
             partition.check_serves(interest.fetch_offset)?;
@@ -418,9 +418,7 @@ fn nearer_replica<E: Env>(
         let broker = image.brokers.get(id).filter(|broker| broker.is_active());
         broker.is_some_and(|broker| broker.rack.as_ref() == Some(rack))
     };
-    // A follower of an earlier release does not report its gaps.
-    let has_unshared = partition.log.unshared().last().is_some_and(|last| offset < last.end);
-    if in_rack(node.identity.node_id) || has_unshared {
+    if in_rack(node.identity.node_id) {
         return None;
     }
     partition.with_leader(|leader| {

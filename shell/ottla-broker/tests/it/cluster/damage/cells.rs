@@ -61,7 +61,7 @@ pub(super) struct Struck {
     pub(super) offsets: BTreeSet<i64>,
 }
 
-const FILES: [DamagedFile; 15] = [
+const FILES: [DamagedFile; 16] = [
     DamagedFile::SealedSegment,
     DamagedFile::ActiveSegment,
     DamagedFile::OffsetIndex,
@@ -74,6 +74,7 @@ const FILES: [DamagedFile; 15] = [
     DamagedFile::Named("wal/epoch"),
     DamagedFile::Named("ottla.node"),
     DamagedFile::Named("ottla.run"),
+    DamagedFile::Named("ottla.scrub"),
     DamagedFile::Named("meta.properties"),
     DamagedFile::Named("t-0/partition.metadata"),
     DamagedFile::Named("__cluster_metadata-0/quorum-state"),

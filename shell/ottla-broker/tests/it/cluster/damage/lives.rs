@@ -50,3 +50,26 @@ fn damage_in_the_same_batch_of_all_replicas_loses_that_batch() {
         trial.assert_lacks_only(&BTreeSet::from([1])).await;
     });
 }
+
+#[test]
+fn three_replicas_that_lack_three_different_files_end_whole() {
+    for seed in 0..3 {
+        Cluster::combined(seed).run(async |cluster| {
+            let mut trial = Trial::begin(cluster, &[]).await;
+            trial.write(30).await;
+            for at in 0..3 {
+                trial.halt(at, Moment::Stopped).await;
+            }
+            for (at, name) in NAMES[..3].iter().enumerate() {
+                let (disk, folder) = (cluster.sim.disk(name), Path::new("/data/t-0"));
+                let names = disk.read_dir(folder).unwrap().into_iter().map(|entry| entry.name);
+                let name =
+                    names.filter(|name| name.ends_with(".log")).nth((at + seed as usize) % 3);
+                disk.remove_file(&folder.join(name.unwrap())).unwrap();
+            }
+            trial.nodes = cluster.start_with(&SETTINGS).await.into_iter().map(Some).collect();
+            assert_eq!(trial.settle().await, [""; 0]);
+            trial.assert_lacks_only(&BTreeSet::new()).await;
+        });
+    }
+}

@@ -1,0 +1,104 @@
+//! Gives the leadership of a damaged or incomplete log to an in-sync replica that has shown those records and knows of no
+//! fault of its own. So the leadership never goes back and forth.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_metadata::hand_over::LeadershipOffer;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::AlterPartitionRequest;
+use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+
+use super::source::SourceQuestion;
+use super::{DirRepairs, RepairedLog};
+
+/// Pause between two looks at the gaps.
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
+/// The repair goes on without the controller's answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// The controller does not compare the broker's epoch with this one. All members are in the ISR already.
+const ANY_EPOCH: i64 = -1;
+
+impl<E: Env> DirRepairs<E> {
+    /// Runs until it is aborted. Only a follower can fill a gap, because it is cut back for that.
+    pub(super) async fn hand_over_gaps(self: Arc<Self>) {
+        loop {
+            self.handles.env.sleep(LOOK_PAUSE).await;
+            for loss in self.dir.losses() {
+                let Some(log) = self.dir.partition(loss.id.topic_id, loss.id.partition) else {
+                    continue;
+                };
+                for source in self.sources(&log) {
+                    if self.hand_over(&log, source, loss.offsets.clone(), true).await {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns whether `successor` leads in place of this node. With `lacks_records`, this replica leaves the ISR.
+    pub(super) async fn hand_over(
+        &self,
+        log: &RepairedLog<E>,
+        successor: i32,
+        offsets: Range<i64>,
+        lacks_records: bool,
+    ) -> bool {
+        let Some(request) = self.offer(log, LeadershipOffer { successor, lacks_records }) else {
+            return false;
+        };
+        let answer =
+            self.ask(successor, log.id(), &SourceQuestion::records(offsets.clone(), 1)).await;
+        if !answer.is_ok_and(|answer| {
+            answer.is_whole && ottla_log::has_records_below(&answer.records, offsets.end)
+        }) {
+            return false;
+        }
+        let response = self.channel.call(request, ANSWER_MAX).await;
+        let mut answers =
+            response.iter().flat_map(|one| &one.topics).flat_map(|one| &one.partitions);
+        let is_done = answers.any(|one| one.error_code == ErrorCode::NewLeaderElected.code());
+        if is_done {
+            tracing::info!(
+                "broker {successor} leads {} in place of this node: it has the offsets {} to {}",
+                log.id(),
+                offsets.start,
+                offsets.end - 1
+            );
+        }
+        is_done
+    }
+
+    /// `None` unless this node leads, and the successor is in sync. The request fails if the partition changes meanwhile.
+    fn offer(&self, log: &RepairedLog<E>, offer: LeadershipOffer) -> Option<AlterPartitionRequest> {
+        let (image, id, me) = (self.metadata.image(), log.id(), self.replicas.me());
+        let state = image.topics.partition(id.topic_id, id.partition)?;
+        if state.leader != me.id || !state.isr.contains(&offer.successor) {
+            return None;
+        }
+        let member = |id: &i32| BrokerState {
+            broker_id: *id,
+            broker_epoch: ANY_EPOCH,
+            ..Default::default()
+        };
+        let partition = PartitionData {
+            partition_index: id.partition,
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            new_isr_with_epochs: state.isr.iter().map(member).collect(),
+            unknown_tagged_fields: vec![offer.field()],
+            ..Default::default()
+        };
+        let topic =
+            TopicData { topic_id: id.topic_id, partitions: vec![partition], ..Default::default() };
+        Some(AlterPartitionRequest {
+            broker_id: me.id,
+            broker_epoch: me.broker_epoch,
+            topics: vec![topic],
+            ..Default::default()
+        })
+    }
+}
