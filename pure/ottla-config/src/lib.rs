@@ -6,6 +6,7 @@
 //! - [`parse`]: turns `.properties`, TOML, environment variables and `key=value` arguments into [`Setting`]s.
 //! - [`providers`]: replaces placeholders like `${env:NAME}`, by calls that the caller supplies.
 //! - [`review`]: finds valid settings that do not do what their author meant.
+//! - [`client_keys`]: finds misspelt keys in the settings of a client.
 //! - [`implied`]: derives `listeners` from old keys and from variables of container images.
 //! - [`Layers`]: settings and their sources: flags > environment > file > default, and the dynamic layers.
 //! - [`BrokerConfig`], [`TopicConfig`], [`GroupConfig`]: typed snapshots, built from the layers.
@@ -48,6 +49,7 @@ pub mod secured;
 pub mod parse;
 pub mod providers;
 pub mod review;
+pub mod client_keys;
 
 mod streams_limits;
 

@@ -4,7 +4,7 @@ use crate::definition::{KeyDef, KeyEffect};
 use crate::layers::Layers;
 use crate::placeholder::{BARE_NAME, has_bare_name};
 use crate::setting::Setting;
-use crate::{keys, list};
+use crate::{keys, list, resolve, secured};
 
 /// A setting that is almost certainly wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +64,31 @@ pub fn warnings(layers: &Layers) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Warnings about the keys in `written` that are for a listener that the node lacks. `complete` also has the implied
+/// listeners.
+pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
+    let controllers =
+        resolve::broker_text(complete, "controller.listener.names").unwrap_or_default();
+    let mut names: Vec<String> = secured::protocols(complete).into_keys().collect();
+    names.extend(list::elements(&controllers).into_iter().map(str::to_ascii_uppercase));
+    names.retain(|name| !name.is_empty());
+    names.sort();
+    names.dedup();
+    // The addresses with `https://` take their keys as a listener of this name.
+    let prefixes = names.iter().map(String::as_str).chain(["https"]).map(secured::listener_prefix);
+    let prefixes: Vec<String> = prefixes.collect();
+    let fits = |key: &str| prefixes.iter().any(|prefix| key.starts_with(prefix));
+    let warning = |Setting { key, origin, .. }: &Setting| {
+        keys::listener_base(key).filter(|_| !fits(key))?;
+        let why = match fits(&key.to_ascii_lowercase()) {
+            true => "write the name of the listener in lower case".to_owned(),
+            false => format!("this node has no such listener, only {}", names.join(", ")),
+        };
+        Some(format!("{origin}: {key} has no effect: {why}"))
+    };
+    written.fixed_settings().filter_map(warning).collect()
 }
 
 /// The warning for a setting that guards something in Kafka and has no effect in Ottla.

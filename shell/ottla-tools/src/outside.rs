@@ -1,14 +1,16 @@
 //! The variables and files of this process, as config providers and readers of settings reach them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use ottla_config::client_keys::{self, StrayClientKey};
 use ottla_config::providers::{Outside, Providers};
 use ottla_config::review;
 use ottla_env::Disk as _;
 use ottla_env::os::{self, OsDisk};
 use ottla_pattern::JavaPattern;
+use parking_lot::Mutex;
 
 use crate::output;
 
@@ -41,6 +43,21 @@ pub fn resolve_client(settings: &mut BTreeMap<String, String>) -> Result<(), Str
     }
     let pairs = settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     Providers::new(&AT_START, pairs).resolve_client(settings)
+}
+
+/// Warns about a key in a client's settings if it looks misspelt, and with `is_strict` about any unknown key.
+pub(crate) fn check_client_key(source: &str, key: &str, is_strict: bool) {
+    // A command may read its file for the brokers and again for the registry.
+    static NAMED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let advice = match client_keys::stray(key) {
+        Some(StrayClientKey::Near(near)) => format!("; did you mean {near}?"),
+        Some(StrayClientKey::Unknown) if is_strict => String::new(),
+        _ => return,
+    };
+    let line = format!("warning: {source}: unknown configuration {key}{advice}");
+    if NAMED.lock().insert(line.clone()) {
+        output::complain(&output::shown(&line));
+    }
 }
 
 fn variable(name: &str) -> Option<String> {

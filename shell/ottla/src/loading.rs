@@ -73,7 +73,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     notes.extend(environment.ignored_note());
     notes.extend(implied.notes);
     let quoted = implied.settings.iter().filter_map(Setting::quoted);
-    let warnings = environment
+    let mut warnings: Vec<String> = environment
         .warnings
         .into_iter()
         .chain(implied.warnings)
@@ -83,6 +83,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
         .chain(review::jvm_warnings(&std::env::var(OPTIONS).unwrap_or_default()))
         .collect();
     let layers = written.with_fixed(implied.settings).with_outside(&outside::WHILE_RUNNING);
+    warnings.extend(keys_without_listener(&written, &layers));
     let layers = find_metadata(&OsDisk, layers);
     let as_kafka = flags.as_kafka || image.is_some();
     let zookeeper = meeting_place(&layers, environment.zookeeper).filter(|_| as_kafka);
@@ -106,6 +107,16 @@ fn resolve(
             resolved.map_err(|fault| vec![format!("environment variable {variable}: {fault}")])?;
     }
     Ok(provided)
+}
+
+/// Takes the user's keys from `complete`, because the names of listeners in variables have been mended there.
+fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
+    let is_written = |setting: &&Setting| {
+        setting.key.starts_with("listener.name.")
+            && written.fixed_settings().any(|own| own.origin == setting.origin)
+    };
+    let keys = Layers::new(complete.fixed_settings().filter(is_written).cloned());
+    review::keys_without_listener(&keys, complete)
 }
 
 /// Fails if the node would create a file or directory under a mistaken name. One that exists may have data.

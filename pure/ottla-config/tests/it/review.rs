@@ -89,3 +89,23 @@ fn many_unknown_keys_are_all_named_but_few_get_suggestions() {
     let errors = parse::file("f", &"a\n".repeat(200_001)).unwrap_err();
     assert_eq!(errors[0].to_string(), "f:200001: the file has more than 200000 entries");
 }
+
+#[test]
+fn a_key_of_a_listener_that_does_not_exist_is_named() {
+    let all = layers(
+        "listeners=OUTSIDE://:1\ninter.broker.listener.name=OUTSIDE\ncontroller.listener.names=VOTES\n\
+         listener.name.outside.ssl.client.auth=required\nlistener.name.votes.ssl.client.auth=required\n\
+         listener.name.https.ssl.client.auth=required\nlistener.name.OUTSIDE.ssl.keystore.type=PEM\n\
+         listener.name.outsde.plain.sasl.jaas.config=secret\n",
+    );
+    let found = review::keys_without_listener(&all, &all);
+    let mut found: Vec<_> = found.iter().filter_map(|line| line.split_once("name.")).collect();
+    found.sort_by_key(|(_, text)| *text);
+    assert_eq!(
+        Vec::from_iter(found.into_iter().map(|(_, text)| text)),
+        [
+            "OUTSIDE.ssl.keystore.type has no effect: write the name of the listener in lower case",
+            "outsde.plain.sasl.jaas.config has no effect: this node has no such listener, only OUTSIDE, VOTES",
+        ]
+    );
+}

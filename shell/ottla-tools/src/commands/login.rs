@@ -22,7 +22,10 @@ pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure>
         Failure::Input(errors.join("\n"))
     })?;
     // As in Java, the last of several values counts.
-    let mut settings = settings.into_iter().map(|one| (one.key, one.value)).collect();
+    let mut settings: BTreeMap<_, _> =
+        settings.into_iter().map(|one| (one.key, one.value)).collect();
+    // `read` has its own advice for the keys of TLS.
+    settings.keys().for_each(|key| outside::check_client_key(&name, key, !key.starts_with("ssl.")));
     outside::resolve_client(&mut settings)
         .map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
     Ok(settings)

@@ -59,6 +59,11 @@ impl ClientScript {
         let flags = ScriptFlags::parse(&help, self.syntax, line)?;
         let mut properties = ScriptProperties::of(&flags, "command-config", "command-property")?;
         crate::outside::resolve_client(&mut properties.0)?;
+        // Scripts often get an application's file, or a node's, whose other keys are no mistakes.
+        for key in properties.0.keys().filter(|key| ottla_config::keys::find_broker(key).is_none())
+        {
+            crate::outside::check_client_key("--command-config", key, false);
+        }
         for key in ["partitioner.class", "interceptor.classes"] {
             if properties.text(key).is_some() {
                 note(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));

@@ -90,6 +90,24 @@ fn a_new_group_starts_at_a_time_ago() {
 }
 
 #[test]
+fn misspelt_keys_of_clients_and_of_listeners_are_named() {
+    let here = Linked::new(PLAINTEXT);
+    let meant = "unknown configuration securty.protocol; did you mean security.protocol?";
+    here.check(
+        "echo securty.protocol=SSL > f; $O topic create t $S --command-config f",
+        0,
+        "t created\n",
+        meant,
+    );
+    here.check("kafka-topics $S --list --command-config f", 0, "t\n", meant);
+    let line = "KAFKA_LISTENERS=IN_SIDE://:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=IN_SIDE:PLAINTEXT \
+        KAFKA_LISTENER_NAME_IN__SIDE_MAX_CONNECTIONS=9 KAFKA_LISTENER_NAME_OUT_MAX_CONNECTIONS=9 \
+        $O config check | grep -o '[a-z._]* has no effect: this node has no such listener'";
+    let named = "listener.name.out.max.connections has no effect: this node has no such listener\n";
+    here.check(&format!("{line}; true"), 0, named, "");
+}
+
+#[test]
 fn json_that_loses_bytes_comes_with_a_warning() {
     let here = Linked::new(PLAINTEXT);
     let line = r"printf 'a\xff\n' | $O produce t $S; $O cat -b $B -CeqJ -t t > /dev/null";
