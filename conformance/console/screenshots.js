@@ -11,7 +11,7 @@ import { startBrowser } from './browser.js'
 import { Cluster } from './cluster.js'
 import { startLoad } from './load.js'
 
-const PAGES = ['', 'topics', 'topics/orders', 'groups', 'flow', 'schemas', 'cluster', 'access']
+const PAGES = ['', 'topics', 'topics/orders', 'groups', 'flow', 'schemas', 'cluster', 'waits', 'access']
 const LOOKS = { light: [1440, 900, 'light'], dark: [1920, 1080, 'dark'], phone: [360, 780, 'light'] }
 
 async function startNode() {

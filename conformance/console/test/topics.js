@@ -16,7 +16,9 @@ consoleTest('topics: search, sort and pages', async ({ page, cluster, open, chec
   await hasTexts(links.first(), ['list.07'])
   await shows(page, '50.1 kB')
   await check()
-  const csv = await (await cluster.fetch(await page.getByRole('link', { name: 'CSV' }).getAttribute('href'))).text()
+  const csv = await (
+    await cluster.fetch(await page.getByRole('link', { name: 'CSV' }).evaluate(link => link.pathname + link.search))
+  ).text()
   assert.match(csv, /^"name","partitions",.*\r\n"list.07",1,1,1,50\d\d\d,/)
   assert.equal(csv.trim().split('\n').length, 53)
   await page.getByRole('searchbox').fill('<nothing>')

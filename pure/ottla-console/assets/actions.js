@@ -1,5 +1,5 @@
 // The dialogs of changes. The node plans a change while the user types, and makes it when the form is sent.
-import { all, find, on, parse, post, reasonOf, recall, remember } from './dom.js'
+import { all, find, on, parse, placed, post, reasonOf, recall, remember } from './dom.js'
 import { refresh } from './live.js'
 import { localize, readTime } from './times.js'
 
@@ -90,7 +90,7 @@ async function send(form) {
     form.closest('dialog')?.close()
     if (outcome.location) {
       remember('outcome', JSON.stringify(outcome), 'sessionStorage')
-      return location.assign(outcome.location)
+      return location.assign(placed(outcome.location))
     }
     showToast(outcome)
     await refresh()
@@ -121,7 +121,7 @@ function showToast({ message, command }) {
 async function copy(button) {
   const code = button.parentElement?.querySelector('pre')
   const path = button.dataset.copy
-  const text = path ? location.origin + path : (code?.textContent ?? '')
+  const text = path ? location.origin + placed(path) : (code?.textContent ?? '')
   try {
     await navigator.clipboard.writeText(text)
   } catch {

@@ -1,5 +1,16 @@
 // Finds, parses and patches elements, and keeps choices. HTML comes only from the node's templates.
 
+/** The node writes each path as if the console were here. */
+const WRITTEN_ROOT = '/console/'
+/** A proxy may show it anywhere. This file is `assets/VERSION/dom.js` below it. */
+const ROOT = new URL('../../', import.meta.url).pathname
+
+/** The browser's path for one that the node has written. One that is the browser's already stays. @param {string} path */
+export function placed(path) {
+  const isPlaced = !path.startsWith(WRITTEN_ROOT) || (ROOT.startsWith(WRITTEN_ROOT) && path.startsWith(ROOT))
+  return isPlaced ? path : ROOT + path.slice(WRITTEN_ROOT.length)
+}
+
 /**
  * The element that a template is known to have.
  * @template {Element} T
@@ -35,6 +46,9 @@ export const leavesPage = event => event.ctrlKey || event.metaKey || event.shift
 export function parse(html) {
   const template = document.createElement('template')
   template.innerHTML = html
+  for (const name of ['href', 'src', 'action'])
+    for (const link of template.content.querySelectorAll(`[${name}^="${WRITTEN_ROOT}"]`))
+      link.setAttribute(name, placed(link.getAttribute(name) ?? ''))
   return template.content
 }
 
@@ -56,14 +70,21 @@ export async function reasonOf(response) {
   const text = await response.text()
   const isJson = response.headers.get('content-type')?.includes('json')
   const reason = isJson ? JSON.parse(text).message : parse(text).getElementById('failure')?.textContent
-  return reason ?? `the node answers with status ${response.status}`
+  if (!reason && response.status === 413)
+    return 'a proxy refuses a request of this size; in nginx, raise client_max_body_size'
+  return reason ?? `the node or a proxy answers with status ${response.status}`
 }
 
 /**
- * `fetch` with a whole address. A relative one fails on a page that was opened with a password in its address.
+ * `fetch` with a whole address. A relative one fails on a page that was opened with a password in its address. The
+ * header tells the node that the request comes from its own page, also behind a proxy.
  * @param {string} path @param {RequestInit} [options]
  */
-export const ask = (path, options) => fetch(location.origin + path, options)
+export function ask(path, options) {
+  const headers = new Headers(options?.headers)
+  headers.set('ottla-script', 'true')
+  return fetch(location.origin + placed(path), { ...options, headers })
+}
 
 /** @param {string} path @param {unknown} body @param {AbortSignal} [signal] */
 export const post = (path, body, signal) =>

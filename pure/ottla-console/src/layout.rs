@@ -24,18 +24,20 @@ pub enum ConsoleSection {
     Flow,
     Schemas,
     Cluster,
+    Waits,
     Access,
 }
 
 /// Section, label, the end of its path, and the SVG path of its icon.
 #[rustfmt::skip]
-const NAVIGATION: [(ConsoleSection, &str, &str, &str); 7] = [
+const NAVIGATION: [(ConsoleSection, &str, &str, &str); 8] = [
     (ConsoleSection::Overview, "Overview", "", "M2 10.5h3.5L8 4l4 12 2.5-5.5H18"),
     (ConsoleSection::Topics, "Topics", "topics", "M3 5h14M3 10h10M3 15h12.5"),
     (ConsoleSection::Groups, "Groups", "groups", "M7.5 4a2.5 2.5 0 1 0 .01 0M2.5 16c0-5.5 10-5.5 10 0M13 4.3c2.7.6 2.7 3.8 0 4.4M15 12.2c1.6.6 2.5 2 2.5 3.8"),
     (ConsoleSection::Flow, "Flow", "flow", "M2.5 10H6c4 0 3-5 7-5h4M6 10c4 0 3 5 7 5h4M15 3l2 2-2 2M15 13l2 2-2 2"),
     (ConsoleSection::Schemas, "Schemas", "schemas", "M7.5 3.5C3 3.5 7 10 3 10c4 0 0 6.5 4.5 6.5M12.5 3.5C17 3.5 13 10 17 10c-4 0 0 6.5-4.5 6.5"),
     (ConsoleSection::Cluster, "Cluster", "cluster", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.01M6 14h.01"),
+    (ConsoleSection::Waits, "Waits", "waits", "M10 3a7 7 0 1 0 .01 0M10 6.5V10l2.5 2"),
     (ConsoleSection::Access, "Access", "access", "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2"),
 ];
 

@@ -7,6 +7,8 @@ pub mod assets;
 
 pub mod link;
 
+pub mod place;
+
 pub mod name;
 
 pub mod shown;

@@ -9,3 +9,4 @@ pub mod records;
 pub mod schemas;
 pub mod topic;
 pub mod topics;
+pub mod waits;

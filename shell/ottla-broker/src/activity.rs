@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use ottla_env::{BucketCounts, MonoTime};
 use ottla_protocol::RawTaggedField;
-use ottla_protocol::Str;
 use serde::{Deserialize, Serialize};
 
 /// The time between two samples. They are taken at multiples of it, so those of all nodes can be added.
@@ -52,34 +51,6 @@ pub struct TopicActivity {
     pub records_in: f32,
     pub bytes_in: f32,
     pub bytes_out: f32,
-}
-
-/// The part of the cluster that a survey covers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SurveyScope {
-    Everything,
-    /// All groups, and the partitions that they read.
-    Groups,
-    /// The same for the groups that this node coordinates.
-    OwnGroups,
-}
-
-#[derive(Debug, Clone, Default)]
-pub struct GroupBacklog {
-    pub members: Option<usize>,
-    /// The topics with committed offsets, by name.
-    pub topics: Vec<TopicBacklog>,
-}
-
-/// The lag of one group in one topic. A value is `None` if no partition's is known.
-#[derive(Debug, Clone)]
-pub struct TopicBacklog {
-    pub topic: Str,
-    pub committed_sum: i64,
-    /// The sum of all partitions.
-    pub records: Option<i64>,
-    /// The age of the oldest unread record.
-    pub millis: Option<i64>,
 }
 
 impl NodeActivity {

@@ -26,7 +26,7 @@ mod logins;
 pub use logins::{CallerLogin, CallerRefusal, Credentials, login_listener};
 
 /// The client id of all HTTP callers, in quotas and in the audit log.
-pub const CLIENT_ID: &str = "ottla-http";
+pub const CLIENT_ID: &str = crate::api::context::HTTP_CLIENT_ID;
 
 /// Serves the callers of the HTTP server.
 pub struct CallerGateway<E: Env> {

@@ -15,10 +15,12 @@ use crate::activity::{ActivityHistory, RecentGrowth};
 mod connections;
 mod quorum;
 mod requests;
+mod waits;
 mod writers;
 
 pub(crate) use connections::{ConnectionMeter, PeerTraits};
 pub(crate) use requests::{ErrorCounts, RequestKind, TimedRequest};
+pub(crate) use waits::{AwaitedThing, OpenWait, SlowestReplica};
 
 /// All counters of a node but those of its topics.
 #[derive(Default)]
@@ -29,6 +31,7 @@ pub(crate) struct NodeMeters {
     pub(crate) fetch_errors: ErrorCounts,
     pub(crate) connections: connections::ConnectionMeters,
     pub(crate) quorum: quorum::QuorumMeters,
+    pub(crate) waits: waits::WaitMeters,
     pub(crate) writers: writers::WriterWatch,
     /// Bytes of records from leaders, and to followers.
     pub(crate) replicated_in: Counter,

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_env::Env;
 
-use crate::activity::SurveyScope;
 use crate::drivers::peers::BrokerConnections;
 use crate::net::budget::Budget;
 use crate::node::Node;
@@ -118,7 +117,7 @@ impl<E: Env> Monitor<E> {
 
     /// Asks all brokers, and writes the offsets and lags of the whole cluster. Only a broker can reach the others.
     pub async fn cluster_page(&self, options: PageOptions, sink: PageSink<'_>) {
-        let survey = survey::take(self, SurveyScope::Everything).await;
+        let survey = survey::take(self).await;
         let mut page = MetricsPage::new(options, sink);
         cluster::write(&survey, &mut page);
         page.finish();

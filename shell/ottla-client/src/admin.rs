@@ -33,12 +33,13 @@ mod traffic;
 mod transactions;
 mod trend;
 mod users;
+mod waits;
 
 pub use acls::{AclBinding, AclFilter, AclNames};
 pub use cluster::{BrokerListing, ClusterDescription, Quorum, QuorumReplica};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 pub use groups::{GroupDescription, GroupListing, GroupMember};
-pub use lag::PartitionLag;
+pub use lag::{PartitionLag, UnreadRecords};
 pub use losses::{AcceptedLoss, LossOutcome};
 pub use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 pub use ottla_sasl::delegation::TokenHmac;
@@ -64,6 +65,7 @@ pub use traffic::{ClusterTraffic, TopicRates, TrafficRates, WriteRate};
 pub use transactions::{TransactionDescription, TransactionFilter, TransactionListing};
 pub use trend::{GroupCourse, GroupTrends};
 pub use users::UserListing;
+pub use waits::{ClusterWaits, RequestWaits, WaitShare, WaitSplit};
 
 /// Administers one cluster. Calls are retried within the client's API timeout if a retry may help.
 pub struct Admin<E: Env> {

@@ -1,20 +1,66 @@
 //! Ottla's two uses of ListOffsets that Apache Kafka does not know: the times of records (ADR 21), and the counters of
 //! traffic (ADR 42). Brokers and clients share these definitions.
 
+use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use ottla_protocol::{DecodeError, Decoder, Encoder, RawTaggedField, Str};
 
 /// The replica id of a request for the times of records.
 pub const TIME_ASKER: i32 = -9404;
-/// The timestamp that says that only transaction markers follow an offset.
-pub const NO_RECORD: i64 = i64::MAX;
+/// The timestamp that says that no record follows an offset.
+const NO_RECORD: i64 = i64::MAX;
 /// The position that stands for offset 0. Higher offsets have lower positions.
 const FIRST_POSITION: i64 = -1_000_000;
 /// Far above the tags that Kafka gives out.
 const TRAFFIC_TAG: u32 = 10_000;
+/// The tag of a partition's answer that has the offset of the next record.
+const NEXT_OFFSET_TAG: u32 = 10_000;
 
 /// Turns an offset into the position that asks for its time, and such a position back into the offset.
 pub fn reflected(number: i64) -> i64 {
     FIRST_POSITION.saturating_sub(number)
+}
+
+/// The first record from some offset on that is neither deleted, nor aborted, nor a marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NextRecord {
+    /// The timestamp is negative if the record has none.
+    At {
+        offset: i64,
+        timestamp: i64,
+    },
+    Nothing,
+}
+
+impl NextRecord {
+    /// The answer to the question about the offset `asked`.
+    pub fn answer(self, partition_index: i32, asked: i64) -> ListOffsetsPartitionResponse {
+        let mut answer = ListOffsetsPartitionResponse {
+            partition_index,
+            offset: asked,
+            timestamp: NO_RECORD,
+            ..Default::default()
+        };
+        if let NextRecord::At { offset, timestamp } = self {
+            answer.timestamp = timestamp.min(NO_RECORD - 1);
+            answer.unknown_tagged_fields.extend((offset != asked).then(|| RawTaggedField {
+                tag: NEXT_OFFSET_TAG,
+                data: offset.to_be_bytes().to_vec().into(),
+            }));
+        }
+        answer
+    }
+
+    pub fn in_answer(answer: &ListOffsetsPartitionResponse) -> NextRecord {
+        let field = answer.unknown_tagged_fields.iter().find(|field| field.tag == NEXT_OFFSET_TAG);
+        let offset = field.and_then(|field| field.data.first_chunk().copied());
+        match answer.timestamp {
+            NO_RECORD => NextRecord::Nothing,
+            timestamp => NextRecord::At {
+                offset: offset.map_or(answer.offset, i64::from_be_bytes),
+                timestamp,
+            },
+        }
+    }
 }
 
 /// The counters of one broker at one moment.

@@ -8,6 +8,8 @@
 pub mod error;
 #[doc(hidden)]
 pub mod extensions;
+#[doc(hidden)]
+pub mod wait_report;
 mod node_build;
 pub mod login;
 pub mod options;

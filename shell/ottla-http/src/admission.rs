@@ -81,10 +81,13 @@ impl AdmissionRules {
             true => "send a user and a password (Basic) or a token (Bearer)",
             false => "no listener of this node has SASL, so show a client certificate",
         };
-        HttpError::new(
-            40101,
-            format!("this route needs a login: {how}, or start the node with {or_else}"),
-        )
+        let text = format!("this route needs a login: {how}, or start the node with {or_else}");
+        // Elsewhere each visit of a browser begins with this answer.
+        if self.is_unguarded {
+            self.sites.refusal(40101, text)
+        } else {
+            HttpError::new(40101, text)
+        }
     }
 }
 

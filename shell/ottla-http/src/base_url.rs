@@ -2,9 +2,21 @@
 
 use hyper::HeaderMap;
 
+/// An extension of the requests to a node that has a prefix: `ottla.http.path`, and the path as it has arrived.
+#[derive(Clone)]
+pub(crate) struct PrefixedPath {
+    pub(crate) own_prefix: String,
+    pub(crate) arrived: String,
+}
+
 /// Scheme, host and prefix, without a slash at the end. `Forwarded` (RFC 7239) comes before the older headers. Of
-/// several proxies, the first has seen the caller's own request.
-pub(crate) fn of_request(headers: &HeaderMap, has_tls: bool, local: &str) -> String {
+/// several proxies, the first has seen the caller's own request. `own_prefix` holds unless a proxy names one.
+pub(crate) fn of_request(
+    headers: &HeaderMap,
+    has_tls: bool,
+    local: &str,
+    own_prefix: &str,
+) -> String {
     let first = |name: &str| {
         let entry = headers.get(name)?.to_str().ok()?.split(',').next()?.trim();
         Some(entry).filter(|entry| !entry.is_empty())
@@ -28,7 +40,7 @@ pub(crate) fn of_request(headers: &HeaderMap, has_tls: bool, local: &str) -> Str
         url.extend([":", port]);
     }
     let prefix = first("x-forwarded-prefix").filter(|prefix| prefix.starts_with('/'));
-    url + prefix.unwrap_or_default().trim_end_matches('/')
+    url + prefix.unwrap_or(own_prefix).trim_end_matches('/')
 }
 
 /// The host in the value of `ottla.http.advertised.url`. `None` if that is no URL of HTTP.
@@ -62,7 +74,11 @@ mod tests {
         ] {
             let pairs = lines.lines().map(|line| line.split_once(": ").unwrap());
             let headers = pairs.map(|(name, text)| (name.parse().unwrap(), text.parse().unwrap()));
-            assert_eq!(of_request(&headers.collect(), false, "127.0.0.1:1"), expected, "{lines}");
+            assert_eq!(
+                of_request(&headers.collect(), false, "127.0.0.1:1", ""),
+                expected,
+                "{lines}"
+            );
         }
     }
 

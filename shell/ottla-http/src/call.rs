@@ -102,7 +102,9 @@ impl HttpCall {
             Some(url) => url.trim_end_matches('/').to_owned(),
             None => {
                 let local = self.peer.local.to_string();
-                base_url::of_request(&self.head.headers, self.peer.has_tls, &local)
+                let prefixed = self.head.extensions.get::<base_url::PrefixedPath>();
+                let prefix = prefixed.map_or("", |path| &path.own_prefix);
+                base_url::of_request(&self.head.headers, self.peer.has_tls, &local, prefix)
             }
         }
     }

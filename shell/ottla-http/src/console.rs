@@ -5,6 +5,7 @@ use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use ottla_client::NodeBuild;
 use ottla_console::layout::ConsoleVisit;
+use ottla_console::place::PagePlace;
 
 use crate::answer::{HttpBody, HttpResponse};
 use crate::error::HttpError;
@@ -32,11 +33,15 @@ mod groups;
 
 mod flow;
 
+mod waits;
+
 mod schemas;
 
 mod cluster;
 
 mod access;
+
+pub(crate) use frame::place_of;
 
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
 
@@ -47,6 +52,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     let watches = std::sync::Arc::default();
     routes.extend(groups::routes(&watches));
     routes.extend(flow::routes(&watches));
+    routes.push(waits::route());
     routes.extend(schemas::routes());
     routes.extend(cluster::routes(&watches));
     routes.extend(access::routes());
@@ -59,6 +65,11 @@ pub(crate) fn has_path(path: &str) -> bool {
     path.strip_prefix("/console").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Styles and scripts tell nothing about the cluster, so a page of any site may ask for them.
+pub(crate) fn is_asset(path: &str) -> bool {
+    path.starts_with("/console/assets/")
+}
+
 /// The headers of every answer.
 pub(crate) fn guards() -> HeaderMap {
     let guards =
@@ -67,8 +78,12 @@ pub(crate) fn guards() -> HeaderMap {
 }
 
 /// Puts a page into the response for an error.
-pub(crate) fn failure(error: &HttpError, response: HttpResponse) -> HttpResponse {
+pub(crate) fn failure(
+    error: &HttpError,
+    place: &PagePlace,
+    response: HttpResponse,
+) -> HttpResponse {
     let visit = ConsoleVisit { version: NodeBuild::own().to_string(), ..ConsoleVisit::default() };
-    let page = visit.failure(error.status.as_u16(), &error.message);
+    let page = place.relate(visit.failure(error.status.as_u16(), &error.message));
     response.map(|_| HttpBody::Whole(page.into()))
 }

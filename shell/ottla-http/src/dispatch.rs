@@ -18,7 +18,9 @@ use crate::answer::{self, HTML, HttpBody, HttpResponse, JSON, TEXT};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
+use crate::prefix::{self, PathPrefixes};
 use crate::route::{HttpRoute, RouteRight};
+use crate::sites::SiteTarget;
 use crate::table::RouteTable;
 use crate::work::{self, SHORT_BYTES_MAX};
 use crate::{console, events, monitoring, parameters, request_body};
@@ -32,6 +34,7 @@ pub(crate) struct HttpDispatcher {
     pub(crate) env: OsEnv,
     pub(crate) table: Arc<RouteTable>,
     pub(crate) rules: AdmissionRules,
+    pub(crate) prefixes: PathPrefixes,
 }
 
 impl HttpDispatcher {
@@ -40,7 +43,8 @@ impl HttpDispatcher {
         peer: Arc<HttpPeer>,
         request: Request<Incoming>,
     ) -> HttpResponse {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        self.prefixes.remove(&mut head);
         let path = head.uri.path().trim_end_matches('/');
         let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
         let route =
@@ -52,9 +56,14 @@ impl HttpDispatcher {
         let is_console = self.table.has_console && console::has_path(path);
         // A link from a chat or a ticket may open a page of the console.
         let may_navigate = is_open || is_console && method == Method::GET;
-        let granted = check_size(&head)
-            .and_then(|()| self.rules.sites.check_origin(&head, may_navigate, has_login));
+        let target = SiteTarget { may_navigate, is_console };
+        let granted =
+            check_size(&head).and_then(|()| match is_console && console::is_asset(path) {
+                true => Ok(HeaderMap::new()),
+                false => self.rules.sites.check_origin(&head, target, has_login),
+            });
         let shows_errors = is_console && answer::is_html_wanted(&head.headers);
+        let place = shows_errors.then(|| console::place_of(&head));
         let is_event_source =
             route.is_some_and(|route| events::is_for_browser(route, &head.headers));
         let error_type =
@@ -64,10 +73,10 @@ impl HttpDispatcher {
             (Ok(granted), None) => (self.without_route(&head, error_type), granted),
             (Ok(granted), Some(route)) => (self.call(route, peer, head, body).await, granted),
         };
-        let mut response = answered.unwrap_or_else(|error| match error.status.is_server_error() {
-            true if is_event_source => events::try_again(&error),
-            _ if shows_errors => console::failure(&error, failure(&error, Some(HTML))),
-            _ => failure(&error, error_type),
+        let mut response = answered.unwrap_or_else(|error| match &place {
+            _ if is_event_source && error.status.is_server_error() => events::try_again(&error),
+            Some(place) => console::failure(&error, place, failure(&error, Some(HTML))),
+            None => failure(&error, error_type),
         });
         let headers = response.headers_mut();
         // No other site may read the console's answers, not even one that may call the other routes.
@@ -151,6 +160,12 @@ impl HttpDispatcher {
             .collect();
         methods.dedup();
         if methods.is_empty() {
+            if let Some(prefix) = prefix::guess(&self.table.routes, head) {
+                let advice = format!(
+                    "if a proxy shows this node below {prefix}, set ottla.http.path={prefix}"
+                );
+                return Err(self.rules.sites.refusal(404, format!("no such route; {advice}")));
+            }
             let text = if error_type.is_some() {
                 "no such route; /openapi.json lists them"
             } else {

@@ -43,6 +43,8 @@ mod parameters;
 
 mod sites;
 
+mod prefix;
+
 mod admission;
 
 mod monitoring;

@@ -10,6 +10,7 @@ use ottla_broker::{Dialects, PageOptions};
 use ottla_env::Env;
 
 use crate::answer::{self, HttpResponse, TEXT};
+use crate::base_url::PrefixedPath;
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
@@ -101,7 +102,15 @@ async fn root(call: HttpCall) -> HttpResult<HttpResponse> {
         && answer::is_html_wanted(&call.head.headers)
     {
         *response.status_mut() = StatusCode::FOUND;
-        response.headers_mut().insert(LOCATION, HeaderValue::from_static("/console/"));
+        // Relative, because a proxy may have removed a prefix. Without a slash at its end, the prefix is no folder.
+        let arrived = call.head.extensions.get::<PrefixedPath>().map_or("", |path| &path.arrived);
+        let location = match arrived.rsplit('/').next().unwrap_or_default() {
+            "" => "console/".to_owned(),
+            last => format!("./{last}/console/"),
+        };
+        response
+            .headers_mut()
+            .extend(HeaderValue::try_from(location).map(|value| (LOCATION, value)));
     }
     Ok(response)
 }

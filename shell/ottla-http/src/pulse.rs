@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use ottla_broker::Monitor;
-use ottla_broker::activity::{
-    ActivitySample, GroupBacklog, NodeActivity, SAMPLE_EVERY_MS, SurveyScope, TopicActivity,
-};
-use ottla_client::{Client, Lane, Target};
+use ottla_broker::activity::{ActivitySample, NodeActivity, SAMPLE_EVERY_MS, TopicActivity};
+use ottla_client::admin::{GroupOverview, GroupSurvey, PartitionLag};
+use ottla_client::{Admin, Client, Lane, Target};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
@@ -28,6 +27,8 @@ const FRESH_MAX: Duration = Duration::from_secs(10);
 /// A page waits this long for a new pulse, and then takes the last one.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// A survey of the groups has several rounds, and waits once for each silent broker.
+const SURVEY_MAX: Duration = Duration::from_secs(10);
 /// While nobody looks, the lag is measured after 2000 times as long as the last measure took, within these limits.
 const IDLE_PAUSE_MIN: Duration = Duration::from_secs(30);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -42,11 +43,26 @@ pub(crate) struct ClusterPulse {
     pub(crate) at_ms: i64,
     fresh_until: MonoTime,
     pub(crate) groups: BTreeMap<Str, GroupBacklog>,
+    /// False if the survey of the groups has failed, or none has ended yet.
+    pub(crate) has_groups: bool,
     pub(crate) topics: BTreeMap<Str, TopicActivity>,
     /// The brokers that have answered.
     pub(crate) nodes: BTreeMap<i32, NodePulse>,
     /// Unfenced brokers whose answers are missing or incomplete.
     pub(crate) silent: BTreeSet<i32>,
+}
+
+pub(crate) struct GroupBacklog {
+    pub(crate) members: usize,
+    /// The topics in which the group has an offset, by name.
+    pub(crate) topics: Vec<TopicBacklog>,
+}
+
+/// The lag of one group in one topic, in records and as the age of the oldest. `None` if it is unknown.
+pub(crate) struct TopicBacklog {
+    pub(crate) topic: Str,
+    pub(crate) records: Option<i64>,
+    pub(crate) millis: Option<i64>,
 }
 
 pub(crate) struct NodePulse {
@@ -66,12 +82,20 @@ pub(crate) struct PulseKeeper {
 }
 
 impl PulseKeeper {
-    pub(crate) fn start(env: &OsEnv, monitor: &Arc<Monitor<OsEnv>>) -> PulseKeeper {
+    /// `client` acts as this node. The thread surveys the groups with it.
+    pub(crate) fn start(
+        client: Client<OsEnv>,
+        node_id: i32,
+        monitor: &Arc<Monitor<OsEnv>>,
+    ) -> PulseKeeper {
+        let env = client.env().clone();
         let ((orders, queue), (publish, latest)) =
             (mpsc::channel(1), watch::channel(Arc::default()));
         let is_outdated = Arc::default();
         let worker = PulseWorker {
             env: env.clone(),
+            node_id,
+            admin: Admin::new(client),
             monitor: Arc::clone(monitor),
             publish,
             is_outdated: Arc::clone(&is_outdated),
@@ -83,7 +107,7 @@ impl PulseKeeper {
                 () = worker.serve(queue) => {}
             }
         }));
-        PulseKeeper { env: env.clone(), orders, latest, is_outdated }
+        PulseKeeper { env, orders, latest, is_outdated }
     }
 
     /// `client` acts as the node.
@@ -105,6 +129,8 @@ impl PulseKeeper {
 
 struct PulseWorker {
     env: OsEnv,
+    node_id: i32,
+    admin: Admin<OsEnv>,
     monitor: Arc<Monitor<OsEnv>>,
     publish: watch::Sender<Arc<ClusterPulse>>,
     is_outdated: Arc<AtomicBool>,
@@ -138,7 +164,7 @@ impl PulseWorker {
                 }
                 Err(_) => {
                     self.publish.send_replace(Arc::default());
-                    self.monitor.group_backlogs(SurveyScope::OwnGroups).await;
+                    self.survey(self.admin.survey_groups_of(self.node_id)).await;
                     let took = self.env.now() - began;
                     pause = (took * IDLE_PAUSE_FACTOR).clamp(IDLE_PAUSE_MIN, IDLE_PAUSE_MAX);
                 }
@@ -155,10 +181,15 @@ impl PulseWorker {
             )
             .await
         };
-        let (reports, (groups, silent)) =
-            tokio::join!(biased; reports, self.monitor.group_backlogs(SurveyScope::Groups));
-        let mut pulse =
-            ClusterPulse { at_ms: self.env.wall_ms(), groups, silent, ..Default::default() };
+        let surveying = self.survey(self.admin.survey_groups(&|_| true));
+        let (reports, survey) = tokio::join!(biased; reports, surveying);
+        let mut pulse = ClusterPulse { at_ms: self.env.wall_ms(), ..Default::default() };
+        if let Some(GroupSurvey { groups, failed, .. }) = survey {
+            let incomplete = groups.iter().filter(|group| group.error.is_some());
+            pulse.silent.extend(incomplete.map(|group| group.listing.coordinator));
+            pulse.silent.extend(failed.into_keys());
+            (pulse.groups, pulse.has_groups) = (groups.iter().map(backlog).collect(), true);
+        }
         for (id, node, topics) in reports.into_iter().flatten() {
             pulse.nodes.insert(id, node);
             for (topic, part) in
@@ -178,6 +209,21 @@ impl PulseWorker {
         let now = self.env.now();
         pulse.fresh_until = now + ((now - began) * 10).clamp(FRESH_MIN, FRESH_MAX);
         pulse
+    }
+
+    /// Runs a survey of groups. Later samples of the history have the worst lag that it finds.
+    async fn survey(
+        &self,
+        surveying: impl Future<Output = ottla_client::Result<GroupSurvey>> + Send,
+    ) -> Option<GroupSurvey> {
+        // Every group is stored there.
+        if !self.monitor.image().topics.contains("__consumer_offsets") {
+            return Some(GroupSurvey::default());
+        }
+        let survey = self.env.timeout(SURVEY_MAX, surveying).await.ok()?.ok()?;
+        let worst = survey.groups.iter().filter_map(GroupOverview::lag_ms).max();
+        self.monitor.set_worst_lag(worst.unwrap_or(0));
+        Some(survey)
     }
 
     async fn report_of(
@@ -201,6 +247,24 @@ impl PulseWorker {
         let findings = NodeFinding::among(fields).unwrap_or_default();
         Some((id, NodePulse { history, dirs: answer.results, findings }, topics))
     }
+}
+
+/// With copies of the names, because each name of a survey holds a whole answer.
+fn backlog(group: &GroupOverview) -> (Str, GroupBacklog) {
+    let read = group.topics().filter(|(_, rows)| rows.iter().any(|row| row.committed.is_some()));
+    let topics = read.map(|(topic, rows)| {
+        let (records, millis) = lag_of(rows);
+        TopicBacklog { topic: topic.detach(), records, millis }
+    });
+    let backlog = GroupBacklog { members: group.members.len(), topics: topics.collect() };
+    (group.listing.group.detach(), backlog)
+}
+
+/// The unread records of some partitions, and the age of the oldest.
+pub(crate) fn lag_of(rows: &[PartitionLag]) -> (Option<i64>, Option<i64>) {
+    let unread = rows.iter().filter_map(PartitionLag::unread).reduce(i64::saturating_add);
+    let oldest = rows.iter().filter_map(|row| row.behind_ms).max();
+    (unread, oldest.filter(|ms| *ms > 0 || rows.iter().all(PartitionLag::is_timed)))
 }
 
 /// The nearest multiple of the time between samples.

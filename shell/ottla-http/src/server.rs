@@ -19,6 +19,7 @@ use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
 use crate::lone::LoneRegistry;
 use crate::places::PendingConnections;
+use crate::prefix::PathPrefixes;
 use crate::scrapes::MirrorPage;
 use crate::sites::SiteRules;
 use crate::table::RouteTable;
@@ -105,10 +106,11 @@ impl HttpServer {
         });
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let own_hosts = own_hosts.chain(advertised.transpose()?);
-        let rules = AdmissionRules::new(config, SiteRules::new(config, own_hosts));
+        let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts));
         let console_url = listeners.first().filter(|_| table.has_console && config.is_broker());
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
-        let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules });
+        let prefixes = PathPrefixes::new(config, &table.routes)?;
+        let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules, prefixes });
         let pending = Arc::new(PendingConnections::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];

@@ -1,26 +1,56 @@
 //! Keeps the pages of other sites out. A browser names such a page in `Origin`. A page whose own host name was pointed
 //! at this node (DNS rebinding) has no foreign origin, but it has a foreign `Host`.
+//!
+//! A proxy may replace `Host`, and over plain HTTP a browser does not say whether a page is the site's own. So the
+//! console's scripts send a header that a page of another site cannot send (ADR 52).
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method};
 use ottla_config::{Advertised, BrokerConfig};
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use parking_lot::Mutex;
 
+use crate::base_url;
 use crate::error::{HttpError, HttpResult};
 
 /// Host names with these endings are local: public DNS does not give them to another site.
-const LOCAL_ENDS: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
+const LOCAL_ENDS: [&str; 6] = [".localhost", ".local", ".internal", ".svc", ".home.arpa", ".test"];
+/// Before it lets a page of another site send this header, a browser asks the node. The console never agrees.
+const SCRIPT_HEADER: &str = "ottla-script";
+/// In this time the log gets each refusal once, and at most this many, each with at most this many bytes.
+const LOG_ROUND: Duration = Duration::from_secs(600);
+const LOGGED_MAX: usize = 16;
+const LOGGED_BYTES_MAX: usize = 512;
 
 pub(crate) struct SiteRules {
     origins: Vec<String>,
     hosts: Vec<String>,
+    env: OsEnv,
+    /// The end of the round, and its refusals.
+    logged: Mutex<(MonoTime, BTreeSet<String>)>,
+}
+
+/// The route that a request is for.
+#[derive(Clone, Copy)]
+pub(crate) struct SiteTarget {
+    /// A click on a link of any site may lead there.
+    pub(crate) may_navigate: bool,
+    pub(crate) is_console: bool,
 }
 
 impl SiteRules {
     /// `own_hosts` are further names of this machine.
-    pub(crate) fn new(config: &BrokerConfig, own_hosts: impl Iterator<Item = String>) -> SiteRules {
+    pub(crate) fn new(
+        env: &OsEnv,
+        config: &BrokerConfig,
+        own_hosts: impl Iterator<Item = String>,
+    ) -> SiteRules {
         let advertised =
             config.listeners.iter().filter_map(|listener| match &listener.advertised {
                 Advertised::At { host, .. } => Some(host.clone()),
@@ -37,33 +67,48 @@ impl SiteRules {
                 .chain(advertised)
                 .chain(own_hosts)
                 .collect(),
+            env: env.clone(),
+            logged: Mutex::default(),
         }
     }
 
-    /// Returns the headers that let a page of an allowed other site read the answer. `may_navigate` admits a click on
-    /// a link of any site.
+    /// An error that names a setting. The operator gets it too, because a page or a program may hide it.
+    pub(crate) fn refusal(&self, code: u32, text: String) -> HttpError {
+        let (now, line) = (self.env.now(), &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);
+        let (until, lines) = &mut *self.logged.lock();
+        if now >= *until {
+            (*until, *lines) = (now + LOG_ROUND, BTreeSet::new());
+        }
+        if lines.len() < LOGGED_MAX && lines.insert(line.to_owned()) {
+            tracing::warn!("an HTTP request is refused: {}", line.escape_debug());
+        }
+        HttpError::new(code, text)
+    }
+
+    /// Returns the headers that let a page of an allowed other site read the answer.
     pub(crate) fn check_origin(
         &self,
         head: &Parts,
-        may_navigate: bool,
+        target: SiteTarget,
         has_login: bool,
     ) -> HttpResult<HeaderMap> {
         let headers = &head.headers;
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
         let refused = |site: &str| {
             let advice = "add its origin to ottla.http.allowed.origins";
-            HttpError::new(403, format!("a page of {site} may not call this node; {advice}"))
+            self.refusal(403, format!("a page of {site} may not call this node; {advice}"))
         };
         let mut granted = HeaderMap::new();
         let Some(origin) = text("origin") else {
             // Images, scripts and frames come without an origin.
             let is_foreign = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site"));
-            let is_link = may_navigate && text("sec-fetch-dest") == Some("document");
+            let is_link = target.may_navigate && text("sec-fetch-dest") == Some("document");
             return if is_foreign && !is_link { Err(refused("another site")) } else { Ok(granted) };
         };
         let is_own = match text("sec-fetch-site") {
             Some(site) => site == "same-origin",
-            None => origin.split_once("://").is_some_and(|(_, host)| Some(host) == text("host")),
+            None if target.is_console && is_from_script(headers) => origin.contains("://"),
+            None => is_asked_site(origin, headers),
         };
         if self.origins.iter().any(|allowed| allowed.eq_ignore_ascii_case(origin)) {
             granted.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, headers[header::ORIGIN].clone());
@@ -83,8 +128,20 @@ impl SiteRules {
 
     /// For callers without a login. A browser sends a login only to the host that it belongs to.
     pub(crate) fn check_host(&self, headers: &HeaderMap) -> HttpResult<()> {
-        let Some(host) = headers.get(header::HOST) else { return Ok(()) };
-        let host = String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase();
+        let text = |name: &str| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()));
+        // Behind a proxy only the origin may have the name that the browser has used. A browser that sends
+        // `Sec-Fetch-Site` has checked that name's certificate, or is on this machine.
+        let origin = text("origin").filter(|origin| {
+            let is_allowed =
+                |allowed: &String| allowed == "*" || allowed.eq_ignore_ascii_case(origin);
+            !headers.contains_key("sec-fetch-site") && !self.origins.iter().any(is_allowed)
+        });
+        let (host, page) = (text("host"), origin.as_deref().and_then(authority));
+        host.as_deref().into_iter().chain(page).try_for_each(|host| self.check_name(host))
+    }
+
+    fn check_name(&self, host: &str) -> HttpResult<()> {
+        let host = host.to_ascii_lowercase();
         let name = host.split(':').next().unwrap_or_default();
         let is_local = host.starts_with('[')
             || !name.contains('.')
@@ -93,11 +150,31 @@ impl SiteRules {
         if is_local || self.hosts.iter().any(|own| own == "*" || own.eq_ignore_ascii_case(name)) {
             return Ok(());
         }
-        Err(HttpError::new(
+        Err(self.refusal(
             403,
             format!("{name} is not a name of this node; add it to ottla.http.allowed.hosts"),
         ))
     }
+}
+
+/// Whether an origin has the host and the port that the browser has asked for, directly or at the first proxy.
+fn is_asked_site(origin: &str, headers: &HeaderMap) -> bool {
+    let Some(own) = authority(origin) else { return false };
+    let asked = base_url::of_request(headers, false, "", "");
+    headers.get(header::HOST).is_some_and(|host| host.as_bytes() == own.as_bytes())
+        || authority(&asked).is_some_and(|asked| asked.eq_ignore_ascii_case(own))
+}
+
+/// The host and the port of a URL, without a port that is its scheme's usual one.
+fn authority(url: &str) -> Option<&str> {
+    let (scheme, rest) = url.split_once("://")?;
+    let whole = rest.split('/').next().filter(|whole| !whole.is_empty())?;
+    Some(whole.strip_suffix(if scheme == "https" { ":443" } else { ":80" }).unwrap_or(whole))
+}
+
+/// Whether one of the console's scripts has sent the request.
+pub(crate) fn is_from_script(headers: &HeaderMap) -> bool {
+    headers.contains_key(SCRIPT_HEADER)
 }
 
 /// A browser sends such a request with its own logins, and does not ask first whether the node allows that.

@@ -41,9 +41,13 @@ impl StartedNode {
         let gateway = broker.callers();
         let scrapes = Scrapes::start(env, broker.monitor(), mirror);
         let has_console = gateway.config().ottla.console && scrapes.monitor.is_broker();
+        let pulse = has_console.then(|| {
+            let client = ottla_on_os::client_of(&gateway, &HttpCaller::node());
+            PulseKeeper::start(client, gateway.config().node_id, &scrapes.monitor)
+        });
         StartedNode {
             env: env.clone(),
-            pulse: has_console.then(|| PulseKeeper::start(env, &scrapes.monitor)),
+            pulse,
             scrapes,
             schemas: broker.schemas().cloned(),
             memory: HttpMemory::new(gateway.memory_bytes()),

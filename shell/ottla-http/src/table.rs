@@ -89,8 +89,13 @@ impl RouteTable {
 }
 
 fn document_route(table: Weak<RouteTable>) -> HttpRoute {
-    HttpRoute::new((Method::GET, "/openapi.json"), RouteRight::Open, "This document", move |_| {
-        let document = table.upgrade().map(|table| openapi::document(&table.routes));
+    HttpRoute::new((Method::GET, "/openapi.json"), RouteRight::Open, "This document", move |call| {
+        let mut document = table.upgrade().map(|table| openapi::document(&table.routes));
+        // Without a server, the paths of the document begin at the root of its host.
+        let url = call.base_url();
+        if let Some(document) = document.as_mut().filter(|_| url.matches('/').count() > 2) {
+            document["servers"] = serde_json::json!([{ "url": url }]);
+        }
         std::future::ready(answer::json(JSON, &document))
     })
 }

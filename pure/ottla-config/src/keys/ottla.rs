@@ -86,6 +86,9 @@ keys! {
         /// URL by which HTTP callers reach this very node, such as `https://kafka-1.example:9443`. Consumer instances
         /// and links name it. By default they name the address of the request, which may be that of a balancer.
         http_advertised_url: Option<String> = null, Check::NonEmpty, "ottla.http.advertised.url", ReadOnly, Low;
+        /// Path below which a proxy shows this node, such as `/kafka`. The node serves all routes with and without it,
+        /// and the URLs in its answers have it.
+        http_path: Option<String> = null, Check::NonEmpty, "ottla.http.path", ReadOnly, Low;
         /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
         /// on a loopback address of a node that has neither logins nor ACLs.
         http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium;

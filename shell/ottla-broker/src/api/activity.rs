@@ -1,4 +1,4 @@
-//! This node's report for the console.
+//! This node's reports for the console, and on its waits.
 
 use std::sync::Arc;
 
@@ -18,6 +18,20 @@ pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField>
         let topics = reader.partitions.topics();
         let topics = topics.iter().map(|topic| (topic.name.to_string(), of_topic(topic))).collect();
         NodeActivity { now_ms, history, topics }.field()
+    });
+    reading.await.ok()
+}
+
+/// Looks at each partition, so it does not run on a network thread either. `None` if the node stops.
+pub(super) async fn waits_field<E: Env>(node: &Arc<Node<E>>) -> Option<RawTaggedField> {
+    // A node without HTTP measures no times before this question.
+    node.meters.start_clock(node.env.clone());
+    let reader = Arc::clone(node);
+    let reading = node.env.run_blocking(move || {
+        for topic in reader.partitions.topics() {
+            topic.partitions().for_each(|partition| partition.note_slowest_replica());
+        }
+        reader.meters.wait_report(reader.identity.node_id, reader.env.now()).field()
     });
     reading.await.ok()
 }

@@ -11,6 +11,9 @@ use crate::meters::PeerTraits;
 use crate::security::audit::AuditSource;
 use crate::telemetry::TelemetryClient;
 
+/// The client id of the calls that a node makes for its HTTP callers.
+pub(crate) const HTTP_CLIENT_ID: &str = "ottla-http";
+
 /// Everything that a handler learns about a request besides its body. Each connection has one and updates it with each
 /// request.
 #[derive(Debug, Clone)]

@@ -1,32 +1,23 @@
-//! Ottla's use of ListOffsets in reverse: a client names offsets, and gets the timestamps of the records there (ADR 21).
+//! Ottla's use of ListOffsets in reverse: a client names offsets, and gets the next record behind each (ADR 21).
 //!
 //! The request has the replica id [`TIME_ASKER`], and each offset as a negative position that Kafka does not define. So Kafka
 //! and earlier releases answer with an error. A partition may be named several times. The answer repeats each offset, and
-//! leaves out those whose time was not found within `timeout_ms`.
+//! leaves out those whose record was not found within `timeout_ms`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::extensions::{NO_RECORD, TIME_ASKER, reflected};
+use ottla_client::extensions::{TIME_ASKER, reflected};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::list_offsets_request::ListOffsetsTopic;
-use ottla_protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsTopicResponse;
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::context::RequestContext;
 use crate::node::Node;
-use crate::partition::record_times::{RecordTime, RecordTimes};
+use crate::partition::record_times::RecordTimes;
 
 const TIMEOUT_MAX_MS: i32 = 1000;
-
-pub(crate) fn time_in(answer: &ListOffsetsPartitionResponse) -> RecordTime {
-    match answer.timestamp {
-        NO_RECORD => RecordTime::NoRecord,
-        timestamp => RecordTime::At(timestamp),
-    }
-}
 
 pub(super) fn is_asked(context: &RequestContext, request: &ListOffsetsRequest) -> bool {
     request.replica_id == TIME_ASKER && context.version > 0
@@ -61,16 +52,8 @@ fn of_topic<E: Env>(
     let partitions = topic.partitions.iter().filter_map(|asked| {
         let (partition_index, offset) = (asked.partition_index, reflected(asked.timestamp));
         let partition = hosted.as_ref()?.partition(partition_index)?;
-        let timestamp = match times.find(partition, offset, node.env.now() < deadline)? {
-            RecordTime::NoRecord => NO_RECORD,
-            RecordTime::At(timestamp) => timestamp,
-        };
-        Some(ListOffsetsPartitionResponse {
-            partition_index,
-            offset,
-            timestamp,
-            ..Default::default()
-        })
+        let next = times.find(partition, offset, || node.env.now() < deadline)?;
+        Some(next.answer(partition_index, offset))
     });
     ListOffsetsTopicResponse {
         partitions: partitions.collect(),

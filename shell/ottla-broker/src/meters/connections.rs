@@ -1,14 +1,17 @@
-//! Counts of connections, and the request that each connection is timing.
+//! Counts of connections, and the request and the waits that each connection is timing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_client::wait_report::{WaitCause, WaitSide};
 use ottla_env::{Distribution, MonoTime};
 use parking_lot::Mutex;
 
-use super::{Counter, Gauge, NodeMeters, RequestKind, TimedRequest, shortened};
+use super::{
+    AwaitedThing, Counter, Gauge, NodeMeters, OpenWait, RequestKind, TimedRequest, shortened,
+};
 
 /// A busy connection times one of this many requests. A prime, so that bursts have no fixed place in the sample.
 const SAMPLE_EVERY: u32 = 17;
@@ -83,11 +86,21 @@ impl ConnectionMeters {
 pub(crate) struct PeerTraits {
     pub(crate) software: OnceLock<Arc<ClientSoftware>>,
     is_follower: AtomicBool,
+    has_backlog: AtomicBool,
 }
 
 impl PeerTraits {
     pub(crate) fn set_follower(&self, is_follower: bool) {
         self.is_follower.store(is_follower, Relaxed);
+    }
+
+    pub(crate) fn set_backlog(&self, has_backlog: bool) {
+        self.has_backlog.store(has_backlog, Relaxed);
+    }
+
+    /// Whether the answer to the last fetch had no room for all records.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.has_backlog.load(Relaxed)
     }
 
     /// Whether the last fetch was a follower's.
@@ -106,6 +119,15 @@ pub(crate) struct ConnectionMeter {
     timed: Option<(Box<TimedRequest>, RequestKind)>,
     /// The acknowledgements until the timed request has its answer, then the bytes until that is sent.
     missing: usize,
+    /// That of the last produce or fetch request. `None` before the first, and for a follower.
+    side: Option<WaitSide>,
+    /// The consumer's own time begins when its socket has taken the answer.
+    has_backlog: bool,
+    /// For the disk or the replicas, on behalf of the oldest produce request.
+    commit_wait: Option<OpenWait>,
+    /// For the client's socket, or for its next fetch.
+    client_wait: Option<OpenWait>,
+    quota_wait: Option<OpenWait>,
 }
 
 impl NodeMeters {
@@ -127,6 +149,11 @@ impl NodeMeters {
             due_at: MonoTime::default(),
             timed: None,
             missing: 0,
+            side: None,
+            has_backlog: false,
+            commit_wait: None,
+            client_wait: None,
+            quota_wait: None,
         }
     }
 }
@@ -162,9 +189,65 @@ impl ConnectionMeter {
         (self.timed, self.missing) = (Some((timed, kind)), unacknowledged);
     }
 
+    /// A produce or fetch request has arrived.
+    #[inline]
+    pub(crate) fn asked(&mut self, side: WaitSide) {
+        self.side = Some(side);
+        if self.client_wait.is_some() && !self.is_backed_up {
+            self.client_wait = None;
+        }
+    }
+
+    /// A fetch has its answer. `has_backlog` says that a consumer could get more records at once.
+    pub(crate) fn fetched(&mut self, is_follower: bool, has_backlog: bool) {
+        self.side = (!is_follower).then_some(WaitSide::Fetch);
+        self.has_backlog = has_backlog && self.quota_wait.is_none();
+    }
+
+    /// Begins a wait of this connection's requests. A first request that waits is large, so it has records.
+    pub(crate) fn begin_wait(&self, cause: WaitCause) -> Option<OpenWait> {
+        self.meters.begin_wait(self.side.unwrap_or(WaitSide::Produce), AwaitedThing::Known(cause))
+    }
+
+    /// Whether to begin a wait for an acknowledgement. A timed request has one too, so that a first report already has
+    /// most of those that hang.
+    #[inline]
+    pub(crate) fn lacks_commit_wait(&self, now: MonoTime) -> bool {
+        (self.timed.is_some() || self.meters.waits.is_watched(now)) && self.commit_wait.is_none()
+    }
+
+    /// It ends with the next acknowledgement.
+    pub(crate) fn begin_commit_wait(&mut self, awaited: AwaitedThing) {
+        self.commit_wait = self.meters.begin_wait(WaitSide::Produce, awaited);
+    }
+
+    /// The disk holds up the whole connection. The replicas are not to blame for that time.
+    pub(crate) fn begin_disk_wait(&self) -> Option<OpenWait> {
+        let wait = self.begin_wait(WaitCause::Disk)?;
+        self.commit_wait.iter().for_each(|earlier| wait.interrupt(earlier));
+        Some(wait)
+    }
+
+    /// Begins or ends the time for which a quota keeps the connection unread.
+    pub(crate) fn set_muted(&mut self, is_muted: bool) {
+        self.quota_wait =
+            self.side.filter(|_| is_muted).and_then(|_| self.begin_wait(WaitCause::Quota));
+    }
+
+    /// The socket has filled up, or has taken an answer after which the consumer has more to read.
+    #[inline(never)]
+    fn wait_for_client(&mut self) {
+        let cause = match self.is_backed_up {
+            true => Some(WaitCause::Socket),
+            false => std::mem::take(&mut self.has_backlog).then_some(WaitCause::Consumer),
+        };
+        self.client_wait = self.side.and(cause).and_then(|cause| self.begin_wait(cause));
+    }
+
     /// The oldest Produce request gets its answer.
     #[inline]
     pub(crate) fn acknowledged(&mut self) {
+        self.commit_wait = None;
         if let Some((timed, _)) = &mut self.timed
             && timed.answered.is_none()
         {
@@ -192,6 +275,9 @@ impl ConnectionMeter {
         if self.is_backed_up == is_all {
             self.is_backed_up = !is_all;
             self.meters.connections.backed_up.add(if is_all { -1 } else { 1 });
+            self.wait_for_client();
+        } else if self.has_backlog && is_all {
+            self.wait_for_client();
         }
         if let Some((timed, kind)) = &self.timed
             && timed.sending.is_some()

@@ -405,11 +405,11 @@ catalogue! {
         COMMITTED: Gauge[consumergroup, topic, partition] = "kafka_consumergroup_current_offset";
         /// Sum of the committed offsets.
         COMMITTED_SUM: Gauge[consumergroup, topic] = "kafka_consumergroup_current_offset_sum";
-        /// Offsets from the committed one to the high watermark; never negative.
+        /// Offsets from the first record that the group has yet to read to the high watermark.
         LAG: Gauge[consumergroup, topic, partition] = "kafka_consumergroup_lag";
         /// Sum of the lags.
         LAG_SUM: Gauge[consumergroup, topic] = "kafka_consumergroup_lag_sum";
-        /// Age of the first record that the group has not committed; 0 if there is none.
+        /// Age of the first record that the group has yet to read; 0 if there is none.
         LAG_SECONDS: Gauge[consumergroup, topic, partition] = "kafka_consumergroup_lag_seconds";
         /// The largest lag in seconds.
         LAG_SECONDS_MAX: Gauge[consumergroup, topic] = "kafka_consumergroup_max_lag_seconds";

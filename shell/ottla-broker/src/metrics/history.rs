@@ -1,15 +1,12 @@
-//! Takes the samples of the console's plots, and sums up the lag of groups.
+//! Takes the samples of the console's plots.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
-use ottla_protocol::Str;
 
 use super::Monitor;
-use super::survey::{self, ClusterSurvey, SurveyedGroup};
-use crate::activity::{ActivitySample, GroupBacklog, SurveyScope, TopicBacklog};
+use crate::activity::ActivitySample;
 
 impl<E: Env> Monitor<E> {
     /// The current metadata.
@@ -48,43 +45,8 @@ impl<E: Env> Monitor<E> {
         });
     }
 
-    /// The groups, and the brokers whose answers are missing. Later samples have the worst lag that this finds.
-    pub async fn group_backlogs(
-        &self,
-        scope: SurveyScope,
-    ) -> (BTreeMap<Str, GroupBacklog>, BTreeSet<i32>) {
-        if !self.image().topics.contains("__consumer_offsets") {
-            return Default::default();
-        }
-        let survey = survey::take(self, scope).await;
-        let groups: BTreeMap<_, _> =
-            survey.groups.iter().map(|(id, group)| (id.clone(), backlog(&survey, group))).collect();
-        let worst =
-            groups.values().flat_map(|group| &group.topics).filter_map(|topic| topic.millis).max();
-        self.node.meters.history.lock().worst_lag_ms = worst.unwrap_or(0);
-        (groups, survey.silent)
+    /// Sets the age of the oldest unread record for the later samples.
+    pub fn set_worst_lag(&self, millis: i64) {
+        self.node.meters.history.lock().worst_lag_ms = millis;
     }
-}
-
-fn backlog(survey: &ClusterSurvey, group: &SurveyedGroup) -> GroupBacklog {
-    let mut topics: Vec<TopicBacklog> = Vec::new();
-    for (&place, &committed) in &group.offsets {
-        let (topic, (records, millis)) =
-            (&survey.partitions[place].topic, survey.lag(place, committed));
-        match topics.last_mut().filter(|last| last.topic == *topic) {
-            // Clients may commit any number, so the sums must not overflow.
-            Some(sum) => {
-                sum.committed_sum = sum.committed_sum.saturating_add(committed);
-                sum.records = sum.records.into_iter().chain(records).reduce(i64::saturating_add);
-                sum.millis = sum.millis.max(millis);
-            }
-            None => topics.push(TopicBacklog {
-                topic: topic.clone(),
-                committed_sum: committed,
-                records,
-                millis,
-            }),
-        }
-    }
-    GroupBacklog { members: group.members, topics }
 }

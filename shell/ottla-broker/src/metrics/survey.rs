@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::admin::UnreadRecords;
+use ottla_client::extensions::NextRecord;
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_protocol::Str;
 
 use super::Monitor;
-use crate::activity::SurveyScope;
 use crate::drivers::together;
-use crate::partition::record_times::RecordTime;
 
 mod groups;
 mod offsets;
@@ -27,7 +27,7 @@ pub(super) struct ClusterSurvey {
     pub(super) partitions: Vec<SurveyedPartition>,
     pub(super) groups: BTreeMap<Str, SurveyedGroup>,
     /// By the place in `partitions` and a committed offset.
-    pub(super) times: BTreeMap<(usize, i64), RecordTime>,
+    pub(super) times: BTreeMap<(usize, i64), NextRecord>,
     /// Brokers whose answers are missing or incomplete.
     pub(super) silent: BTreeSet<i32>,
     pub(super) now_ms: i64,
@@ -39,7 +39,6 @@ pub(super) struct SurveyedPartition {
     pub(super) state: Arc<PartitionRegistration>,
     /// The log start offset and the high watermark.
     pub(super) bounds: Option<(i64, i64)>,
-    is_wanted: bool,
 }
 
 #[derive(Default)]
@@ -49,25 +48,16 @@ pub(super) struct SurveyedGroup {
     pub(super) offsets: BTreeMap<usize, i64>,
 }
 
-pub(super) async fn take<E: Env>(monitor: &Monitor<E>, scope: SurveyScope) -> ClusterSurvey {
+pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
     let env = &monitor.node.env;
     let mut survey = ClusterSurvey::of(monitor.node.metadata.image());
     let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
     // Committed offsets come before the ends of the logs, so that they are never ahead of them.
-    let is_asked =
-        |id: &&i32| scope != SurveyScope::OwnGroups || **id == monitor.node.identity.node_id;
-    let asked: Vec<i32> = live.iter().filter(is_asked).copied().collect();
-    let rounds = asked.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
-    for (id, found) in asked.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
+    let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
+    for (id, found) in live.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
         let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
         survey.groups.extend(groups);
         survey.silent.extend((!is_complete).then_some(id));
-    }
-    if scope != SurveyScope::Everything {
-        survey.partitions.iter_mut().for_each(|partition| partition.is_wanted = false);
-        for place in survey.groups.values().flat_map(|group| group.offsets.keys()) {
-            survey.partitions[*place].is_wanted = true;
-        }
     }
     let rounds =
         live.iter().map(|id| env.timeout(ROUND_MAX, offsets::bounds(monitor, &survey, *id)));
@@ -76,7 +66,7 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>, scope: SurveyScope) -> Cl
             survey.partitions[place].bounds = Some(bounds);
         }
     }
-    let unknown = survey.partitions.iter().filter(|one| one.is_wanted && one.bounds.is_none());
+    let unknown = survey.partitions.iter().filter(|one| one.bounds.is_none());
     survey.silent.extend(unknown.map(|partition| partition.state.leader));
     let behind = survey.behind();
     let rounds = behind
@@ -97,7 +87,6 @@ impl ClusterSurvey {
                 index: *index,
                 state: Arc::clone(state),
                 bounds: None,
-                is_wanted: true,
             }));
         }
         let (groups, times, silent) = Default::default();
@@ -119,13 +108,10 @@ impl ClusterSurvey {
 
     /// The lag of an offset that is committed at a place, in records and in milliseconds.
     pub(super) fn lag(&self, place: usize, committed: i64) -> (Option<i64>, Option<i64>) {
-        let records = self.partitions[place].bounds.map(|(_, end)| (end - committed).max(0));
-        let millis = match (records, self.times.get(&(place, committed))) {
-            (Some(0), _) | (_, Some(RecordTime::NoRecord)) => Some(0),
-            (_, Some(RecordTime::At(time @ 0..))) => Some(self.now_ms.saturating_sub(*time).max(0)),
-            _ => None,
-        };
-        (records, millis)
+        let Some((start, end)) = self.partitions[place].bounds else { return (None, None) };
+        let next = self.times.get(&(place, committed)).copied();
+        let unread = UnreadRecords::of(committed.max(start), end, next, self.now_ms);
+        (Some(unread.count), unread.age_ms)
     }
 
     /// The places and committed offsets that are below the high watermark, by leader and in order.

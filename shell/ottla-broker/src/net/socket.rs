@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
+use ottla_client::wait_report::WaitCause;
 use ottla_env::Stream;
 use ottla_tls::TlsSession;
 use tokio::io::{AsyncReadExt, ReadBuf};
@@ -199,7 +200,17 @@ impl<S: Stream> Socket<S> {
 
     /// Reads the bytes that have arrived. Waits if the node's budget has no memory for them.
     async fn receive(&mut self, frame_max: usize) -> Result<usize, SocketError> {
-        let room = self.intake.buffer(frame_max).await?;
+        let room = {
+            let (mut buffer, mut wait) = (pin!(self.intake.buffer(frame_max)), None);
+            let timed = poll_fn(|cx| {
+                let polled = buffer.as_mut().poll(cx);
+                if polled.is_pending() && wait.is_none() {
+                    wait = self.meter.begin_wait(WaitCause::Memory);
+                }
+                polled
+            });
+            timed.await?
+        };
         let received = poll_fn(|cx| {
             let read = match &mut self.session {
                 None => pin!(self.stream.read_buf(room)).poll(cx),

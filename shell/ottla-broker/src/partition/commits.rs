@@ -5,15 +5,19 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
 use ottla_protocol::ErrorCode;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
+use crate::meters::SlowestReplica;
+
 /// Stands for no leadership: nothing can wait.
 const NO_EPOCH: i32 = -1;
+/// Stands for a replica that is not known.
+pub(super) const NO_REPLICA: i32 = -1;
 
 /// The waits of one request or coordinator.
 pub(crate) struct Ticket {
@@ -21,6 +25,14 @@ pub(crate) struct Ticket {
     outcomes: Mutex<Outcomes>,
     /// Wakes the holder, which may have several tickets.
     notify: Arc<Notify>,
+    /// The replica that was last known to hold up one of the waits.
+    slowest: AtomicI32,
+}
+
+impl SlowestReplica for Ticket {
+    fn slowest(&self) -> i32 {
+        self.slowest.load(Ordering::Relaxed)
+    }
 }
 
 /// The outcome of each wait. `None` while it is pending.
@@ -30,7 +42,8 @@ impl Ticket {
     /// Creates a ticket for this many partitions.
     pub(crate) fn new(places: usize, notify: Arc<Notify>) -> Arc<Ticket> {
         let outcomes = Mutex::new(SmallVec::from_elem(None, places));
-        Arc::new(Ticket { left: AtomicUsize::new(places), outcomes, notify })
+        let slowest = AtomicI32::new(NO_REPLICA);
+        Arc::new(Ticket { left: AtomicUsize::new(places), outcomes, notify, slowest })
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -66,6 +79,8 @@ pub(crate) struct Commits {
     waiting: Mutex<PartitionWaits>,
     /// Whether there are any, so that a move of the high watermark needs no lock if there are none.
     is_awaited: AtomicBool,
+    /// The replica whose progress has moved the high watermark last.
+    raised_by: AtomicI32,
 }
 
 struct PartitionWaits {
@@ -88,7 +103,8 @@ struct CommitWait {
 impl Default for Commits {
     fn default() -> Commits {
         let waiting = PartitionWaits { epoch: NO_EPOCH, waits: None };
-        Commits { waiting: Mutex::new(waiting), is_awaited: AtomicBool::new(false) }
+        let (is_awaited, raised_by) = (AtomicBool::new(false), AtomicI32::new(NO_REPLICA));
+        Commits { waiting: Mutex::new(waiting), is_awaited, raised_by }
     }
 }
 
@@ -118,11 +134,29 @@ impl Commits {
         }
         let mut waiting = self.waiting.lock();
         let waits = &mut waiting.waits.get_or_insert_default().queue;
+        let raised_by = self.raised_by.load(Ordering::Relaxed);
         while waits.front().is_some_and(|wait| wait.offset < high_watermark) {
             let wait = waits.pop_front().expect("the queue has a first wait");
+            if raised_by != NO_REPLICA {
+                wait.ticket.slowest.store(raised_by, Ordering::Relaxed);
+            }
             wait.ticket.settle(wait.place, outcome);
         }
         self.is_awaited.store(!waits.is_empty(), Ordering::SeqCst);
+    }
+
+    /// Names the replica whose progress is about to move the high watermark.
+    pub(super) fn set_raised_by(&self, replica: i32) {
+        self.raised_by.store(replica, Ordering::Relaxed);
+    }
+
+    /// Tells the tickets that still wait which replica holds them up. Calls `slowest` only if there are any.
+    pub(super) fn note_slowest(&self, slowest: impl FnOnce() -> Option<i32>) {
+        let is_awaited = self.is_awaited.load(Ordering::SeqCst);
+        let Some(replica) = is_awaited.then(slowest).flatten() else { return };
+        for wait in self.waiting.lock().waits.iter().flat_map(|waits| &waits.queue) {
+            wait.ticket.slowest.store(replica, Ordering::Relaxed);
+        }
     }
 
     /// Starts a leader epoch. All waits of the previous one fail.

@@ -13,7 +13,7 @@ use ottla_replica::{Follower, IsrMember, Leader, PartitionState};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::commits::Ticket;
+use super::commits::{NO_REPLICA, Ticket};
 use super::replica::{Replica, ReplicaRole, RoleKind};
 use super::replica_context::ReplicaContext;
 use super::watchers::PartitionWatchers;
@@ -157,6 +157,17 @@ impl<E: Env> HostedPartition<E> {
         commits.wait(epoch, offset, ticket, place);
         // The high watermark may have passed the offset before the wait was added.
         commits.passed(self.log.offsets().high_watermark, Ok(()));
+    }
+
+    /// Tells the requests that wait for a commit which of the in-sync replicas has the fewest records.
+    pub(crate) fn note_slowest_replica(&self) {
+        let slowest = |leader: &Leader| {
+            let in_sync = leader.followers().filter(|id| leader.isr().maximal_contains(*id));
+            let followers = in_sync.map(|id| (leader.position_of(id), id));
+            let own = (Some(self.log.offsets().durable_end), self.replica.node_wide.node_id());
+            followers.fold(own, |least, one| if one.0 < least.0 { one } else { least }).1
+        };
+        self.replica.commits.note_slowest(|| self.with_leader(slowest));
     }
 
     /// Makes this node the leader, or updates its leadership, as the metadata says.
@@ -363,6 +374,12 @@ impl<E: Env> HostedPartition<E> {
     pub(super) fn step(&self, leader: &mut Leader, event: leader::LeaderEvent<'_>) {
         let mut actions = Vec::new();
         leader.handle(self.replica.node_wide.now_ms(), event, &mut actions);
+        if !actions.is_empty() {
+            self.replica.commits.set_raised_by(match event {
+                leader::LeaderEvent::Fetched(fetch) => fetch.replica,
+                _ => NO_REPLICA,
+            });
+        }
         self.carry_out(leader, &actions);
     }
 

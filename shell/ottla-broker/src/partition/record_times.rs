@@ -1,7 +1,9 @@
-//! Finds the timestamp of the next record that a consumer at some offset would get. Reads the disk.
+//! Finds the next record that a consumer at some offset would get, with its timestamp. Passes over deleted and aborted
+//! records, and over markers. Reads the disk.
 
 use std::collections::BTreeMap;
 
+use ottla_client::extensions::NextRecord;
 use ottla_env::Env;
 use ottla_protocol::records::{batches, records};
 
@@ -9,80 +11,96 @@ use super::hosted::HostedPartition;
 use super::replica_context::PartitionKey;
 use crate::log::ReadOptions;
 
-/// Limit for the remembered timestamps of one generation.
+/// Limit for the remembered searches of one generation.
 const REMEMBERED_MAX: usize = 128 << 10;
-/// Limit for the reads that find only transaction markers.
-const READS_MAX: usize = 16;
-const READ_BYTES: usize = 1024;
+/// The first read is small, because it usually finds the record. Each further one is twice as large.
+const READ_BYTES_MIN: usize = 1024;
+const READ_BYTES_MAX: usize = 1 << 20;
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecordTime {
-    /// Milliseconds since 1970. Negative if the record has no timestamp.
-    At(i64),
-    /// Only transaction markers follow, or nothing.
-    NoRecord,
-}
-
-/// Remembers timestamps, so that a group that stands still costs one read.
+/// Remembers searches, so that a group that stands still costs one read.
 #[derive(Default)]
 pub(crate) struct RecordTimes {
-    newer: RememberedTimes,
-    older: RememberedTimes,
+    newer: RememberedSearches,
+    older: RememberedSearches,
 }
 
-/// By partition, leader epoch and offset: an unclean election may give an offset to another record. The value has the
-/// high watermark at the time of the read.
-type RememberedTimes = BTreeMap<(PartitionKey, i32, i64), (RecordTime, i64)>;
+/// By partition, leader epoch and offset: an unclean election may give an offset to another record.
+type RememberedSearches = BTreeMap<(PartitionKey, i32, i64), NextSearch>;
+
+#[derive(Clone, Copy)]
+struct NextSearch {
+    /// The search has passed over all offsets below.
+    offset: i64,
+    /// The timestamp of the record at `offset`, if the search has found one there.
+    timestamp: Option<i64>,
+    /// The record counts up to this high watermark. Beyond that, its transaction may have been aborted.
+    holds_to: i64,
+}
 
 impl RecordTimes {
-    /// `None` if the log cannot be read, or the time is not remembered and `may_read` is false.
+    /// `None` if the log cannot be read, or if `may_read` ends the search. The next call goes on from there.
     pub(crate) fn find<E: Env>(
         &mut self,
         partition: &HostedPartition<E>,
         offset: i64,
-        may_read: bool,
-    ) -> Option<RecordTime> {
+        may_read: impl Fn() -> bool,
+    ) -> Option<NextRecord> {
         let offsets = partition.log.offsets();
         let (from, end) = (offset.max(offsets.log_start), offsets.high_watermark);
         let key = ((partition.topic_id(), partition.index()), partition.leader_epoch(), from);
-        let time = match self.newer.get(&key).copied().or_else(|| self.older.remove(&key)) {
-            Some((time, then)) if time != RecordTime::NoRecord || then == end => time,
-            _ if may_read => read(partition, from, end)?,
-            _ => return None,
-        };
+        let known = self.newer.get(&key).copied().or_else(|| self.older.remove(&key));
+        let mut search = known.unwrap_or(NextSearch { offset: from, timestamp: None, holds_to: 0 });
+        let mut max_bytes = READ_BYTES_MIN;
+        while (search.timestamp.is_none() || search.holds_to < end)
+            && search.offset < end
+            && may_read()
+        {
+            let options = ReadOptions { max_bytes, min_one_batch: true, upper: end };
+            let Some((offset, timestamp)) = read(partition, search.offset, &options) else { break };
+            let holds_to = if offset < offsets.last_stable { i64::MAX } else { end };
+            search = NextSearch { offset, timestamp, holds_to };
+            max_bytes = (max_bytes * 2).min(READ_BYTES_MAX);
+        }
         if self.newer.len() >= REMEMBERED_MAX {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(key, (time, end));
-        Some(time)
+        self.newer.insert(key, search);
+        match search.timestamp {
+            Some(timestamp) => Some(NextRecord::At { offset: search.offset, timestamp }),
+            None => (search.offset >= end).then_some(NextRecord::Nothing),
+        }
     }
 }
 
-fn read<E: Env>(partition: &HostedPartition<E>, mut from: i64, upper: i64) -> Option<RecordTime> {
-    let options = ReadOptions { max_bytes: READ_BYTES, min_one_batch: true, upper };
-    for _ in 0..READS_MAX {
-        if from >= upper {
-            return Some(RecordTime::NoRecord);
+/// The offset and the timestamp of the first record in one read. Without one, the offset behind the read.
+fn read<E: Env>(
+    partition: &HostedPartition<E>,
+    from: i64,
+    options: &ReadOptions,
+) -> Option<(i64, Option<i64>)> {
+    let slices = partition.log.read_blocking(from, options).ok()?;
+    let next = if slices.next_offset > from { slices.next_offset } else { options.upper };
+    let aborted = partition.log.aborted_transactions(from, next).into_iter();
+    let aborted: BTreeMap<_, _> =
+        aborted.map(|one| ((one.producer_id, one.first_offset), one.last_offset)).collect();
+    for batch in batches(&slices.into_bytes()) {
+        let (header, batch) = batch.ok()?;
+        let (producer, base) = (header.producer_id, header.base_offset);
+        let begun = aborted.range((producer, i64::MIN)..=(producer, base)).next_back();
+        let is_aborted = header.is_transactional() && begun.is_some_and(|(_, last)| base < *last);
+        if header.is_control() || is_aborted {
+            continue;
         }
-        let slices = partition.log.read_blocking(from, &options).ok()?;
-        let next = if slices.next_offset > from { slices.next_offset } else { upper };
-        for batch in batches(&slices.into_bytes()) {
-            let (header, batch) = batch.ok()?;
-            if header.is_control() {
-                continue;
-            }
-            let Ok(mut records) = records(&header, &batch, UNPACKED_BYTES_MAX) else {
-                return Some(RecordTime::At(header.max_timestamp));
-            };
-            while let Some(Ok(record)) = records.next_ref() {
-                if record.offset >= from {
-                    return Some(RecordTime::At(record.timestamp));
-                }
+        let Ok(mut records) = records(&header, &batch, UNPACKED_BYTES_MAX) else {
+            return Some((base.max(from), Some(header.max_timestamp)));
+        };
+        while let Some(Ok(record)) = records.next_ref() {
+            if record.offset >= from {
+                return Some((record.offset, Some(record.timestamp)));
             }
         }
-        from = next;
     }
-    None
+    Some((next, None))
 }

@@ -193,6 +193,9 @@ impl<E: Env> ProgressListener for Replica<E> {
         let mut actions = Vec::new();
         let event = leader::LeaderEvent::Durable { durable_end, log_end };
         leader.handle(self.node_wide.now_ms(), event, &mut actions);
+        if !actions.is_empty() {
+            self.commits.set_raised_by(self.node_wide.node_id());
+        }
         self.carry_out(leader, &actions, raise);
     }
 }

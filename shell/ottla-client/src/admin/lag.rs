@@ -1,4 +1,5 @@
-//! The lag of groups: how far their committed offsets are behind the ends of their partitions.
+//! The lag of groups: how far their committed offsets are behind the ends of their partitions. [`UnreadRecords::of`]
+//! is the only rule for it: commands, the console and the metrics all use it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +8,7 @@ use ottla_env::Env;
 use super::overlap::overlapped;
 use super::{Admin, GroupDescription};
 use crate::error::Result;
+use crate::extensions::NextRecord;
 use crate::offsets::{Committed, Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
@@ -20,11 +22,40 @@ pub struct PartitionLag {
     pub end: Option<i64>,
     /// Index in [`GroupDescription::members`].
     pub member: Option<usize>,
-    /// The age of the first record that the group has not read, or 0 without one. Only a survey of groups asks for it,
-    /// and only Ottla's brokers tell it.
+    /// The age of the first record that the group has not read, or 0 without one. Only Ottla's brokers tell it.
     pub behind_ms: Option<i64>,
     /// The lag of a share group, which may have finished records after its start offset.
     pub(super) unfinished: Option<i64>,
+    /// `None` if the leader has not told it.
+    next: Option<NextRecord>,
+}
+
+/// The records of a partition that a group has yet to read.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UnreadRecords {
+    /// The offsets from the first of them to the end.
+    pub count: i64,
+    /// The age of the first, or 0 without one. `None` if that is unknown.
+    pub age_ms: Option<i64>,
+}
+
+impl UnreadRecords {
+    /// `next` is the leader's answer about the committed offset, and `end` its high watermark.
+    pub fn of(committed: i64, end: i64, next: Option<NextRecord>, now_ms: i64) -> UnreadRecords {
+        let (first, timestamp) = match next {
+            Some(NextRecord::At { offset, timestamp }) => (offset.max(committed), timestamp),
+            Some(NextRecord::Nothing) => (end, -1),
+            None => (committed, -1),
+        };
+        let count = end.saturating_sub(first).max(0);
+        let age_ms = match timestamp {
+            _ if count == 0 => Some(0),
+            0.. => Some(now_ms.saturating_sub(timestamp).max(0)),
+            _ => None,
+        };
+        UnreadRecords { count, age_ms }
+    }
 }
 
 impl PartitionLag {
@@ -33,12 +64,27 @@ impl PartitionLag {
         committed: Option<Committed>,
         member: Option<usize>,
     ) -> PartitionLag {
-        PartitionLag { partition, committed, end: None, member, behind_ms: None, unfinished: None }
+        let (end, behind_ms, unfinished, next) = Default::default();
+        PartitionLag { partition, committed, end, member, behind_ms, unfinished, next }
     }
 
-    /// Like [`PartitionLag::lag`], but never negative, and without the records that a share group has finished.
+    pub(super) fn set_next(&mut self, next: Option<NextRecord>, now_ms: i64) {
+        self.next = next;
+        self.behind_ms = match self.unread() {
+            Some(0) => Some(0),
+            _ => self.records(now_ms).and_then(|records| records.age_ms),
+        };
+    }
+
+    fn records(&self, now_ms: i64) -> Option<UnreadRecords> {
+        Some(UnreadRecords::of(self.committed.as_ref()?.offset, self.end?, self.next, now_ms))
+    }
+
+    /// The offsets from the first record that the group has yet to read to the end. Unlike [`PartitionLag::lag`] it is
+    /// never negative, and leaves out the markers, aborted and deleted records before that record. It also leaves out
+    /// the records that a share group has finished.
     pub fn unread(&self) -> Option<i64> {
-        self.unfinished.or(self.lag()).map(|lag| lag.max(0))
+        self.records(0).map(|records| records.count).into_iter().chain(self.unfinished).min()
     }
 
     /// False if records are unread and their age is unknown.
@@ -46,7 +92,7 @@ impl PartitionLag {
         self.behind_ms.is_some() || self.unread().is_none()
     }
 
-    /// Offsets between the committed one and the end. Negative if the group has committed an offset past the end.
+    /// Offsets between the committed one and the end, as Kafka's tools show them. Negative if the group has committed an offset past the end.
     pub fn lag(&self) -> Option<i64> {
         Some(self.end?.saturating_sub(self.committed.as_ref()?.offset))
     }
@@ -70,6 +116,7 @@ impl<E: Env> Admin<E> {
         for row in all.iter_mut().flatten() {
             row.end = ends.get(&row.partition).copied();
         }
+        self.add_next_records(&mut all).await;
         Ok(all)
     }
 

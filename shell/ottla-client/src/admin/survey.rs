@@ -49,6 +49,24 @@ impl<E: Env> Admin<E> {
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<GroupSurvey> {
         let requests = self.for_all(ListGroupsRequest::default()).await?;
+        self.survey_asked(requests, is_wanted).await
+    }
+
+    /// Like [`Admin::survey_groups`], for the groups that one broker coordinates.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn survey_groups_of(&self, broker: i32) -> Result<GroupSurvey> {
+        let mut requests = self.for_all(ListGroupsRequest::default()).await?;
+        requests.retain(|(id, _)| *id == broker);
+        self.survey_asked(requests, &|_| true).await
+    }
+
+    async fn survey_asked(
+        &self,
+        requests: Vec<(i32, ListGroupsRequest)>,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<GroupSurvey> {
         let (mut listings, mut failed) = (Vec::new(), FailedBrokers::new());
         for (broker, answer) in self.round(requests, &mut failed).await {
             if answer.error_code != 0 {

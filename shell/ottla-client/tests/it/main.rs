@@ -8,4 +8,5 @@ mod groups;
 mod share;
 mod surveys;
 mod transactions;
+mod waits;
 mod world;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_client::admin::GroupSurvey;
 use ottla_client::{
     Admin, ClientOptions, Producer, ProducerOptions, ProducerRecord, TopicPartition,
+    TransactionOptions, TransactionWriter,
 };
 use ottla_env::Env;
 use ottla_protocol::Str;
@@ -73,5 +74,52 @@ fn a_survey_has_the_worst_group_first_and_names_a_killed_node() {
         let survey = admin.survey_groups(&|_| true).await.unwrap();
         assert_eq!(Vec::from_iter(survey.failed.into_keys()), [2]);
         assert!(world.env.now() - began < Duration::from_secs(8));
+    });
+}
+
+#[test]
+fn markers_and_aborted_or_deleted_records_are_no_lag() {
+    World::run(7, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let (admin, at) = (Admin::new(world.client()), TopicPartition::new("t", 0));
+        let group = Str::from("g");
+        // The offsets that Kafka's tools show, the lag, and whether it has an age above zero.
+        let lag_at = async |offset: i64| {
+            admin.set_group_offsets(&group, &[(at.clone(), offset)].into()).await.unwrap();
+            world.env.sleep(Duration::from_secs(1)).await;
+            let surveyed =
+                admin.survey_groups(&|_| true).await.unwrap().groups.remove(0).partitions;
+            let described = admin.describe_group(&group).await.unwrap();
+            let asked = admin.group_lags(&[described]).await.unwrap().remove(0);
+            let [one, other] = [&surveyed[0], &asked[0]]
+                .map(|row| (row.lag().unwrap(), row.unread().unwrap(), row.behind_ms.unwrap() > 0));
+            assert_eq!(one, other);
+            one
+        };
+        let options = TransactionOptions::new("x");
+        let mut writer = TransactionWriter::open(world.client(), options).await.unwrap();
+        let transaction = writer.begin().await.unwrap();
+        transaction.send(ProducerRecord::new("t", "0")).await.unwrap().await.unwrap();
+        transaction.commit().await.unwrap();
+        assert_eq!([lag_at(0).await, lag_at(1).await], [(2, 2, true), (1, 0, false)]);
+
+        let transaction = writer.begin().await.unwrap();
+        for _ in 0..40 {
+            transaction.send(ProducerRecord::new("t", vec![0; 2000])).await.unwrap().await.unwrap();
+        }
+        assert_eq!(lag_at(1).await, (41, 40, true));
+        transaction.abort().await.unwrap();
+        assert_eq!([lag_at(1).await, lag_at(20).await], [(42, 0, false), (23, 0, false)]);
+
+        let transaction = writer.begin().await.unwrap();
+        for value in ["43", "44", "45"] {
+            transaction.send(ProducerRecord::new("t", value)).await.unwrap().await.unwrap();
+        }
+        transaction.commit().await.unwrap();
+        assert_eq!(lag_at(1).await, (46, 4, true));
+        admin.delete_records(&at, 45).await.unwrap();
+        assert_eq!(lag_at(0).await, (47, 2, true));
+        admin.delete_records(&at, -1).await.unwrap();
+        assert_eq!(lag_at(0).await, (47, 0, false));
     });
 }

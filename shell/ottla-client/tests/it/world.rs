@@ -24,15 +24,26 @@ pub(crate) struct World {
     pub(crate) sim: Sim,
     pub(crate) env: SimEnv,
     addresses: Vec<IpAddr>,
+    settings: Vec<Setting>,
 }
 
 impl World {
     /// Starts a cluster with this many nodes, and runs a scenario.
     pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&World)) {
+        World::run_with(seed, nodes, Vec::new(), scenario);
+    }
+
+    /// Like [`World::run`], with further settings for all nodes.
+    pub(crate) fn run_with(
+        seed: u64,
+        nodes: usize,
+        settings: Vec<Setting>,
+        scenario: impl AsyncFnOnce(&World),
+    ) {
         let sim = Sim::new(seed);
         let machines: Vec<SimEnv> = NODES[..nodes].iter().map(|name| sim.node(name)).collect();
         let addresses = machines.iter().map(SimEnv::ip).collect();
-        let world = World { env: sim.node(CLIENT), addresses, sim };
+        let world = World { env: sim.node(CLIENT), addresses, settings, sim };
         let starting: Vec<_> = (0..).zip(machines).map(|(at, env)| world.begin(at, env)).collect();
         world.sim.block_on(async {
             for started in starting {
@@ -65,7 +76,8 @@ impl World {
             ("transaction.state.log.replication.factor", replicas),
             ("transaction.state.log.min.isr", "1".to_owned()),
         ];
-        let layers = Layers::new(settings.map(|(key, value)| Setting::flag(key, value)));
+        let settings = settings.map(|(key, value)| Setting::flag(key, value));
+        let layers = Layers::new(settings.into_iter().chain(self.settings.clone()));
         let (sender, started) = oneshot::channel();
         let node = env.clone();
         drop(env.spawn("node", async move {
@@ -190,7 +202,7 @@ impl World {
     }
 }
 
-fn name(id: i32) -> &'static str {
+pub(crate) fn name(id: i32) -> &'static str {
     NODES[usize::try_from(id).unwrap() - 1]
 }
 

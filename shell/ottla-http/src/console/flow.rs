@@ -12,10 +12,11 @@ use ottla_protocol::acl::AclResourceType::{Cluster, Topic};
 use ottla_protocol::acl::CLUSTER_NAME;
 
 use super::frame;
-use super::groups::{VisibleGroup, lag_of};
+use super::groups::VisibleGroup;
 use super::watched::{ConsoleWatches, GroupsMeasure, TrafficMeasure, gaps};
 use crate::call::HttpCall;
 use crate::error::HttpResult;
+use crate::pulse::lag_of;
 use crate::route::{HttpRoute, RouteRight};
 
 /// A broker reads its counters one after the other, so a small rest of a topic's rate is no writer.

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
 use ottla_client::NodeBuild;
 use ottla_console::layout::{ConsolePage, ConsoleVisit};
+use ottla_console::place::PagePlace;
 use ottla_console::table::TableQuery;
 use ottla_console::{assets, csv, link};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
@@ -16,6 +18,7 @@ use crate::answer::{self, HTML, HttpResponse, JSON};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::route::{HttpRoute, RouteRight};
+use crate::sites;
 
 pub(super) const CSV: &str = "text/csv; charset=utf-8";
 
@@ -35,7 +38,7 @@ where
         async move {
             let page = filling.await?;
             match wanted_format(&call)?.as_str() {
-                "html" => Ok(answer::whole(HTML, visit(&call)?.document(&page)?)),
+                "html" => Ok(answer::whole(HTML, document(&call, &page)?)),
                 format => as_data(&call, format, serde_json::to_string(&page)),
             }
         }
@@ -73,6 +76,18 @@ pub(super) fn as_file(name: &str, mut response: HttpResponse) -> HttpResponse {
         HeaderValue::from_str(&format!("attachment; filename=\"{}\"", link::escaped(name)));
     response.headers_mut().extend(disposition.map(|value| (CONTENT_DISPOSITION, value)));
     response
+}
+
+fn document(call: &HttpCall, page: &impl ConsolePage) -> HttpResult<String> {
+    Ok(place_of(&call.head).relate(visit(call)?.document(page)?))
+}
+
+/// A script may put the HTML into another page, so it completes the links itself.
+pub(crate) fn place_of(head: &Parts) -> PagePlace {
+    match sites::is_from_script(&head.headers) {
+        true => PagePlace::default(),
+        false => PagePlace::of(head.uri.path()),
+    }
 }
 
 fn visit(call: &HttpCall) -> HttpResult<ConsoleVisit> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
-use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends, PartitionLag};
+use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends};
 use ottla_console::name::ShownName;
 use ottla_console::pages::groups::{
     GroupLine, GroupPage, GroupPartitionLine, GroupTopicLine, GroupTotals, GroupsPage, MemberLine,
@@ -21,6 +21,7 @@ use super::frame;
 use super::watched::{ConsoleWatches, gaps};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::pulse::lag_of;
 use crate::route::{HttpRoute, RouteRight};
 
 mod changes;
@@ -219,13 +220,6 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         may_reset: frame::may_change(&call, Read, Group, &id) && !group.is("share"),
         may_delete: frame::may_change(&call, Delete, Group, &id),
     })
-}
-
-/// The unread records of some partitions, and the age of the oldest.
-pub(super) fn lag_of(rows: &[PartitionLag]) -> (Option<i64>, Option<i64>) {
-    let unread = rows.iter().filter_map(PartitionLag::unread).reduce(i64::saturating_add);
-    let oldest = rows.iter().filter_map(|row| row.behind_ms).max();
-    (unread, oldest.filter(|ms| *ms > 0 || rows.iter().all(PartitionLag::is_timed)))
 }
 
 fn topics(group: &GroupOverview) -> Vec<GroupTopicLine> {

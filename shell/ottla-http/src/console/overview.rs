@@ -40,7 +40,7 @@ async fn overview(call: Arc<HttpCall>) -> HttpResult<OverviewPage> {
     let records = activities().map(|one| one.records).fold(0, i64::saturating_add);
     let bytes = activities().map(|one| one.bytes).fold(0, u64::saturating_add);
     let mut groups = groups(&call, &pulse);
-    let group_count = i64::try_from(groups.len()).ok().filter(|_| pulse.is_measured());
+    let group_count = i64::try_from(groups.len()).ok().filter(|_| pulse.has_groups);
     groups.retain(|group| !group.lag.is_zero());
     groups.sort_by_key(|group| Reverse((group.lag_ms.0, group.lag.0)));
     groups.truncate(LISTED_MAX);
@@ -78,7 +78,7 @@ fn plots(pulse: &ClusterPulse) -> Vec<TimePlot> {
         TimePlot::new("Produce latency", PlotUnit::Millis, now_ms)
             .line("median", line(|one| one.produce_ms[0]))
             .line("99th percentile", line(|one| one.produce_ms[1])),
-        TimePlot::new("Worst lag", PlotUnit::Millis, now_ms)
+        TimePlot::new("Furthest behind", PlotUnit::Millis, now_ms)
             .line("of all groups", line(|one| one.worst_lag_ms)),
     ]
 }
@@ -103,7 +103,7 @@ fn groups(call: &HttpCall, pulse: &ClusterPulse) -> Vec<SlowGroup> {
             group.topics.iter().filter(|read| call.may(Describe, Topic, &read.topic)).collect();
         SlowGroup {
             id: ShownName::of(id),
-            members: group.members.map_or(ShownCount(None), ShownCount::of),
+            members: ShownCount::of(group.members),
             lag: topics.iter().filter_map(|read| read.records).reduce(i64::saturating_add).into(),
             lag_ms: topics.iter().filter_map(|read| read.millis).max().into(),
         }

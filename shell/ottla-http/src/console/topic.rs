@@ -155,15 +155,11 @@ async fn groups(call: Arc<HttpCall>) -> HttpResult<TopicGroupsPage> {
     });
     let table = query.page_of(rows, |(id, members, read)| ReaderLine {
         group: ShownName::of(id),
-        members: members.map_or(ShownCount(None), ShownCount::of),
+        members: ShownCount::of(members),
         lag: read.records.into(),
         lag_ms: read.millis.into(),
     });
-    Ok(TopicGroupsPage {
-        topic,
-        table,
-        is_complete: pulse.is_measured() && pulse.silent.is_empty(),
-    })
+    Ok(TopicGroupsPage { topic, table, is_complete: pulse.has_groups && pulse.silent.is_empty() })
 }
 
 fn name_of(call: &HttpCall) -> Str {

@@ -84,7 +84,7 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
         records_in: activity.map(|one| f64::from(one.records_in)).into(),
         bytes_in: activity.map(|one| f64::from(one.bytes_in)).into(),
         bytes_out: activity.map(|one| f64::from(one.bytes_out)).into(),
-        groups: if pulse.is_measured() { ShownCount::of(readers.0) } else { ShownCount(None) },
+        groups: if pulse.has_groups { ShownCount::of(readers.0) } else { ShownCount(None) },
         lag_ms: readers.1.into(),
         marks: marks(&call, &image, topic),
     });

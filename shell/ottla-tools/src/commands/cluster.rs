@@ -14,6 +14,7 @@ mod moves;
 mod plan;
 mod start;
 mod status;
+mod why_slow;
 
 /// `ottla cluster ...`
 #[derive(Debug, Subcommand)]
@@ -35,6 +36,8 @@ pub enum ClusterCommand {
     Elect(elect::Elect),
     /// Give up the records that `health` names as damaged or missing, so that readers go on. They are lost for good.
     AcceptLoss(accept_loss::AcceptLoss),
+    /// Split the time of produce and fetch requests into its waits, and name the likely cure of each.
+    WhySlow(why_slow::WhySlow),
 }
 
 /// Flags of the commands that only read.
@@ -75,6 +78,11 @@ pub fn run(command: ClusterCommand) -> Exit {
             let connection = flags.connection.clone();
             connection
                 .run(|client| async move { accept_loss::accept(&Admin::new(client), &flags).await })
+        }
+        ClusterCommand::WhySlow(flags) => {
+            let connection = flags.connection.clone();
+            connection
+                .run(|client| async move { why_slow::show(&Admin::new(client), &flags).await })
         }
         ClusterCommand::Elect(flags) => {
             let connection = flags.connection.clone();

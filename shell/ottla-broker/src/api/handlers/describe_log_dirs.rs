@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_client::NodeBuild;
+use ottla_client::wait_report::WaitReport;
 use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -59,6 +60,9 @@ pub(crate) async fn handle<E: Env>(
     let mut unknown_tagged_fields: Vec<_> = field.into_iter().collect();
     if NodeActivity::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.extend(activity::field(node).await);
+    }
+    if WaitReport::is_asked(&request.unknown_tagged_fields) {
+        unknown_tagged_fields.extend(activity::waits_field(node).await);
     }
     if NodeBuild::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.push(NodeBuild::own().field());

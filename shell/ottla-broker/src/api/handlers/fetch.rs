@@ -100,7 +100,7 @@ pub(crate) async fn serve<E: Env>(
             lease.id()
         }
     };
-    measure::count(node, context, reader.sight(), &pass.fetched);
+    measure::count(node, context, &reader, &pass.fetched);
     let leaders = leaders::nodes(node, context, &pass.fetched);
     Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders))?)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::extensions::{TIME_ASKER, reflected};
+use ottla_client::extensions::{NextRecord, TIME_ASKER, reflected};
 use ottla_env::Env;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -13,7 +13,6 @@ use super::{ClusterSurvey, SurveyedPartition};
 use crate::api::handlers::list_offsets::{CONSUMER, EARLIEST, LATEST};
 use crate::api::record_times;
 use crate::metrics::Monitor;
-use crate::partition::record_times::RecordTime;
 
 /// Partitions in one request. A larger one would hold up the producers on the other broker's thread.
 const PARTITIONS_MAX: usize = 2000;
@@ -26,7 +25,7 @@ pub(super) async fn bounds<E: Env>(
     survey: &ClusterSurvey,
     broker: i32,
 ) -> Vec<(usize, (i64, i64))> {
-    let places = (0..survey.partitions.len()).filter(|place| survey.partitions[*place].is_wanted);
+    let places = 0..survey.partitions.len();
     let led: Vec<usize> =
         places.filter(|place| survey.partitions[*place].state.leader == broker).collect();
     if broker == monitor.node.identity.node_id {
@@ -59,7 +58,7 @@ pub(super) async fn times<E: Env>(
     survey: &ClusterSurvey,
     broker: i32,
     asked: &[(usize, i64)],
-) -> Vec<((usize, i64), RecordTime)> {
+) -> Vec<((usize, i64), NextRecord)> {
     let env = &monitor.node.env;
     let (mut found, mut left) = (Vec::new(), READ_MAX);
     for some in asked.chunks(PARTITIONS_MAX) {
@@ -75,7 +74,7 @@ pub(super) async fn times<E: Env>(
         found.extend(
             answers
                 .iter()
-                .map(|(place, answer)| ((*place, answer.offset), record_times::time_in(answer))),
+                .map(|(place, answer)| ((*place, answer.offset), NextRecord::in_answer(answer))),
         );
     }
     found

@@ -62,6 +62,7 @@ impl<E: Env> ClientConnection<E> {
         if throttle.wait_ms > 0 {
             let wait = Duration::from_millis(throttle.wait_ms.unsigned_abs().into());
             self.muted_until = Some(env.now() + wait);
+            self.socket.meter.set_muted(true);
             self.socket.release_memory();
         }
         quotas.is_exempt = throttle.is_exempt;

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 
+use ottla_client::wait_report::WaitSide;
 use ottla_env::Env;
 use ottla_protocol::ApiKey;
 
@@ -15,7 +16,11 @@ impl<E: Env> ClientConnection<E> {
     pub(super) async fn serve_metered(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
         let [a, b, c, d] = frame.bytes.first_chunk().copied().unwrap_or([0xff; 4]);
         let (key, version) = (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d]));
-        let is_hot = key == ApiKey::Produce.code() || key == ApiKey::Fetch.code();
+        let is_produce = key == ApiKey::Produce.code();
+        let is_hot = is_produce || key == ApiKey::Fetch.code();
+        if is_hot || key == ApiKey::ShareFetch.code() {
+            self.socket.meter.asked(if is_produce { WaitSide::Produce } else { WaitSide::Fetch });
+        }
         let is_due = self.socket.meter.is_due(self.active_at, is_hot);
         let mut timed =
             is_due.then(|| TimedRequest::begin(Arc::clone(&self.node.meters), self.active_at));
@@ -34,6 +39,9 @@ impl<E: Env> ClientConnection<E> {
             is_follower: self.context.is_controller || self.context.traits.is_follower(),
         };
         self.node.meters.requests.count(kind, version);
+        if key == ApiKey::Fetch {
+            self.socket.meter.fetched(kind.is_follower, self.context.traits.has_backlog());
+        }
         if let Some(timed) = timed {
             let has_answer = !self.socket.outgoing.is_empty();
             self.socket.meter.follow(timed, kind, self.unacknowledged.len(), has_answer);

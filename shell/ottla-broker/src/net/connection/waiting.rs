@@ -92,6 +92,9 @@ impl<E: Env> ClientConnection<E> {
     /// Has the records written that were appended since the last wait.
     pub(super) async fn commit(&mut self) {
         if std::mem::take(&mut self.uncommitted) {
+            // This thread may write the group itself.
+            let is_watched = self.node.meters.waits.is_watched(self.active_at);
+            let _wait = if is_watched { self.socket.meter.begin_disk_wait() } else { None };
             self.node.data_dirs.commit().await;
         }
     }
@@ -105,6 +108,9 @@ impl<E: Env> ClientConnection<E> {
             } else if data_dirs.has_lost(&oldest.mark) {
                 self.answer_oldest(Some(ErrorCode::KafkaStorageError))?;
             } else {
+                if self.socket.meter.lacks_commit_wait(self.active_at) {
+                    self.socket.meter.begin_commit_wait(oldest.awaited_thing());
+                }
                 break;
             }
         }
@@ -127,6 +133,8 @@ impl<E: Env> ClientConnection<E> {
     pub(super) async fn wait_for_log(&mut self) -> Result<(), ConnectionEnd> {
         self.commit().await;
         self.acknowledge()?;
+        // The log is full because the disk has not taken the earlier records.
+        let _full = self.socket.meter.begin_disk_wait();
         let ClientConnection { node, socket, limits, phase, .. } = self;
         let moved = tokio::select! {
             biased;
@@ -187,6 +195,7 @@ impl<E: Env> ClientConnection<E> {
             return Err(ConnectionEnd::Idle);
         }
         if self.muted_until.take_if(|until| *until <= now).is_some() {
+            self.socket.meter.set_muted(false);
             self.active_at = now;
         }
         if self.is_stalled(now) {

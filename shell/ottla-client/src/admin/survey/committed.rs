@@ -71,8 +71,10 @@ impl GroupSurvey {
                         metadata: Str::default(),
                     });
                     let partition = TopicPartition::new(&topic.topic_name, one.partition_index);
-                    let unfinished = Some(one.lag).filter(|lag| *lag >= 0 && start.is_some());
-                    PartitionLag { unfinished, ..PartitionLag::new(partition, start, None) }
+                    let mut row = PartitionLag::new(partition, start, None);
+                    row.unfinished =
+                        Some(one.lag).filter(|lag| *lag >= 0 && row.committed.is_some());
+                    row
                 }));
             }
         }

@@ -1,20 +1,21 @@
-//! Adds the ends of the partitions to a survey of groups, and the age of the first record that each group has not read.
+//! Adds the ends of the partitions to a survey of groups, and the first record that each group has not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
 
 use super::GroupSurvey;
-use crate::admin::{Admin, PartitionLag};
+use crate::admin::{Admin, FailedBrokers, PartitionLag};
 use crate::client::Target;
 use crate::error::Result;
-use crate::extensions::{NO_RECORD, TIME_ASKER, reflected};
+use crate::extensions::{NextRecord, TIME_ASKER, reflected};
 
 /// Time that a broker may spend on reading records. It remembers their times, so the next survey gets further.
 const READ_MAX_MS: i32 = 100;
@@ -29,13 +30,13 @@ struct ReadPartitions(BTreeMap<Str, BTreeMap<i32, ReadPartition>>);
 struct ReadPartition {
     leader: Option<i32>,
     end: Option<i64>,
-    /// The committed offsets in order, each with the timestamp of the next record.
-    times: Vec<(i64, Option<i64>)>,
+    /// The committed offsets in order, each with the next record.
+    times: Vec<(i64, Option<NextRecord>)>,
 }
 
 impl<E: Env> Admin<E> {
     pub(super) async fn add_ends(&self, survey: &mut GroupSurvey) -> Result<()> {
-        let mut read = ReadPartitions::of(survey);
+        let mut read = ReadPartitions::of(survey.groups.iter().map(|group| &group.partitions));
         if read.0.is_empty() {
             return Ok(());
         }
@@ -43,30 +44,48 @@ impl<E: Env> Admin<E> {
             &self.client.retry(Target::Any, &read.metadata_request(), |_| Ok(())).await?,
         );
         for (_, answer) in self.round(read.requests(CONSUMER), &mut survey.failed).await {
-            read.each_answer(&answer, |partition, offset, _| partition.end = Some(offset));
+            read.each_answer(&answer, |partition, found| partition.end = Some(found.offset));
         }
-        // Without times the lag in records is still right.
-        let mut failed = survey.failed.clone();
-        for (_, answer) in self.round(read.requests(TIME_ASKER), &mut failed).await {
-            read.each_answer(&answer, ReadPartition::add_time);
-        }
-        read.fill(survey, self.client.env().wall_ms());
+        self.ask_next_records(&mut read, survey.failed.clone()).await;
+        let groups = survey.groups.iter_mut().map(|group| &mut group.partitions);
+        read.fill(groups, self.client.env().wall_ms());
         Ok(())
+    }
+
+    /// For the rows of groups that have their ends, and whose leaders the client knows.
+    pub(in crate::admin) async fn add_next_records(&self, groups: &mut [Vec<PartitionLag>]) {
+        let (mut read, cluster) = (ReadPartitions::of(groups.iter()), self.client.cluster());
+        for PartitionLag { partition: at, end, .. } in groups.iter().flatten() {
+            if let Some(one) = read.0.get_mut(&at.topic).and_then(|all| all.get_mut(&at.partition))
+            {
+                one.leader = cluster.leader(&at.topic, at.partition).map(|(leader, _)| leader);
+                one.end = *end;
+            }
+        }
+        self.ask_next_records(&mut read, FailedBrokers::new()).await;
+        read.fill(groups.iter_mut(), self.client.env().wall_ms());
+    }
+
+    /// Without an answer, the lag counts all offsets behind the committed one and has no age.
+    async fn ask_next_records(&self, read: &mut ReadPartitions, mut failed: FailedBrokers) {
+        for (_, answer) in self.round(read.requests(TIME_ASKER), &mut failed).await {
+            read.each_answer(&answer, ReadPartition::add_next);
+        }
     }
 }
 
 impl ReadPartitions {
-    fn of(survey: &GroupSurvey) -> ReadPartitions {
+    fn of<'a>(groups: impl Iterator<Item = &'a Vec<PartitionLag>>) -> ReadPartitions {
         let mut read = ReadPartitions::default();
-        for (topic, rows) in survey.groups.iter().flat_map(|group| group.topics()) {
-            let partitions = read.0.entry(topic.clone()).or_default();
+        for rows in groups.flat_map(|rows| rows.chunk_by(is_same_topic)) {
+            let partitions = read.0.entry(rows[0].partition.topic.clone()).or_default();
             for row in rows {
                 let times = &mut partitions.entry(row.partition.partition).or_default().times;
                 times.extend(row.committed.as_ref().map(|committed| (committed.offset, None)));
             }
         }
         for partition in read.0.values_mut().flat_map(BTreeMap::values_mut) {
-            partition.times.sort_unstable();
+            partition.times.sort_unstable_by_key(|(offset, _)| *offset);
             partition.times.dedup();
         }
         read
@@ -129,11 +148,11 @@ impl ReadPartitions {
         by_leader.into_iter().map(|(leader, topics)| (leader, request(topics))).collect()
     }
 
-    /// Calls `take` with each offset and timestamp that was found.
+    /// Calls `take` with each answer that has no error.
     fn each_answer(
         &mut self,
         answer: &ListOffsetsResponse,
-        take: fn(&mut ReadPartition, i64, i64),
+        take: fn(&mut ReadPartition, &ListOffsetsPartitionResponse),
     ) {
         for topic in &answer.topics {
             let Some(read) = self.0.get_mut(&topic.name) else { continue };
@@ -141,28 +160,20 @@ impl ReadPartitions {
                 topic.partitions.iter().filter(|one| one.error_code == 0 && one.offset >= 0)
             {
                 if let Some(partition) = read.get_mut(&found.partition_index) {
-                    take(partition, found.offset, found.timestamp);
+                    take(partition, found);
                 }
             }
         }
     }
 
-    fn fill(&self, survey: &mut GroupSurvey, now_ms: i64) {
-        let is_same =
-            |one: &PartitionLag, next: &PartitionLag| one.partition.topic == next.partition.topic;
-        for rows in
-            survey.groups.iter_mut().flat_map(|group| group.partitions.chunk_by_mut(is_same))
-        {
+    fn fill<'a>(&self, groups: impl Iterator<Item = &'a mut Vec<PartitionLag>>, now_ms: i64) {
+        for rows in groups.flat_map(|rows| rows.chunk_by_mut(is_same_topic)) {
             let Some(read) = self.0.get(&rows[0].partition.topic) else { continue };
             for row in rows {
                 let Some(partition) = read.get(&row.partition.partition) else { continue };
                 row.end = partition.end;
                 let place = row.committed.as_ref().and_then(|at| partition.place_of(at.offset));
-                row.behind_ms = match (row.unread(), place.and_then(|at| partition.times[at].1)) {
-                    (Some(0), _) | (_, Some(NO_RECORD)) => Some(0),
-                    (_, Some(time @ 0..)) => Some(now_ms.saturating_sub(time).max(0)),
-                    _ => None,
-                };
+                row.set_next(place.and_then(|at| partition.times[at].1), now_ms);
             }
         }
     }
@@ -173,9 +184,13 @@ impl ReadPartition {
         self.times.binary_search_by_key(&offset, |(at, _)| *at).ok()
     }
 
-    fn add_time(&mut self, offset: i64, timestamp: i64) {
-        if let Some(at) = self.place_of(offset) {
-            self.times[at].1 = Some(timestamp);
+    fn add_next(&mut self, answer: &ListOffsetsPartitionResponse) {
+        if let Some(at) = self.place_of(answer.offset) {
+            self.times[at].1 = Some(NextRecord::in_answer(answer));
         }
     }
+}
+
+fn is_same_topic(one: &PartitionLag, next: &PartitionLag) -> bool {
+    one.partition.topic == next.partition.topic
 }

@@ -3,7 +3,8 @@
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 
-use crate::api::context::RequestContext;
+use super::pass::FetchTerms;
+use crate::api::context::{HTTP_CLIENT_ID, RequestContext};
 use crate::api::fetch_response::FetchedPartition;
 use crate::api::named_topic::NamedTopic;
 use crate::node::Node;
@@ -12,10 +13,14 @@ use crate::partition::watchers::Sight;
 pub(super) fn count<E: Env, F>(
     node: &Node<E>,
     context: &RequestContext,
-    sight: Sight,
+    reader: &FetchTerms,
     fetched: &[FetchedPartition<F>],
 ) {
+    let sight = reader.sight();
     context.traits.set_follower(sight == Sight::All);
+    // The console reads a few records and stops, and so does a broker that repairs a log.
+    let has_backlog = reader.is_application() && fetched.iter().any(|one| one.has_backlog);
+    context.traits.set_backlog(has_backlog && context.client_id() != HTTP_CLIENT_ID);
     for run in
         fetched.chunk_by(|one, next| one.topic_id == next.topic_id && one.topic == next.topic)
     {

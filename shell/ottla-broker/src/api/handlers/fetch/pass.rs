@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_client::wait_report::{WaitCause, WaitSide};
 use ottla_config::{BrokerConfig, ReplicaSelector};
 use ottla_env::{Env, File};
 use ottla_plant::{Plant, planted};
@@ -18,6 +19,7 @@ use crate::log::{
     ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
     Slices, WorkPiece,
 };
+use crate::meters::AwaitedThing;
 use crate::node::Node;
 use crate::partition::registry::HostedPartition;
 use crate::partition::session::{Interest, InterestKey, Turn};
@@ -80,6 +82,11 @@ impl FetchTerms {
             FetchingClient::Follower { .. } => Sight::All,
             FetchingClient::Consumer { .. } => Sight::Committed,
         }
+    }
+
+    /// Whether the client is a consumer, and no broker.
+    pub(super) fn is_application(&self) -> bool {
+        self.sight() == Sight::Committed && !self.is_repair
     }
 
     /// End of the records that the client may see.
@@ -210,6 +217,10 @@ async fn read_one<E: Env>(
                 Ok(Sendable::Hot(slices)) => Ok(PartitionRead::of(slices)),
                 Ok(Sendable::Warm(run)) => Ok(PartitionRead::in_file(run)),
                 Ok(Sendable::Cold(cold)) => {
+                    let disk = AwaitedThing::Known(WaitCause::Disk);
+                    let _wait = reader
+                        .is_application()
+                        .then(|| node.meters.begin_wait(WaitSide::Fetch, disk));
                     read_cold(&node.env, reader, &partition, cold, upper).await
                 }
                 Err(error) => Err(error.kafka_code()),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_client::wait_report::WaitCause;
 use ottla_env::MonoTime;
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::{Encoder, ErrorCode};
@@ -9,7 +10,7 @@ use ottla_protocol::{Encoder, ErrorCode};
 use super::{NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
 use crate::log::Mark;
-use crate::meters::NodeMeters;
+use crate::meters::{AwaitedThing, NodeMeters};
 use crate::partition::commits::Ticket;
 
 /// The wait of a request for other replicas.
@@ -33,6 +34,14 @@ impl Unacknowledged {
     /// Whether the wait for other replicas is over, with or without success.
     pub(crate) fn is_replicated(&self) -> bool {
         self.awaited.as_ref().is_none_or(|awaited| awaited.ticket.is_done())
+    }
+
+    /// The thing that holds up the answer.
+    pub(crate) fn awaited_thing(&self) -> AwaitedThing {
+        match self.awaited.as_ref().filter(|awaited| !awaited.ticket.is_done()) {
+            Some(awaited) => AwaitedThing::Replicas(Arc::<Ticket>::clone(&awaited.ticket)),
+            None => AwaitedThing::Known(WaitCause::Disk),
+        }
     }
 
     pub(crate) fn throttle(&mut self, wait_ms: i32) {

@@ -1,0 +1,66 @@
+//! The waits of produce and fetch requests, each with its likely cure.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::plot::ShareBar;
+use crate::shown::{ShownCount, span};
+
+#[derive(Template, Serialize, Default)]
+#[template(path = "waits.html")]
+pub struct WaitsPage {
+    /// The time that the numbers cover.
+    pub seconds: f64,
+    /// Sentences about brokers whose numbers are missing.
+    pub gaps: Vec<String>,
+    /// Produce and fetch. Empty until there are two readings.
+    pub panels: Vec<WaitPanel>,
+}
+
+#[derive(Serialize)]
+pub struct WaitPanel {
+    pub name: &'static str,
+    pub requests: ShownCount,
+    /// The longest comes first.
+    pub waits: Vec<WaitLine>,
+}
+
+#[derive(Serialize)]
+pub struct WaitLine {
+    pub wait: &'static str,
+    pub node: Option<i32>,
+    /// From 0 to 1.
+    pub share: f64,
+    pub request_ms: Option<f64>,
+    /// Commands in it stand between backticks.
+    pub cure: String,
+}
+
+impl WaitLine {
+    fn bar(&self) -> ShareBar {
+        ShareBar(self.share)
+    }
+
+    fn request_time(&self) -> String {
+        match self.request_ms {
+            Some(..0.01) => "< 0.01 ms".to_owned(),
+            Some(millis) => span(millis),
+            None => "–".to_owned(),
+        }
+    }
+
+    /// The pieces of the cure, each with whether it is a command.
+    fn pieces(&self) -> impl Iterator<Item = (bool, &str)> {
+        [false, true].into_iter().cycle().zip(self.cure.split('`'))
+    }
+}
+
+impl ConsolePage for WaitsPage {
+    const SECTION: ConsoleSection = ConsoleSection::Waits;
+    const STYLE: Option<&'static str> = Some("sections.css");
+
+    fn title(&self) -> String {
+        "Waits".to_owned()
+    }
+}

@@ -1,0 +1,67 @@
+//! Makes the links of a document relative, so that the console works below any path of a proxy (ADR 52). Templates
+//! and handlers write every link as `/console/…`. `assets/dom.js` does the same for the HTML that scripts fetch.
+
+const ROOT: &str = "/console/";
+/// The attributes whose links a browser follows by itself.
+const LINKS: [&str; 3] = [" href=", " src=", " action="];
+
+/// The way from a page to the console's first page. The default leaves all links as they are.
+#[derive(Debug, Default)]
+pub struct PagePlace(Option<String>);
+
+impl PagePlace {
+    /// `path` is that of the request, and begins with `/console`.
+    pub fn of(path: &str) -> PagePlace {
+        PagePlace(Some(match path.strip_prefix(ROOT).map(|rest| rest.matches('/').count()) {
+            None => "console/".to_owned(),
+            Some(0) => "./".to_owned(),
+            Some(depth) => "../".repeat(depth),
+        }))
+    }
+
+    /// Changes only attributes. Users' text stays: outside a tag its `<` is escaped, and inside one its quotes are.
+    pub fn relate(&self, html: String) -> String {
+        let Some(way) = &self.0 else { return html };
+        let (mut related, mut copied) = (String::with_capacity(html.len()), 0);
+        for (quote, _) in html.match_indices("\"/console/") {
+            let before = &html[..quote];
+            if LINKS.iter().any(|name| before.ends_with(name)) && is_in_tag(&html, copied..quote) {
+                related.extend([&html[copied..=quote], way.as_str()]);
+                copied = quote + 1 + ROOT.len();
+            }
+        }
+        related + &html[copied..]
+    }
+}
+
+/// Whether the end of a range is within a tag. Its start is within one, unless it is the start of the document.
+fn is_in_tag(html: &str, range: std::ops::Range<usize>) -> bool {
+    let is_first = range.start == 0;
+    html[range].bytes().rfind(|one| b"<>".contains(one)).map_or(!is_first, |last| last == b'<')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_lead_from_each_page_to_the_root() {
+        for (path, expected) in [
+            ("/console", "console/topics"),
+            ("/console/", "./topics"),
+            ("/console/groups", "./topics"),
+            ("/console/groups/", "../topics"),
+            ("/console/topics/t/records/0/7", "../../../../topics"),
+        ] {
+            let html = PagePlace::of(path).relate(r#"<a href="/console/topics">"#.to_owned());
+            assert_eq!(html, format!(r#"<a href="{expected}">"#));
+        }
+    }
+
+    #[test]
+    fn text_and_other_attributes_stay() {
+        let html = r#"<p title="/console/" data-action="/console/a"> href="/console/b"</p><i src="@" action="@c"> src="/console/"</i>"#;
+        let related = PagePlace::of("/console/").relate(html.replace('@', "/console/"));
+        assert_eq!(related, html.replace('@', "./"));
+    }
+}

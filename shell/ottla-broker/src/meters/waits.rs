@@ -1,0 +1,157 @@
+//! The time for which connections wait, by cause (ADR 52). A wait is entered when it begins, so that a report also has
+//! those that do not end.
+//!
+//! Most waits are rare, and always timed. That for an acknowledgement follows every burst of produce requests, so the
+//! node times all of them only while somebody asks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use ottla_client::wait_report::{WaitCause, WaitReport, WaitSide};
+use ottla_env::MonoTime;
+use parking_lot::Mutex;
+
+use super::{NodeMeters, micros};
+
+/// The node times all acknowledgements for this long after a question.
+const WATCH_TIME: Duration = Duration::from_secs(120);
+/// A consumer that is silent for longer has probably stopped reading here, and kept its connection.
+const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The waits of a node. Each connection has a few open ones at most.
+#[derive(Default)]
+pub(crate) struct WaitMeters {
+    /// The nanoseconds of a [`MonoTime`].
+    watched_until: AtomicU64,
+    ledger: Mutex<WaitLedger>,
+}
+
+#[derive(Default)]
+struct WaitLedger {
+    /// In microseconds.
+    totals: BTreeMap<(WaitSide, WaitCause), u64>,
+    open: BTreeMap<u64, WaitEntry>,
+    next_number: u64,
+}
+
+struct WaitEntry {
+    side: WaitSide,
+    awaited: AwaitedThing,
+    began: MonoTime,
+    /// The time before this is in the totals.
+    counted_to: MonoTime,
+    /// The number of an earlier wait that does not count while this one lasts.
+    interrupted: Option<u64>,
+}
+
+pub(crate) enum AwaitedThing {
+    Known(WaitCause),
+    Replicas(Arc<dyn SlowestReplica>),
+}
+
+/// Knows the replica for which a request waits, or has waited last.
+pub(crate) trait SlowestReplica: Send + Sync {
+    /// The id of its node, or -1.
+    fn slowest(&self) -> i32;
+}
+
+/// The wait lasts until this is dropped.
+pub(crate) struct OpenWait {
+    meters: Arc<NodeMeters>,
+    number: u64,
+}
+
+impl OpenWait {
+    /// The time of this wait does not count for `earlier`.
+    pub(super) fn interrupt(&self, earlier: &OpenWait) {
+        if let Some(entry) = self.meters.waits.ledger.lock().open.get_mut(&self.number) {
+            entry.interrupted = Some(earlier.number);
+        }
+    }
+}
+
+impl WaitMeters {
+    #[inline]
+    pub(crate) fn is_watched(&self, now: MonoTime) -> bool {
+        now.0 < self.watched_until.load(Relaxed)
+    }
+}
+
+impl NodeMeters {
+    /// `None` if the node is not monitored.
+    #[inline(never)]
+    pub(crate) fn begin_wait(
+        self: &Arc<Self>,
+        side: WaitSide,
+        awaited: AwaitedThing,
+    ) -> Option<OpenWait> {
+        let began = self.now()?;
+        let mut ledger = self.waits.ledger.lock();
+        ledger.next_number += 1;
+        let number = ledger.next_number;
+        ledger.open.insert(
+            number,
+            WaitEntry { side, awaited, began, counted_to: began, interrupted: None },
+        );
+        Some(OpenWait { meters: Arc::clone(self), number })
+    }
+
+    /// The counters up to `now`. The leader `node_id` waits for its own replica as for its disk.
+    pub(crate) fn wait_report(&self, node_id: i32, now: MonoTime) -> WaitReport {
+        self.waits.watched_until.store((now + WATCH_TIME).0, Relaxed);
+        let mut report = WaitReport { clock_micros: now.0 / 1000, ..Default::default() };
+        for (name, api) in self.requests.used() {
+            let side = match name {
+                "Produce" => WaitSide::Produce,
+                "FetchConsumer" | "ShareFetch" => WaitSide::Fetch,
+                _ => continue,
+            };
+            let [_, work, ..] = &api.times;
+            let (work, all) = (work.read(), api.by_version.iter().map(|count| count.get()).sum());
+            let sums = report.requests[side as usize].iter_mut();
+            sums.zip([all, work.count(), work.sum]).for_each(|(sum, more)| *sum += more);
+        }
+        let mut ledger = self.waits.ledger.lock();
+        // A wait comes before the one that it interrupts.
+        let numbers: Vec<u64> = ledger.open.keys().rev().copied().collect();
+        numbers.into_iter().for_each(|number| ledger.count(number, now));
+        for (&(side, cause), time) in &ledger.totals {
+            let cause = if cause == WaitCause::Replica(node_id) { WaitCause::Disk } else { cause };
+            *report.waits.entry((side, cause)).or_default() += time;
+        }
+        report
+    }
+}
+
+impl WaitLedger {
+    /// Adds the time of an open wait to the totals.
+    fn count(&mut self, number: u64, now: MonoTime) {
+        let Some(entry) = self.open.get_mut(&number) else { return };
+        let cause = match &entry.awaited {
+            AwaitedThing::Known(cause) => *cause,
+            AwaitedThing::Replicas(request) => WaitCause::Replica(request.slowest()),
+        };
+        let end = match cause {
+            WaitCause::Consumer => now.min(entry.began + CONSUMER_PAUSE_MAX),
+            _ => now,
+        };
+        let time = end - entry.counted_to;
+        entry.counted_to = entry.counted_to.max(end);
+        *self.totals.entry((entry.side, cause)).or_default() += micros(time);
+        let interrupted = entry.interrupted;
+        if let Some(earlier) = interrupted.and_then(|number| self.open.get_mut(&number)) {
+            earlier.counted_to = earlier.counted_to + time;
+        }
+    }
+}
+
+impl Drop for OpenWait {
+    fn drop(&mut self) {
+        let now = self.meters.now().unwrap_or_default();
+        let mut ledger = self.meters.waits.ledger.lock();
+        ledger.count(self.number, now);
+        ledger.open.remove(&self.number);
+    }
+}
