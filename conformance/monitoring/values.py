@@ -66,7 +66,9 @@ def check_lags(found: dict[str, float]) -> None:
         assert "kafka_consumergroup_lag" + labels[0] not in found
         for index in range(1, PARTITIONS):
             lag = found["kafka_consumergroup_lag" + labels[index]], found["kafka_consumergroup_lag_seconds" + labels[index]] // HOUR
-            assert lag == (max(0, 6 - offset_of(at, index)), max(0, 5 - offset_of(at, index))), (labels[index], lag)
+            # The marker counts only behind a record.
+            records = max(0, 5 - offset_of(at, index))
+            assert lag == (records + 1 if records else 0, records), (labels[index], lag)
 
 
 def check_members(cluster: Nodes, protocol: str) -> None:
