@@ -102,9 +102,9 @@ fn misspelt_keys_of_clients_and_of_listeners_are_named() {
     here.check("kafka-topics $S --list --command-config f", 0, "t\n", meant);
     let line = "KAFKA_LISTENERS=IN_SIDE://:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=IN_SIDE:PLAINTEXT \
         KAFKA_LISTENER_NAME_IN__SIDE_MAX_CONNECTIONS=9 KAFKA_LISTENER_NAME_OUT_MAX_CONNECTIONS=9 \
-        $O config check | grep -o '[a-z._]* has no effect: this node has no such listener'";
-    let named = "listener.name.out.max.connections has no effect: this node has no such listener\n";
-    here.check(&format!("{line}; true"), 0, named, "");
+        $O config check | while read -r line; do [[ $line != *'no such listener'* ]] || echo ${line#*S: }; done";
+    let named = "listener.name.out.max.connections has no effect: this node has no such listener, only CONTROLLER, IN_SIDE\n";
+    here.check(line, 0, named, "");
 }
 
 #[test]
