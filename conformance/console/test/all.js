@@ -8,6 +8,7 @@ import './schemas.js'
 import './cluster.js'
 import './access.js'
 import './records.js'
+import './tables.js'
 import './topic.js'
 import './rights.js'
 

@@ -2,11 +2,11 @@
 import { all, find, on, parse, post, reasonOf, recall, remember } from './dom.js'
 import { refresh } from './live.js'
 import { localize, readTime } from './times.js'
+import { startFiles } from './files.js'
 
 /** @typedef {{ command: string, preview?: string, message?: string, location?: string }} Outcome */
 
 const TYPING_PAUSE_MS = 150
-const FILE_BYTES_MAX = 5e6
 const TOAST_MS = 12_000
 
 let typing = 0
@@ -133,23 +133,13 @@ async function copy(button) {
   setTimeout(() => button.classList.remove('copied'), 1500)
 }
 
-/** Puts a file into the field that `data-fill` names: as text if it is text, otherwise as hex. @param {HTMLElement} chooser */
-async function load(chooser) {
-  const [file, form] = chooser instanceof HTMLInputElement ? [chooser.files?.[0], chooser.form] : []
-  if (!file || !form) return
-  if (file.size > FILE_BYTES_MAX) return showFault(form, 'a file may have up to 5 MB here', 'notice bad')
-  const bytes = new Uint8Array(await file.arrayBuffer())
-  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes)
-  const format = find(form, `[name=${chooser.dataset.fill}_format]`, HTMLSelectElement)
-  const isText = !text.includes('\ufffd') && !text.includes('\0')
-  if (!isText || format.value !== 'schema') format.value = isText ? 'text' : 'hex'
-  const hex = () => Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
-  find(form, `[name=${chooser.dataset.fill}]`, HTMLTextAreaElement).value = isText ? text : hex()
-  form.dispatchEvent(new Event('input', { bubbles: true }))
-}
-
 export function startActions() {
-  on('change', '[data-fill]', load)
+  startFiles((form, fault) => {
+    clearTimeout(typing)
+    planning.abort()
+    showPlan(form, { command: '' }, '')
+    showFault(form, fault, 'notice bad')
+  })
   on('click', '[data-open]', button => {
     const given = [...button.attributes].filter(({ name }) => name.startsWith('data-set-'))
     openDialog(button.dataset.open ?? '', Object.fromEntries(given.map(({ name, value }) => [name.slice(9), value])))

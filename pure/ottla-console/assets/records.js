@@ -15,6 +15,9 @@ import { localize, wallTime, zoneAt } from './times.js'
  * @property {number} left Offsets behind `next`.
  * @property {number} [reached_ms]
  * @property {string} notice
+ * @property {number} lacking Passed records without a field of the filter. In a live stream, those of this step.
+ * @property {number} unfit Those on which the filter fails.
+ * @property {string} [first_unfit]
  */
 
 const PAGE_ROWS = 50
@@ -29,6 +32,7 @@ class RecordList {
   isConnected = false
   /** Offsets that earlier streams have passed. */
   passed = 0
+  misses = { lacking: 0, unfit: 0, reason: '' }
 
   /** @param {HTMLElement} card */
   constructor(card) {
@@ -37,7 +41,7 @@ class RecordList {
     this.next = card.dataset.next ?? ''
     this.ends = card.dataset.ends
     this.hasMore = card.dataset.more === 'true'
-    this.isSearch = Boolean(new URLSearchParams(location.search).get('q'))
+    this.isSearch = ['q', 'where'].some(name => new URLSearchParams(location.search).get(name))
   }
 
   /** Ends the current stream. */
@@ -49,7 +53,7 @@ class RecordList {
 
   /** @param {number} count */
   async load(count) {
-    const [signal, before] = [this.restart(), this.passed]
+    const [signal, before, missed] = [this.restart(), this.passed, this.misses]
     this.isLoading = true
     this.show()
     try {
@@ -61,6 +65,7 @@ class RecordList {
           passed: before + step.passed,
         })
         showNotice(step.notice)
+        this.showMisses(missed, step)
         if (this.isSearch) this.showProgress(step)
       })
     } catch (error) {
@@ -88,7 +93,9 @@ class RecordList {
   }
 
   /** Puts new records on top. If more have arrived than a step has, they replace the list. @param {Step} step */
-  add({ html, next, ends, left, notice }) {
+  add(step) {
+    const { html, next, ends, left, notice } = step
+    this.showMisses(left > 0 ? { lacking: 0, unfit: 0, reason: '' } : this.misses, step)
     const fresh = localize(parse(html))
     if (left > 0) {
       this.rows.replaceChildren(fresh)
@@ -140,6 +147,20 @@ class RecordList {
     part('more').ariaDisabled = String(this.isLoading)
     part('none').hidden = this.rows.childElementCount > 0 || this.hasMore || this.isLoading
     if (this.isSearch) part('more').textContent = 'Search further'
+  }
+
+  /** @param {RecordList['misses']} before @param {Step} step */
+  showMisses(before, step) {
+    const [lacking, unfit] = [before.lacking + step.lacking, before.unfit + step.unfit]
+    this.misses = { lacking, unfit, reason: before.reason || (step.first_unfit ?? '') }
+    const records = (/** @type {number} */ count) => `${count.toLocaleString('en')} record${count === 1 ? '' : 's'}`
+    const text = [
+      lacking > 0 ? `A field of the filter is missing in ${records(lacking)}.` : '',
+      unfit > 0 ? `The filter fails on ${records(unfit)}, such as ${this.misses.reason}.` : '',
+    ]
+      .join(' ')
+      .trim()
+    if (part('misses').textContent !== text) Object.assign(part('misses'), { hidden: !text, textContent: text })
   }
 
   /** @param {Step} step */
@@ -223,6 +244,14 @@ function startList(list, card) {
 function startFilter(form) {
   const time = find(form, '[name=time]', HTMLInputElement)
   time.value = wallTime(Number(time.dataset.ms) || Math.floor(Date.now() / 60_000 - 60) * 60_000)
+  // The caret goes to the mistake that the node has found.
+  const column = Number(/^the filter has a mistake at column (\d+)/.exec(part('notice').textContent ?? '')?.[1])
+  if (column) {
+    const where = find(form, '[name=where]', HTMLInputElement)
+    const at = [...where.value].slice(0, column - 1).join('').length
+    where.focus()
+    where.setSelectionRange(at, at + 1)
+  }
   form.addEventListener('submit', event => {
     event.preventDefault()
     location.assign(`?${new URLSearchParams(Object.entries(fieldsOf(form)).filter(([, value]) => value))}`)

@@ -15,6 +15,7 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("console.css"),
     asset!("console.js"),
     asset!("dom.js"),
+    asset!("files.js"),
     asset!("flow.js"),
     asset!("icon.svg"),
     asset!("lines.js"),

@@ -59,6 +59,13 @@ impl ShellCommand {
         values.into_iter().fold(self, |command, value| command.option(name, value))
     }
 
+    /// Gives the command a file of the current folder as its standard input.
+    pub fn reading_file(mut self, name: &str) -> ShellCommand {
+        self.has_zero_byte |= name.contains('\0');
+        let folder = if name.starts_with('-') { "./" } else { "" };
+        ShellCommand { input: format!("cat {folder}{} | ", quoted(name)), ..self }
+    }
+
     /// Gives the command these lines as its standard input.
     pub fn reading(mut self, lines: impl IntoIterator<Item: AsRef<str>>) -> ShellCommand {
         let lines =

@@ -15,8 +15,6 @@ pub mod payload;
 
 pub mod command;
 
-pub mod csv;
-
 pub mod table;
 
 pub mod plot;

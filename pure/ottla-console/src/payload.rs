@@ -265,7 +265,8 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
-fn integer(bytes: &[u8]) -> Option<i64> {
+/// The bytes as Kafka's serializers write a short, an int or a long.
+pub fn integer(bytes: &[u8]) -> Option<i64> {
     match bytes.len() {
         2 => Some(i16::from_be_bytes(bytes.try_into().ok()?).into()),
         4 => Some(i32::from_be_bytes(bytes.try_into().ok()?).into()),
@@ -284,7 +285,7 @@ fn dump(bytes: &[u8]) -> String {
 }
 
 /// Strings, words, runs of spaces and single signs. The JSON may be cut anywhere.
-fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
+pub fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let is_sign = |one: char| "{}[],:\"".contains(one);
         let end = match json.chars().next()? {

@@ -13,6 +13,7 @@ pub mod framing;
 mod calendar;
 mod incompatibility;
 mod json_text;
+mod outline;
 mod pattern;
 
 mod avro;
@@ -30,4 +31,5 @@ pub use format::{JsonStyle, SchemaFormat};
 pub use incompatibility::Incompatibility;
 pub use json_text::syntax_fault;
 pub use level::CompatibilityLevel;
+pub use outline::{EmptyField, FieldKind, FieldOutline};
 pub use parsed::ParsedSchema;

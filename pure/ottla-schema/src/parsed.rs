@@ -13,6 +13,7 @@ use crate::limits::{
     MAX_CHECK_STEPS, MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_SCHEMA_BYTES_WITH_REFERENCES,
     payload_steps,
 };
+use crate::outline::FieldOutline;
 use crate::protobuf::ProtobufSchema;
 
 /// A valid schema, with its references resolved.
@@ -82,6 +83,15 @@ impl ParsedSchema {
             SchemaModel::Avro(schema) => schema.is_list(),
             SchemaModel::Protobuf(_) => false,
             SchemaModel::Json(schema) => schema.is_list(),
+        }
+    }
+
+    /// The type of the field to which `names` lead; without any, of the payload. `None` if the schema lacks the field.
+    pub fn outline(&self, path: &[i32], names: &[&str]) -> Option<FieldOutline> {
+        match &self.model {
+            SchemaModel::Avro(schema) => schema.outline(names),
+            SchemaModel::Protobuf(schema) => schema.outline(path, names),
+            SchemaModel::Json(schema) => schema.outline(names),
         }
     }
 

@@ -13,6 +13,8 @@ use crate::route::{HttpRoute, RouteRight, with};
 
 mod position;
 
+mod filter;
+
 mod event;
 
 mod reader;
@@ -41,6 +43,7 @@ pub(crate) fn routes(tails: &Arc<TopicTails>) -> Vec<HttpRoute> {
         ("from", "string", "latest (default), earliest, or the id of an event. The header Last-Event-ID comes first."),
         ("time", "string", "Begins at this time: milliseconds since 1970, or 2026-01-31T12:00:00Z"),
         ("partition", "string", "Only these partitions, separated by commas"),
+        ("where", "string", "Only records for which this CEL expression is true: value.total > 100"),
         ("format", "string", "auto (default), json, string or binary. A key or value that does not fit comes as binary."),
     ])]
 }

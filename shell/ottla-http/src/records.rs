@@ -1,5 +1,7 @@
 //! Records as JSON, for the REST proxy and the event streams.
 
+pub(crate) mod filtering;
+
 pub(crate) mod finder;
 
 mod naming;

@@ -17,6 +17,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-metadata", 1),
     ("pure", "ottla-replica", 2),
     ("pure", "ottla-coordinator", 2),
+    ("pure", "ottla-table", 2),
     ("shell", "ottla-env", 0),
     ("shell", "ottla-tls", 1),
     ("shell", "ottla-log", 1),

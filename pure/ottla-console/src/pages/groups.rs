@@ -31,7 +31,7 @@ pub struct GroupTotals {
     pub worst_lag_ms: ShownSpan,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub struct GroupLine {
     pub group: ShownName,
     /// classic, consumer, share or streams.
@@ -134,6 +134,11 @@ impl GroupPartitionLine {
 }
 
 impl GroupLine {
+    /// It gives the CSV of a cluster without groups its header.
+    pub fn blank_json() -> String {
+        serde_json::to_string(&GroupLine::default()).unwrap_or_default()
+    }
+
     fn state_tone(&self) -> &'static str {
         match self.state.as_str() {
             "Stable" => "good",

@@ -9,7 +9,7 @@ use super::topic::TopicHead;
 use crate::layout::{ConsolePage, ConsoleSection};
 use crate::link;
 use crate::payload::ShownPayload;
-use crate::shown::{ShownBytes, ShownTime};
+use crate::shown::{ShownBytes, ShownTime, counted};
 
 #[derive(Template, Serialize)]
 #[template(path = "topic_records.html")]
@@ -62,6 +62,17 @@ pub struct RecordLine {
     pub found_header: Option<ShownPayload>,
 }
 
+/// The first records of a file that is not sent yet.
+#[derive(Template, Default)]
+#[template(path = "parts/load_preview.html")]
+pub struct LoadPreview {
+    /// Keys and values.
+    pub first: Vec<(ShownPayload, ShownPayload)>,
+    pub count: usize,
+    /// Sentences about what the reader has guessed.
+    pub notes: Vec<String>,
+}
+
 /// The reason why a consumer of committed records does not get a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -103,7 +114,11 @@ impl TopicRecordsPage {
     fn download(&self, format: &str) -> String {
         let query = self.query.iter().filter(|(name, _)| *name != "format");
         let query = query.map(|(name, value)| (name.as_str(), value.as_str()));
-        link::with_query(&self.topic.path("/download"), query.chain([("format", format)]))
+        let mark = (format == "csv").then_some(("bom", "true"));
+        link::with_query(
+            &self.topic.path("/download"),
+            query.chain([("format", format)]).chain(mark),
+        )
     }
 
     /// The choices behind "Options" that differ from their defaults.

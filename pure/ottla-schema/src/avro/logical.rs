@@ -3,6 +3,7 @@
 use super::model::AvroShape;
 use crate::calendar::TimeKind;
 use crate::error::PayloadError;
+use crate::outline::FieldKind;
 
 /// A number that counts days, or parts of a second.
 #[derive(Clone, Copy)]
@@ -32,6 +33,15 @@ impl AvroTime {
             _ => return None,
         };
         Some(Self { kind, unit_nanos })
+    }
+
+    pub(super) fn field_kind(self) -> FieldKind {
+        match self.kind {
+            TimeKind::Date => FieldKind::Date,
+            TimeKind::TimeOfDay => FieldKind::Text,
+            TimeKind::Instant => FieldKind::Instant,
+            TimeKind::LocalInstant => FieldKind::LocalInstant,
+        }
     }
 
     pub(super) fn text(self, number: i64) -> Option<String> {

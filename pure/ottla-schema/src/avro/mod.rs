@@ -7,6 +7,7 @@ mod encode;
 mod flaws;
 mod logical;
 mod model;
+mod outline;
 mod print;
 mod read;
 

@@ -5,6 +5,7 @@ mod compatibility;
 mod graph;
 mod keywords;
 mod members;
+mod outline;
 mod rules;
 mod schema;
 mod validator;

@@ -6,6 +6,7 @@ mod compatibility;
 mod compile;
 mod decode;
 mod editions;
+mod outline;
 mod payload;
 mod print;
 mod serialized;

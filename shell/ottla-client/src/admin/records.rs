@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_protocol::Str;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
+use ottla_protocol::{ErrorCode, Str};
 
-use super::Admin;
+use super::{Admin, Resource};
 use crate::client::{Lane, Target};
 use crate::error::{Error, Result};
 use crate::offsets::{self, FoundOffset, Isolation, OffsetSpec};
@@ -44,6 +44,50 @@ impl<E: Env> Admin<E> {
                 }
             }
         }
+    }
+
+    /// Deletes all records that a topic has. Its settings, its offsets and those of groups stay. Returns the number of
+    /// deleted offsets, which includes the markers of transactions.
+    ///
+    /// # Errors
+    /// POLICY_VIOLATION for a topic that is only compacted, or a leader's answer. Earlier partitions may be empty by then.
+    pub async fn empty_topic(&self, name: &Str, validate_only: bool) -> Result<i64> {
+        let topic = self.describe_topic(name).await?;
+        let compacted = || {
+            let advice = "Kafka's protocol deletes no records of a topic with cleanup.policy=compact: \
+                set cleanup.policy=compact,delete, empty the topic, and set it back";
+            Error::answer(ErrorCode::PolicyViolation.code(), format!("empty {name}"), Some(advice))
+        };
+        // A caller who may not read the settings gets the same refusal from the leaders.
+        let settings = self.describe_configs(&Resource::Topic(name.clone())).await;
+        let policy = settings.iter().flatten().find(|entry| &*entry.name == "cleanup.policy");
+        if policy.is_some_and(|policy| policy.value.as_deref() == Some("compact")) {
+            return Err(compacted());
+        }
+        let all = |spec| {
+            let partitions = topic.partitions.iter();
+            Vec::from_iter(
+                partitions.map(|one| (TopicPartition::new(name.clone(), one.index), spec)),
+            )
+        };
+        // A partition without a leader fails here, before any record is gone.
+        let starts =
+            self.list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
+        let ends = self.list_offsets(&all(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
+        let mut count = 0;
+        for ((partition, start), end) in starts.iter().zip(ends.values()) {
+            count += end.offset - start.offset;
+            if !validate_only && start.offset < end.offset {
+                self.delete_records(partition, end.offset).await.map_err(|error| {
+                    if error.code() == Some(ErrorCode::PolicyViolation) {
+                        compacted()
+                    } else {
+                        error
+                    }
+                })?;
+            }
+        }
+        Ok(count)
     }
 
     async fn delete_records_once(&self, partition: &TopicPartition, before: i64) -> Result<i64> {

@@ -7,8 +7,9 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, He
 use ottla_client::NodeBuild;
 use ottla_console::layout::{ConsolePage, ConsoleVisit};
 use ottla_console::table::TableQuery;
-use ottla_console::{assets, csv, link};
+use ottla_console::{assets, link};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_table::export;
 use percent_encoding::percent_decode_str;
 
 use super::change::{ActionForm, ConsoleChange};
@@ -48,6 +49,11 @@ fn wanted_format(call: &HttpCall) -> HttpResult<String> {
     Ok(call.query("format")?.unwrap_or_else(|| usual.to_owned()))
 }
 
+/// Whether the page is wanted as a file, which cannot say that it is incomplete.
+pub(super) fn is_export(call: &HttpCall) -> bool {
+    call.queries("format").next().is_some_and(|format| format == "csv")
+}
+
 fn as_data(
     call: &HttpCall,
     format: &str,
@@ -58,7 +64,13 @@ fn as_data(
         "json" => Ok(answer::whole(JSON, json)),
         "csv" => {
             let table: Option<String> = call.query("table")?;
-            let text = csv::of_page(&json, table.as_deref().unwrap_or("table"));
+            let field = table.as_deref().unwrap_or("table");
+            let blank_row = (call.pattern == "/console/groups")
+                .then(ottla_console::pages::groups::GroupLine::blank_json);
+            if let Some(gap) = export::gap_of_page(&json) {
+                return Err(HttpError::new(503, format!("the file would not be whole: {gap}")));
+            }
+            let text = export::of_page(&json, field, blank_row.as_deref());
             let text = text.ok_or_else(|| HttpError::new(404, "this page has no such table"))?;
             let name = table.as_deref().or(call.pattern.rsplit('/').next()).unwrap_or_default();
             Ok(as_file(&format!("{name}.csv"), answer::whole(CSV, text)))

@@ -146,6 +146,15 @@ async fn list(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<G
     let all = measure.iter().flat_map(|measure| &measure.survey.groups);
     let mut groups: Vec<_> =
         all.filter_map(|group| VisibleGroup::of(&call, group, trends)).collect();
+    let mut faults =
+        groups.iter().filter_map(|one| Some((&one.group.listing.group, one.group.error.as_ref()?)));
+    if let Some((id, error)) = faults.next().filter(|_| frame::is_export(&call)) {
+        let id = ShownName::of(id);
+        return Err(HttpError::new(
+            503,
+            format!("the file would lack the offsets of {id}: {error}"),
+        ));
+    }
     let totals = GroupTotals {
         groups: groups.len(),
         with_members: groups.iter().filter(|one| !one.group.members.is_empty()).count(),
@@ -201,6 +210,16 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         gaps.push(format!(
             "The lag leaves out {} whose end is unknown.",
             counted(endless, "partition")
+        ));
+    }
+    let is_cut = |table: String| match table.as_str() {
+        "member_list" => group.members.len() > ROWS_MAX,
+        "by_topic" => group.topics().count() > ROWS_MAX,
+        _ => false,
+    };
+    if call.queries("table").any(is_cut) {
+        gaps.push(format!(
+            "This table has only {ROWS_MAX} rows; `ottla group describe` shows all."
         ));
     }
     let queue = match group.is("share") {

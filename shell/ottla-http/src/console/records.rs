@@ -9,6 +9,8 @@ use crate::route::{HttpRoute, RouteRight};
 
 mod stored;
 
+mod sought;
+
 mod search;
 
 mod window;
@@ -22,6 +24,8 @@ mod list;
 mod live;
 
 mod send;
+
+mod upload;
 
 mod one;
 
@@ -60,5 +64,12 @@ pub(super) fn routes() -> Vec<HttpRoute> {
             download::list,
         ),
         frame::action("/console/topics/{topic}/send", on(Write), "Sends records", send::plan),
+        frame::action("/console/topics/{topic}/load", on(Write), "Loads a table", upload::plan),
+        HttpRoute::new(
+            (Method::POST, "/console/topics/{topic}/text"),
+            on(Write),
+            "The text of a file",
+            upload::text,
+        ),
     ]
 }

@@ -1,4 +1,4 @@
-//! One topic: the head of its pages, its partitions, settings and groups, and its deletion.
+//! One topic: the head of its pages, its partitions, settings and groups, its emptying and its deletion.
 
 use std::sync::Arc;
 
@@ -59,6 +59,7 @@ pub(super) fn routes() -> Vec<HttpRoute> {
             "Changes a setting",
             change_setting,
         ),
+        frame::action("/console/topics/{topic}/empty", on(Delete), "Deletes all records", empty),
         frame::action("/console/topics/{topic}/delete", on(Delete), "Deletes a topic", delete),
     ]
 }
@@ -206,6 +207,17 @@ async fn change_setting(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
         Admin::new(call.client()?).alter_configs(&Resource::Topic(name), &[change], false).await?;
         Ok(ChangeDone::new(done))
     }))
+}
+
+async fn empty(call: Arc<HttpCall>, _: ActionForm) -> HttpResult<ConsoleChange> {
+    let name = name_of(&call);
+    let (command, confirmation) = (ShellCommand::ottla("topic empty").arg(&name), name.clone());
+    let change = ConsoleChange::new(command, async move {
+        Admin::new(call.client()?).empty_topic(&name, false).await?;
+        let done = ChangeDone::new(format!("Deleted all records of {name}."));
+        Ok(done.go_to(ottla_console::link::topic(&name)))
+    });
+    Ok(change.confirmed_by(&confirmation))
 }
 
 async fn delete(call: Arc<HttpCall>, _: ActionForm) -> HttpResult<ConsoleChange> {

@@ -16,13 +16,16 @@ use ottla_env::{Env, MonoTime};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::frame;
 use crate::call::HttpCall;
-use crate::error::HttpResult;
+use crate::error::{HttpError, HttpResult};
 
 /// The thread ends, and its memory is freed, if no page has asked for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// A page waits this long for the first measure.
 const WAIT_MAX: Duration = Duration::from_millis(200);
+/// An export waits this long for a measure of its own.
+const EXPORT_WAIT_MAX: Duration = Duration::from_secs(50);
 /// A pause is at least this many times as long as its measure, within a limit.
 const PAUSE_FACTOR: u32 = 8;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -72,6 +75,17 @@ impl<T: WatchedMeasure> MeasureLoop<T> {
             drop(node.env.spawn_dedicated("ottla-watch", Arc::clone(self).repeat(admin)));
         }
         let mut latest = self.latest.subscribe();
+        // The first measure may have begun before the request, and lack a group that the caller knows of.
+        let mut changes = latest.clone();
+        let fresh = async {
+            for _ in 0..2 {
+                self.outdate();
+                let _sender_lives = changes.changed().await;
+            }
+        };
+        if frame::is_export(call) && node.env.timeout(EXPORT_WAIT_MAX, fresh).await.is_err() {
+            return Err(HttpError::new(503, "the brokers have not all answered yet; try again"));
+        }
         let _late = node
             .env
             .timeout(WAIT_MAX, async { latest.wait_for(Option::is_some).await.is_ok() })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_broker::callers::HttpCaller;
 use ottla_client::ConsumedRecord;
 
+use super::filter::FilteredRecord;
 use crate::error::{HttpError, HttpResult};
 use crate::memory::HeldMemory;
 use crate::records::finder::{SchemaAudience, SchemaOwners};
@@ -14,8 +15,19 @@ use crate::records::schemas::RecordSchemas;
 use crate::started::StartedNode;
 use crate::work::HttpWork;
 
-/// The format that a stream asks for. `None` takes the first that fits: a schema, JSON, text.
-pub(super) type EventFormat = Option<PayloadFormat>;
+/// Streams of the same format share their events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EventFormat {
+    /// `None` takes the first that fits: a schema, JSON, text.
+    pub(super) wanted: Option<PayloadFormat>,
+    pub(super) is_filtered: bool,
+}
+
+impl EventFormat {
+    pub(super) fn uses_schemas(self) -> bool {
+        self.wanted.is_none() || self.is_filtered
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct RecordEvent {
@@ -27,6 +39,8 @@ pub(super) struct RecordEvent {
     pub(super) size: usize,
     /// The line `data:`, and the empty line that ends the event.
     pub(super) text: Arc<str>,
+    /// Only for streams with a filter.
+    pub(super) record: Option<Arc<FilteredRecord>>,
     /// A large text counts for as long as any stream has it.
     pub(super) memory: Option<Arc<HeldMemory>>,
 }
@@ -72,16 +86,20 @@ impl RecordEvent {
         }
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len() + self.record.as_ref().map_or(0, |record| record.bytes)
+    }
+
     /// The bytes that the holder of this event has to count.
     pub(super) fn uncounted_bytes(&self) -> usize {
-        let bare = self.guarded.as_ref().map_or(0, |guarded| guarded.1.text.len());
-        bare + if self.memory.is_some() { 0 } else { self.text.len() }
+        let bare = self.guarded.as_ref().map_or(0, |guarded| guarded.1.bytes());
+        bare + if self.memory.is_some() { 0 } else { self.bytes() }
     }
 
     /// A key or value whose JSON is too large for an event comes without its schema.
     async fn of(
         (work, schemas): (&HttpWork, &RecordSchemas),
-        (format, bytes_max): (EventFormat, usize),
+        (EventFormat { wanted: format, is_filtered }, bytes_max): (EventFormat, usize),
         record: &ConsumedRecord,
     ) -> HttpResult<RecordEvent> {
         let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
@@ -123,16 +141,7 @@ impl RecordEvent {
             let _memory_takes_all = write!(text, r#","{}_format":"{}""#, part.name(), used.name());
         }
         text.push_str(",\"headers\":[");
-        for (index, (name, value)) in record.headers.iter().enumerate() {
-            text.push_str(if index == 0 { "{\"name\":" } else { ",{\"name\":" });
-            payload::write_text(&mut text, name);
-            text.push_str(",\"value\":");
-            match value {
-                Some(value) => drop(write_first(&mut text, Some(PayloadFormat::Binary), value)),
-                None => text.push_str("null"),
-            }
-            text.push('}');
-        }
+        write_headers(&mut text, record);
         // In JSON these two can only be white space. In an event they would end the line.
         if text.contains(['\n', '\r']) {
             text = text.replace(['\n', '\r'], " ");
@@ -142,12 +151,31 @@ impl RecordEvent {
         if text.len() > bytes_max + bytes_max / 4 {
             return Err(too_large());
         }
-        Ok(RecordEvent { guarded: None, partition, offset, size, text: text.into(), memory: None })
+        let filtered =
+            if is_filtered { Some(FilteredRecord::of(schemas, record).await?) } else { None };
+        if filtered.as_ref().is_some_and(|filtered| filtered.bytes > bytes_max) {
+            return Err(too_large());
+        }
+        let (text, record) = (text.into(), filtered.map(Arc::new));
+        Ok(RecordEvent { guarded: None, partition, offset, size, text, record, memory: None })
+    }
+}
+
+fn write_headers(text: &mut String, record: &ConsumedRecord) {
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        text.push_str(if index == 0 { "{\"name\":" } else { ",{\"name\":" });
+        payload::write_text(text, name);
+        text.push_str(",\"value\":");
+        match value {
+            Some(value) => drop(write_first(text, Some(PayloadFormat::Binary), value)),
+            None => text.push_str("null"),
+        }
+        text.push('}');
     }
 }
 
 /// Writes the bytes in the first format that fits, and returns it.
-fn write_first(text: &mut String, wanted: EventFormat, bytes: &[u8]) -> PayloadFormat {
+fn write_first(text: &mut String, wanted: Option<PayloadFormat>, bytes: &[u8]) -> PayloadFormat {
     // Numbers in big-endian are often valid UTF-8.
     let is_text =
         || !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());

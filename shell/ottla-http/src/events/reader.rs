@@ -69,7 +69,7 @@ impl<'a> EventSource<'a> {
         if self.lacking_bytes > 0 && node.memory.hold_unhurried(self.lacking_bytes).is_none() {
             return self.pause().await;
         }
-        let is_long = payload::is_long_work(self.records.iter(), self.format.is_none());
+        let is_long = payload::is_long_work(self.records.iter(), self.format.uses_schemas());
         let work = node.workers.work(&self.owner, is_long);
         let events = work.run(self.convert(&work)).await.map_err(PollFault::Node)?;
         if events.is_empty() && !self.is_drained() {
@@ -95,14 +95,14 @@ impl<'a> EventSource<'a> {
                 Err(_) if !events.is_empty() => break,
                 event => event?,
             };
-            if event.text.len() >= LARGE_EVENT_BYTES {
-                event.memory = memory.hold_unhurried(event.text.len()).map(Arc::new);
+            if event.bytes() >= LARGE_EVENT_BYTES {
+                event.memory = memory.hold_unhurried(event.bytes()).map(Arc::new);
                 if event.memory.is_none() {
-                    self.lacking_bytes = event.text.len();
+                    self.lacking_bytes = event.bytes();
                     break;
                 }
             }
-            bytes += event.text.len();
+            bytes += event.bytes();
             events.push(event);
             self.records.pop_front();
             work.give_way().await;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
 
-use super::event::EventFormat;
 use super::position::{self, StreamOffsets};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
@@ -15,7 +14,7 @@ use crate::time_text;
 /// Most partitions of a stream. Each event names the position in all of them, and a header has to carry that back.
 const PARTITIONS_MAX: usize = 500;
 
-pub(super) fn format(call: &HttpCall) -> HttpResult<EventFormat> {
+pub(super) fn format(call: &HttpCall) -> HttpResult<Option<PayloadFormat>> {
     let Some(name) = call.queries("format").next().filter(|name| name != "auto") else {
         return Ok(None);
     };

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::backlog::{BacklogPart, BacklogReader};
 use super::event::{EventFormat, RecordEvent};
+use super::filter::StreamFilter;
 use super::position::{self, StreamOffsets};
 use super::reader::MEMORY_PAUSE;
 use super::start;
@@ -21,9 +22,10 @@ use super::tail::{self, TailRead, TopicTail, TopicTails};
 use crate::answer::{self, HttpResponse, PieceSender};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::records::filtering;
 use crate::records::topics::{self, FoundTopic};
 use crate::started::StartedNode;
-use crate::work::WorkOwner;
+use crate::work::{HttpWork, WorkOwner};
 
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";
 /// A browser connects again after so many milliseconds.
@@ -42,16 +44,29 @@ struct EventStream {
     topic_id: String,
     chosen: Option<BTreeSet<i32>>,
     format: EventFormat,
+    filter: Option<StreamFilter>,
     offsets: StreamOffsets,
     sent_at: MonoTime,
 }
 
 pub(super) async fn serve(tails: Arc<TopicTails>, call: HttpCall) -> HttpResult<HttpResponse> {
     let (node, topic) = (Arc::clone(call.node()?), topics::of_path(&call)?);
-    let (format, chosen) = (start::format(&call)?, start::chosen(&call, &topic)?);
+    let (filter, chosen) =
+        (filtering::of_query(&call, 400)?.map(StreamFilter::new), start::chosen(&call, &topic)?);
+    let format = EventFormat { wanted: start::format(&call)?, is_filtered: filter.is_some() };
     let (topic_id, sent_at, offsets) = (topic.id.to_string(), node.env.now(), StreamOffsets::new());
-    let mut stream =
-        EventStream { call, node, tails, topic, topic_id, chosen, format, offsets, sent_at };
+    let mut stream = EventStream {
+        call,
+        node,
+        tails,
+        topic,
+        topic_id,
+        chosen,
+        format,
+        filter,
+        offsets,
+        sent_at,
+    };
     stream.offsets =
         Box::pin(start::offsets(&stream.call, &stream.partitions()?, &stream.topic)).await?;
     let tail = stream.tails.join(&stream.node, &stream.topic, format)?;
@@ -93,7 +108,7 @@ impl EventStream {
                     if !wait.is_zero() {
                         self.node.env.sleep(wait).await;
                     }
-                    let bytes = self.send(&events, sender).await;
+                    let bytes = self.send(&events, sender).await?;
                     self.node.gateway.count_fetched(&self.call.caller, bytes);
                 }
                 TailRead::Behind => Box::pin(self.catch_up(&tail, sender)).await?,
@@ -102,7 +117,12 @@ impl EventStream {
                 TailRead::Nothing => return tail.read(&mut next, 0, |_| true).map(drop),
             }
             if self.node.env.now() >= self.sent_at + SILENCE_MAX {
-                sender.send(":\n\n").await;
+                // A filter may have passed many records since its last event. A caller that comes back need not.
+                let mut text = String::from(":\n");
+                if self.filter.is_some() {
+                    position::write_id(&mut text, &self.topic_id, &self.offsets);
+                }
+                sender.send(text + "\n").await;
                 self.sent_at = self.node.env.now();
             }
         }
@@ -130,15 +150,51 @@ impl EventStream {
             .collect())
     }
 
-    /// Sends the events that are new to the caller. Returns the bytes of their records.
-    async fn send(&mut self, events: &[RecordEvent], sender: &PieceSender) -> usize {
+    fn is_new(&self, event: &RecordEvent) -> bool {
+        self.has(event.partition) && event.offset >= self.offset(event.partition)
+    }
+
+    /// Whether each event passes the filter, up to the one on which it costs too much. Call it inside a turn.
+    async fn judge(
+        &mut self,
+        work: &HttpWork,
+        events: &[RecordEvent],
+    ) -> (Vec<bool>, HttpResult<()>) {
+        let mut verdicts = Vec::new();
+        for event in events {
+            let record = event
+                .for_caller(&self.node, &self.call.caller)
+                .record
+                .as_ref()
+                .filter(|_| self.is_new(event));
+            match self.filter.as_mut().zip(record).map(|(filter, record)| filter.passes(record)) {
+                Some(Err(error)) => return (verdicts, Err(error)),
+                verdict => verdicts.push(!matches!(verdict, Some(Ok(false)))),
+            }
+            work.give_way().await;
+        }
+        (verdicts, Ok(()))
+    }
+
+    /// Sends the events that are new to the caller and pass its filter. Returns the bytes of all new records.
+    async fn send(&mut self, events: &[RecordEvent], sender: &PieceSender) -> HttpResult<usize> {
         let (mut piece, mut bytes) = (String::new(), 0);
-        for (at, event) in events.iter().enumerate() {
-            if self.has(event.partition) && event.offset >= self.offset(event.partition) {
+        let (verdicts, outcome) = match self.filter.is_some() {
+            true => {
+                let work = self.call.work(true)?;
+                Box::pin(work.run(self.judge(&work, events))).await
+            }
+            false => (vec![true; events.len()], Ok(())),
+        };
+        for (event, passes) in events.iter().zip(verdicts) {
+            if !self.is_new(event) {
+                continue;
+            }
+            self.offsets.insert(event.partition, event.offset + 1);
+            bytes += event.size;
+            if passes {
                 let event = event.for_caller(&self.node, &self.call.caller);
-                self.offsets.insert(event.partition, event.offset + 1);
                 position::write_id(&mut piece, &self.topic_id, &self.offsets);
-                bytes += event.size;
                 // A large event is not copied for each stream.
                 match event.text.len() >= PIECE_BYTES {
                     true => {
@@ -148,11 +204,18 @@ impl EventStream {
                     false => piece.push_str(&event.text),
                 }
             }
-            if piece.len() >= PIECE_BYTES || at + 1 == events.len() && !piece.is_empty() {
+            if piece.len() >= PIECE_BYTES {
                 self.send_piece(std::mem::take(&mut piece), sender).await;
             }
         }
-        bytes
+        if let Some(news) = self.filter.as_mut().and_then(StreamFilter::news) {
+            position::write_id(&mut piece, &self.topic_id, &self.offsets);
+            piece += &news;
+        }
+        if !piece.is_empty() {
+            self.send_piece(piece, sender).await;
+        }
+        outcome.map(|()| bytes)
     }
 
     /// The piece counts as memory until the socket has taken it.
@@ -186,7 +249,7 @@ impl EventStream {
         while let Some(part) = parts.recv().await {
             match part? {
                 BacklogPart::Events { events, reached, _memory } => {
-                    self.send(&events, sender).await;
+                    self.send(&events, sender).await?;
                     self.offsets.extend(reached);
                 }
                 BacklogPart::Gap { partition, to } => {

@@ -126,7 +126,7 @@ impl TopicTail {
             if bytes >= bytes_max {
                 break;
             }
-            bytes += event.text.len();
+            bytes += event.bytes();
             events.push(event.clone());
         }
         *next += events.len() as u64;
@@ -136,7 +136,7 @@ impl TopicTail {
 
 impl TailEvents {
     fn add(&mut self, events: Vec<RecordEvent>, memory: &mut HeldMemory) {
-        let added: usize = events.iter().map(|event| event.text.len()).sum();
+        let added: usize = events.iter().map(RecordEvent::bytes).sum();
         let uncounted: usize = events.iter().map(RecordEvent::uncounted_bytes).sum();
         // Without memory only the new events stay. They exist already, and streams that keep up need nothing else.
         let has_memory =
@@ -144,7 +144,7 @@ impl TailEvents {
         while self.bytes > if has_memory { KEPT_BYTES_MAX } else { 0 }
             && let Some(oldest) = self.events.pop_front()
         {
-            (self.first, self.bytes) = (self.first + 1, self.bytes - oldest.text.len());
+            (self.first, self.bytes) = (self.first + 1, self.bytes - oldest.bytes());
             self.floors.get_or_insert_default().insert(oldest.partition, oldest.offset + 1);
         }
         self.bytes += added;

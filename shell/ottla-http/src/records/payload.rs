@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
-use ottla_schema::{SchemaFormat, framing};
+use ottla_schema::{JsonStyle, SchemaFormat, framing};
 use serde_json::value::RawValue;
 
 use super::finder::SchemaName;
@@ -192,6 +192,15 @@ pub(crate) async fn decode(
     record: &ConsumedRecord,
     part: RecordPart,
 ) -> Result<(SchemaFormat, String), DecodeFault> {
+    decode_in(JsonStyle::Standard, schemas, record, part).await
+}
+
+pub(crate) async fn decode_in(
+    style: JsonStyle,
+    schemas: &RecordSchemas,
+    record: &ConsumedRecord,
+    part: RecordPart,
+) -> Result<(SchemaFormat, String), DecodeFault> {
     let bytes = bytes_of(record, part).map_or(&[][..], |bytes| bytes);
     let name = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
     let header = record.headers.iter().rfind(|(own, _)| own == name);
@@ -214,9 +223,10 @@ pub(crate) async fn decode(
     let (path, payload) = framing::message_path(schema.format(), rest).map_err(wrong)?;
     let payload = if in_header.is_some() { bytes } else { payload };
     let _room = schemas.rooms.enter(&schema, payload).await.map_err(DecodeFault::Payload)?;
-    let json = work::aside(true, || ottla_env::contained(|| schema.to_json(&path, payload)))
-        .map_err(|panicked| DecodeFault::Payload(panicked.to_string()))?
-        .map_err(wrong)?;
+    let json =
+        work::aside(true, || ottla_env::contained(|| schema.to_json_in(style, &path, payload)))
+            .map_err(|panicked| DecodeFault::Payload(panicked.to_string()))?
+            .map_err(wrong)?;
     Ok((schema.format(), json))
 }
 

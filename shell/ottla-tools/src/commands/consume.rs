@@ -23,6 +23,11 @@ use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::exit::Exit;
 use crate::output;
 
+mod last_offsets;
+mod question;
+
+use question::{QuestionFlags, ReadingPass, RecordQuestion};
+
 /// `ottla consume ...`
 #[derive(Debug, Args)]
 pub struct Consume {
@@ -45,6 +50,9 @@ pub struct Consume {
     /// Stop at the current end of the topics instead of waiting for more records.
     #[arg(short, long)]
     exit: bool,
+    /// Stop before this place in each partition, written as for --from, or at the current end if that comes first.
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    until: Option<Position>,
     /// Stop after this many records.
     #[arg(short, long, value_name = "N")]
     num: Option<u64>,
@@ -52,7 +60,9 @@ pub struct Consume {
     #[arg(short, long, value_name = "TEMPLATE", conflicts_with = "output", value_parser = Template::parse)]
     format: Option<Template>,
     #[arg(short, long, value_enum, default_value_t)]
-    output: Format,
+    output: RecordOutput,
+    #[command(flatten)]
+    question: QuestionFlags,
     /// Records of transactions to read.
     #[arg(long, value_enum, default_value_t)]
     isolation: TransactionView,
@@ -70,6 +80,19 @@ pub struct Consume {
     registry: RegistryFlags,
     #[command(flatten)]
     connection: ClusterFlags,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
+enum RecordOutput {
+    /// For people.
+    #[default]
+    Text,
+    /// One JSON document.
+    Json,
+    /// One JSON document per line.
+    Jsonl,
+    /// A table with a column for each field.
+    Csv,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
@@ -97,6 +120,12 @@ pub fn run(flags: Consume) -> Exit {
 
 async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let mut signals = shutdown_signal()?;
+    let is_csv = flags.output == RecordOutput::Csv;
+    let question = RecordQuestion::new(&flags.question, is_csv, flags.topics.len() > 1)?;
+    if flags.group.is_some() && question.needs_end() {
+        let text = "a group reads each record once, so -o csv needs --columns";
+        return Err(Failure::Input(text.to_owned()));
+    }
     let decoder = decoder(&client, flags)?;
     let topics: Vec<Str> = flags.topics.iter().map(Str::from).collect();
     client.topics(&topics, false).await?;
@@ -109,42 +138,60 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let now_ms = client.env().wall_ms();
     let find = |at| position::find(&admin, &partitions, at, isolation, now_ms);
     let starts = find(flags.from).await?;
-    let ends = if flags.exit { Some(find(Position::End).await?) } else { None };
+    let ends = match flags.until.or((flags.exit || question.needs_end()).then_some(Position::End)) {
+        Some(until) => Some(find(until).await?),
+        None => None,
+    };
 
     let protocol = match flags.protocol {
         AssignedBy::Classic => GroupProtocol::Classic,
         AssignedBy::Consumer => GroupProtocol::Consumer { assignor: None },
     };
-    let consumer = Consumer::new(client.clone(), options(flags, isolation, now_ms)?);
-    let mut consumer = consumer.with_protocol(protocol);
-    if flags.group.is_some() {
-        consumer.subscribe(topics)?;
-    } else {
-        consumer.assign(partitions.iter().cloned());
-        for (partition, offset) in &starts {
-            consumer.seek(partition, *offset)?;
+    let open = || {
+        let consumer = Consumer::new(client.clone(), options(flags, isolation, now_ms)?);
+        let mut consumer = consumer.with_protocol(protocol.clone());
+        if flags.group.is_some() {
+            consumer.subscribe(topics.clone())?;
+        } else {
+            consumer.assign(partitions.iter().cloned());
+            for (partition, offset) in &starts {
+                consumer.seek(partition, *offset)?;
+            }
         }
-    }
-    let mut writing = Writing { flags, admin, decoder, failure: None, written: 0, ends };
-    let exit = writing.run(&mut consumer, &mut signals).await?;
-    consumer.close().await?;
-    writing.failure.map_or(Ok(exit), Err)
+        Ok(consumer)
+    };
+    let mut writing = Writing { flags, admin, decoder, failure: None, written: 0, ends, question };
+    let exit = writing.run_passes(open, &mut signals).await;
+    writing.question.tell();
+    exit
 }
 
-/// A script gets the bytes of records unless it asks for more.
+impl Consume {
+    fn is_for_person(&self) -> bool {
+        *output::IS_TERMINAL
+            && self.format.is_none()
+            && self.output == RecordOutput::Text
+            && !self.question.count
+    }
+
+    /// A script gets the bytes of records unless it asks for more.
+    fn shows_decoded(&self) -> bool {
+        !self.raw && (self.decode || self.is_for_person() || self.output == RecordOutput::Csv)
+    }
+}
+
 fn decoder(client: &Client<OsEnv>, flags: &Consume) -> CommandResult<Option<RecordDecoder>> {
-    let for_person = *output::IS_TERMINAL
-        && !flags.raw
-        && flags.format.is_none()
-        && flags.output == Format::Text;
-    if !flags.decode && !for_person {
+    let is_read =
+        flags.question.filter.as_ref().is_some_and(|filter| filter.reads().contains(&true));
+    let is_needed = flags.decode || is_read || flags.output == RecordOutput::Csv;
+    if flags.raw || !is_needed && !flags.is_for_person() {
         return Ok(None);
     }
     match RegistryClient::new(client.env().clone(), &flags.registry, &flags.connection) {
         Ok(registry) => {
-            Ok(Some(RecordDecoder::new(registry, client.clone(), flags.json_style, flags.decode)))
+            Ok(Some(RecordDecoder::new(registry, client.clone(), flags.json_style, is_needed)))
         }
-        Err(failure) if flags.decode => Err(failure),
+        Err(failure) if is_needed => Err(failure),
         Err(failure) => {
             output::complain(&format!("warning: records stay as they are: {}", failure.text()));
             Ok(None)
@@ -233,9 +280,40 @@ struct Writing<'a> {
     written: u64,
     /// Offset to stop at, for each partition.
     ends: Option<BTreeMap<TopicPartition, i64>>,
+    question: RecordQuestion<'a>,
 }
 
 impl Writing<'_> {
+    /// Reads the same offsets once for each pass that the question needs.
+    async fn run_passes(
+        &mut self,
+        open: impl Fn() -> CommandResult<Consumer<OsEnv>>,
+        signals: &mut ShutdownSignals,
+    ) -> CommandResult {
+        for pass in self.question.passes() {
+            let mut consumer = open()?;
+            self.question.begin(pass);
+            self.written = 0;
+            let exit = self.run(&mut consumer, signals).await?;
+            let is_limited = self.flags.num.is_some_and(|limit| self.written >= limit);
+            let is_whole =
+                is_limited || self.ends.as_ref().is_some_and(|ends| is_at_end(&consumer, ends));
+            // Partitions answer in any order, so the next pass would take other records up to --num.
+            for (partition, end) in
+                self.ends.iter_mut().flatten().filter(|_| pass == ReadingPass::Columns)
+            {
+                *end = consumer.position(partition).map_or(*end, |reached| reached.min(*end));
+            }
+            consumer.close().await?;
+            self.failure.take().map_or(Ok(()), Err)?;
+            if exit != Exit::Done || !is_whole {
+                return Ok(exit);
+            }
+            self.question.end(self.written, is_limited)?;
+        }
+        Ok(Exit::Done)
+    }
+
     async fn run(
         &mut self,
         consumer: &mut Consumer<OsEnv>,
@@ -249,6 +327,7 @@ impl Writing<'_> {
                 signal = signals.next() => {
                     return Ok(match signal {
                         Signal::Interrupt => Exit::Interrupted,
+                        Signal::Terminate if self.question.needs_end() => Exit::Interrupted,
                         Signal::Terminate => Exit::Done,
                     });
                 }
@@ -286,30 +365,20 @@ impl Writing<'_> {
     ) -> CommandResult<bool> {
         let mut out = Vec::new();
         let mut skipped = BTreeSet::new();
+        let is_shown = self.flags.shows_decoded();
         for record in &records {
             let partition = TopicPartition::new(record.topic.clone(), record.partition);
             let end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
             let is_enough = self.flags.num.is_some_and(|limit| self.written >= limit);
             let is_wanted = !is_enough && end.is_none_or(|end| record.offset < *end);
-            let mut parts = [None, None];
-            if let Some(decoder) =
-                self.decoder.as_mut().filter(|_| is_wanted && self.failure.is_none())
-            {
-                match decoder.decode(record).await {
-                    Ok(decoded) => parts = decoded,
-                    Err(failure) => self.failure = Some(failure),
-                }
+            if is_wanted && self.failure.is_none() {
+                self.failure = self.take((&partition, record), is_shown, &mut out).await.err();
             }
-            if !is_wanted || self.failure.is_some() {
-                // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
-                if skipped.insert(partition.clone()) {
-                    consumer.seek(&partition, record.offset)?;
-                    consumer.pause(&partition)?;
-                }
-                continue;
+            // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
+            if (!is_wanted || self.failure.is_some()) && skipped.insert(partition.clone()) {
+                consumer.seek(&partition, record.offset)?;
+                consumer.pause(&partition)?;
             }
-            self.written += 1;
-            self.write_one(record, &parts, &mut out)?;
         }
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(&out).and_then(|()| stdout.flush()) {
@@ -324,6 +393,32 @@ impl Writing<'_> {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// `is_shown` says that the output has the decoded key and value, and not only the filter.
+    async fn take(
+        &mut self,
+        (partition, record): (&TopicPartition, &ConsumedRecord),
+        is_shown: bool,
+        out: &mut Vec<u8>,
+    ) -> CommandResult<()> {
+        if !self.question.is_candidate(partition, record)? {
+            return Ok(());
+        }
+        let mut parts = [None, None];
+        if let Some(decoder) = &mut self.decoder {
+            let filter = self.flags.question.filter.as_ref().filter(|_| !is_shown);
+            parts =
+                decoder.decode(record, filter.map_or([true; 2], |filter| filter.reads())).await?;
+        }
+        if !self.question.matches(record, &parts)? {
+            return Ok(());
+        }
+        self.written += 1;
+        if !self.question.take(record, &parts, out)? {
+            self.write_one(record, if is_shown { &parts } else { &[None, None] }, out)?;
+        }
+        Ok(())
     }
 
     fn write_one(
@@ -341,7 +436,12 @@ impl Writing<'_> {
             template.write_with(record, [key, value], self.written, out);
             return Ok(());
         }
-        match self.flags.output {
+        let format = match self.flags.output {
+            RecordOutput::Text | RecordOutput::Csv => Format::Text,
+            RecordOutput::Json => Format::Json,
+            RecordOutput::Jsonl => Format::Jsonl,
+        };
+        match format {
             Format::Text => out.extend_from_slice(value),
             format if parts.iter().any(Option::is_some) => {
                 out.extend_from_slice(record_json::with_decoded(record, parts, format)?.as_bytes());

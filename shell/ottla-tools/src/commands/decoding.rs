@@ -88,13 +88,18 @@ impl RecordDecoder {
         }
     }
 
-    /// The key and the value of a record.
+    /// The key and the value of a record, each if it is `wanted`.
     pub(super) async fn decode(
         &mut self,
         record: &ConsumedRecord,
+        wanted: [bool; 2],
     ) -> CommandResult<[Option<DecodedPart>; 2]> {
-        let key = self.part(record, "key", framing::KEY_HEADER, record.key.as_ref()).await?;
-        Ok([key, self.part(record, "value", framing::VALUE_HEADER, record.value.as_ref()).await?])
+        let (key, value) = (
+            record.key.as_ref().filter(|_| wanted[0]),
+            record.value.as_ref().filter(|_| wanted[1]),
+        );
+        let key = self.part(record, "key", framing::KEY_HEADER, key).await?;
+        Ok([key, self.part(record, "value", framing::VALUE_HEADER, value).await?])
     }
 
     async fn part(

@@ -1,26 +1,32 @@
-//! `ottla produce`: sends the lines of standard input as records.
+//! `ottla produce`: sends the lines, rows or documents of standard input as records.
 
 use std::time::Duration;
 
 use crate::scripts::properties::{acks, compression};
 use clap::{Args, ValueEnum};
-use ottla_client::{Acks, Client, Delivery, Producer, ProducerOptions};
+use ottla_client::{Acks, Client, Delivered, Delivery, Producer, ProducerOptions};
 use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
+use ottla_table::load::TableFormat;
 
 use super::topic::key_value;
-use super::{ClusterFlags, CommandResult};
+use super::{ClusterFlags, CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output;
 
 mod documents;
 mod encoding;
+mod progress;
+mod table;
+
 mod input;
+mod loading;
 mod transactions;
 
 use encoding::EncodingFlags;
 use input::InputRecords;
+use table::TableFlags;
 use transactions::CommitEvery;
 
 /// `ottla produce ...`
@@ -43,7 +49,7 @@ pub struct Produce {
     /// Compression of batches: none, gzip, snappy, lz4, zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
     compression: Compression,
-    /// Format of the lines: text, or jsonl as written by `consume -o jsonl`, kcat -J or rpk.
+    /// Format of the input.
     #[arg(short, long, value_enum, default_value_t)]
     input: Input,
     /// With jsonl: use each line's partition.
@@ -74,6 +80,11 @@ pub struct Produce {
     /// Print the partition and offset of each record.
     #[arg(short, long)]
     verbose: bool,
+    /// Print the first records and check the rest of the input, but send nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    table: Box<TableFlags>,
     #[command(flatten)]
     encoding: EncodingFlags,
     #[command(flatten)]
@@ -82,9 +93,30 @@ pub struct Produce {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 enum Input {
+    /// Each line is a value.
     #[default]
     Text,
+    /// Each line is a record, as `consume -o jsonl`, kcat -J or rpk write it.
     Jsonl,
+    /// A table as spreadsheets save it. Each row becomes a JSON object, or a record of the schema.
+    Csv,
+    /// An array of values, or JSON documents one after another.
+    Json,
+}
+
+impl Input {
+    fn table_format(self) -> Option<TableFormat> {
+        match self {
+            Input::Text | Input::Jsonl => None,
+            Input::Csv => Some(TableFormat::Csv),
+            Input::Json => Some(TableFormat::Json),
+        }
+    }
+
+    /// The word for a part of the input in messages.
+    fn unit(self) -> &'static str {
+        self.table_format().map_or("line", TableFormat::unit)
+    }
 }
 
 /// Most acknowledgements to collect before reading on.
@@ -96,15 +128,39 @@ const UNANSWERED_BATCH_BYTES: usize = 16 << 10;
 
 pub fn run(flags: Produce) -> Exit {
     let unused = match flags.input {
-        Input::Text if flags.keep_partition || flags.keep_timestamp => {
+        Input::Csv | Input::Json if flags.key_separator.is_some() => {
+            return Failure::Input(
+                "-K needs -i text; --key-field names the key of a table".to_owned(),
+            )
+            .report();
+        }
+        Input::Text | Input::Csv | Input::Json if flags.keep_partition || flags.keep_timestamp => {
             Some("--keep-partition and --keep-timestamp have no effect without -i jsonl")
         }
         Input::Jsonl if flags.key_separator.is_some() => Some("-K has no effect with -i jsonl"),
         _ => None,
     };
     unused.inspect(|text| output::complain(&format!("warning: {text}")));
+    if let Err(problem) = flags.table.options(flags.input.table_format()) {
+        return Failure::Input(problem).report();
+    }
+    if flags.dry_run {
+        return ClusterFlags::run_unconnected(|env| async move { dry_run(&env, &flags).await });
+    }
     let connection = flags.connection.clone();
     connection.run(|client| async move { produce(client, &flags).await })
+}
+
+async fn dry_run(env: &OsEnv, flags: &Produce) -> CommandResult {
+    let topic = Str::from(&flags.topic);
+    let mut input = InputRecords::new(env, &topic, flags).await?;
+    while input.read().await? {
+        while input.next().transpose()?.is_some() {}
+    }
+    input.finish();
+    let plural = if input.count() == 1 { "" } else { "s" };
+    output::complain(&format!("{} record{plural} would be sent", input.count()));
+    Ok(Exit::Done)
 }
 
 async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
@@ -129,6 +185,10 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         return transactions::produce(client, id, options, &topic, flags).await;
     }
     let producer = Producer::new(client, options)?;
+    if flags.input.table_format().is_some() {
+        return loading::load(&producer, InputRecords::new(&env, &topic, flags).await?, flags)
+            .await;
+    }
     let mut deliveries = Vec::new();
     let sent = send_input(&env, &producer, &topic, flags, &mut deliveries).await;
     // Records before a bad line are still sent, so that the line's number tells where to continue.
@@ -166,9 +226,13 @@ async fn settle(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandResult<
     for delivery in deliveries.drain(..) {
         let delivered = delivery.await?;
         if verbose {
-            let (partition, offset) = (delivered.partition, delivered.offset);
-            output::complain(&format!("{} partition {partition} offset {offset}", delivered.topic));
+            tell_place(&delivered);
         }
     }
     Ok(())
+}
+
+fn tell_place(delivered: &Delivered) {
+    let (partition, offset) = (delivered.partition, delivered.offset);
+    output::complain(&format!("{} partition {partition} offset {offset}", delivered.topic));
 }

@@ -1,4 +1,4 @@
-//! `ottla topic`: creates, lists, describes, deletes and changes topics.
+//! `ottla topic`: creates, lists, describes, empties, deletes and changes topics.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -28,6 +28,8 @@ pub enum TopicCommand {
     /// Delete topics with all their records.
     #[command(alias = "rm")]
     Delete(DeleteTopics),
+    /// Delete all records of topics, and keep the topics with their settings.
+    Empty(EmptyTopics),
     /// Change a topic's configuration or raise its number of partitions.
     Alter(Alter),
 }
@@ -97,6 +99,18 @@ pub struct DeleteTopics {
 }
 
 #[derive(Debug, Args)]
+pub struct EmptyTopics {
+    /// Names of the topics.
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// Only show how many records would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: ClusterFlags,
+}
+
+#[derive(Debug, Args)]
 pub struct Alter {
     name: String,
     /// New number of partitions, higher than before.
@@ -132,6 +146,10 @@ pub fn run(command: TopicCommand) -> Exit {
         TopicCommand::Delete(flags) => {
             let connection = flags.connection.clone();
             connection.run(|client| async move { delete(&Admin::new(client), &flags).await })
+        }
+        TopicCommand::Empty(flags) => {
+            let connection = flags.connection.clone();
+            connection.run(|client| async move { empty(&Admin::new(client), &flags).await })
         }
         TopicCommand::Alter(flags) => {
             let connection = flags.connection.clone();
@@ -323,6 +341,17 @@ async fn delete(admin: &Admin<OsEnv>, flags: &DeleteTopics) -> CommandResult {
             }
             Err(failure) => return Err(failure),
         }
+    }
+    Ok(Exit::Done)
+}
+
+async fn empty(admin: &Admin<OsEnv>, flags: &EmptyTopics) -> CommandResult {
+    for name in &flags.names {
+        let offsets = admin.empty_topic(&Str::from(name), flags.dry_run).await?;
+        output::print(&match flags.dry_run {
+            true => format!("{name} would be emptied of up to {offsets} records\n"),
+            false => format!("{name} emptied\n"),
+        });
     }
     Ok(Exit::Done)
 }

@@ -25,6 +25,7 @@ mod secrets;
 mod server;
 mod shell;
 mod storage;
+mod tables;
 mod tls;
 mod top;
 mod transactions;

@@ -343,3 +343,25 @@ fn no_change_reaches_the_registry_of_another_cluster() {
     assert_eq!(first.out("schema list"), "SUBJECT\n");
     first.out(&format!("{} --registry {url}", add(&first)));
 }
+
+#[test]
+fn a_table_gets_the_types_of_its_schema_and_a_filter_sees_its_decimals() {
+    let desk = Desk::new();
+    desk.out("schema add t-value first.avsc");
+    let table = "id;price\n9223372036854775807;1.234,50\n2;-7\n";
+    let (code, refusal) = desk.produce("t -i csv --schema", table);
+    assert!(
+        code == Some(2) && refusal.contains("row 2: column \"price\": \"1.234,50\" depends on"),
+        "{refusal}"
+    );
+    assert_eq!(
+        desk.produce("t -i csv --schema --decimal comma", table),
+        (Some(0), "sent 2 records\n".to_owned())
+    );
+    assert_eq!(desk.out("consume t --count --where value.price>100"), "1\n");
+    let exported = desk.out("consume t -e -o csv --columns value.id,value.price");
+    assert!(
+        exported.ends_with("\r\n9223372036854775807,\"1234.50\"\r\n2,\"-7.00\"\r\n"),
+        "{exported}"
+    );
+}

@@ -7,7 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_console::pages::records::TransactionMark;
-use ottla_console::{csv, payload, shown};
+use ottla_console::{payload, shown};
+use ottla_table::export::{self, ExportColumns};
+use ottla_table::{PartView, RecordView};
 use serde_json::{Value, json};
 
 use super::query::{self, RecordQuery};
@@ -20,10 +22,9 @@ use crate::console::frame::{self, CSV};
 use crate::error::{HttpError, HttpResult};
 use crate::records::payload::RecordPart;
 
-const RECORDS_MAX: usize = 10_000;
 const PIECE_BYTES: usize = 32 << 10;
 const COLUMNS: &str =
-    "partition,offset,timestamp,key,key_format,value,value_format,headers,transaction\r\n";
+    "partition,offset,timestamp,key,key_format,value,value_format,headers,transaction";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FileFormat {
@@ -72,10 +73,14 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
     // A search may write nothing for long, and must still notice that the browser has left.
     call.peer.is_watched.store(true, Relaxed);
     let query = RecordQuery::of(Arc::new(call))?;
-    let scan = query.scan(None).await?;
+    let mut scan = query.scan(None).await?;
     check_complete(&scan)?;
+    let table = match format {
+        FileFormat::Csv => Some(TableShape::of(&query.call, &mut scan).await?),
+        _ => None,
+    };
     let response = answer::stream(media_type, async move |sender| {
-        write_all(&query.call, scan, format, &sender)
+        write_all(&query.call, scan, (format, table), &sender)
             .await
             .map_err(|error| io::Error::other(error.message))
     });
@@ -91,19 +96,60 @@ fn check_complete(scan: &RecordScan) -> HttpResult<()> {
     }
 }
 
-async fn write_all(
-    call: &HttpCall,
-    mut scan: RecordScan,
-    format: FileFormat,
-    sender: &PieceSender,
-) -> HttpResult<()> {
-    let [begin, between, end] = match format {
-        FileFormat::Lines => ["", "", ""],
-        FileFormat::Json => ["[\n", ",\n", "\n]\n"],
-        FileFormat::Csv => [COLUMNS, "", ""],
-    };
-    let (mut piece, mut count) = (begin.to_owned(), 0);
-    while count < RECORDS_MAX && !call.peer.has_left.load(Relaxed) {
+/// The columns for the fields of keys and values, which follow the fixed ones.
+struct TableShape {
+    fields: Arc<ExportColumns>,
+    rows: u64,
+}
+
+impl TableShape {
+    /// The header comes first, so this reads all records once before the file begins.
+    async fn of(call: &HttpCall, scan: &mut RecordScan) -> HttpResult<TableShape> {
+        let (mut fields, mut rows) = (ExportColumns::fields(), 0);
+        while let Some(record) = next_record(call, scan).await? {
+            let schemas = Arc::clone(&scan.schemas);
+            let learn = move |record: StoredRecord| {
+                viewed(&record, &schemas, |view| fields.learn(view)).map(|()| fields)
+            };
+            fields = query::away_if_large(call, record, learn)
+                .await?
+                .map_err(|problem| HttpError::new(422, problem))?;
+            rows += 1;
+        }
+        fields.sort();
+        scan.rewind();
+        Ok(TableShape { fields: Arc::new(fields), rows })
+    }
+
+    /// Programs read these files too, so only an address with `bom=true` gets the mark that Excel needs.
+    fn header(&self, call: &HttpCall) -> String {
+        let has_mark = self.fields.needs_mark && call.queries("bom").any(|flag| flag == "true");
+        let (mark, comma) =
+            (if has_mark { export::BYTE_ORDER_MARK } else { "" }, comma(&self.fields));
+        format!("{mark}{COLUMNS}{comma}{}", self.fields.header())
+    }
+}
+
+fn comma(fields: &ExportColumns) -> &'static str {
+    if fields.is_empty() { "" } else { "," }
+}
+
+fn viewed<T>(
+    record: &StoredRecord,
+    schemas: &KnownSchemas,
+    look: impl FnOnce(&RecordView<'_>) -> T,
+) -> T {
+    let readings =
+        [RecordPart::Key, RecordPart::Value].map(|part| (part, schemas.read_part(record, part)));
+    let [key, value] = readings.each_ref().map(|(part, reading)| {
+        PartView::new(record.bytes(*part), reading.as_ref().map(|reading| reading.json.as_str()))
+    });
+    let headers: Vec<_> = record.header_pairs().collect();
+    look(&RecordView { key, value, headers: &headers, ..RecordView::default() })
+}
+
+async fn next_record(call: &HttpCall, scan: &mut RecordScan) -> HttpResult<Option<StoredRecord>> {
+    while !call.peer.has_left.load(Relaxed) {
         match scan.step().await? {
             ScanStep::Found(record) if !record.has_all_headers() => {
                 return Err(HttpError::new(
@@ -111,26 +157,45 @@ async fn write_all(
                     "a record has too many headers; use `ottla consume`",
                 ));
             }
-            ScanStep::Found(record) => {
-                let (schemas, topic) =
-                    (Arc::clone(&scan.schemas), call.parameter("topic").to_owned());
-                piece.push_str(if count > 0 { between } else { "" });
-                piece += &query::away_if_large(call, record, move |record| {
-                    format.text(&topic, &record, &schemas)
-                })
-                .await?;
-                count += 1;
-            }
-            ScanStep::Moved => check_complete(&scan).and_then(|()| call.check_login())?,
-            ScanStep::End => break,
+            ScanStep::Found(record) => return Ok(Some(record)),
+            ScanStep::Moved => check_complete(scan).and_then(|()| call.check_login())?,
+            ScanStep::End => return Ok(None),
         }
+    }
+    Err(HttpError::new(400, "the client has left"))
+}
+
+async fn write_all(
+    call: &HttpCall,
+    mut scan: RecordScan,
+    (format, table): (FileFormat, Option<TableShape>),
+    sender: &PieceSender,
+) -> HttpResult<()> {
+    let [begin, between, end] =
+        if format == FileFormat::Json { ["[\n", ",\n", "\n]\n"] } else { [""; 3] };
+    let (mut piece, mut count) =
+        (table.as_ref().map_or(begin.to_owned(), |table| table.header(call)), 0);
+    while let Some(record) = next_record(call, &mut scan).await? {
+        let (schemas, topic) = (Arc::clone(&scan.schemas), call.parameter("topic").to_owned());
+        let fields = table.as_ref().map(|table| Arc::clone(&table.fields));
+        let write = move |record: StoredRecord| {
+            let text = format.text(&topic, &record, &schemas);
+            let Some(fields) = fields else { return Ok(text) };
+            viewed(&record, &schemas, |view| fields.row(view))
+                .map(|row| text + comma(&fields) + &row)
+        };
+        piece.push_str(if count > 0 { between } else { "" });
+        piece += &query::away_if_large(call, record, write)
+            .await?
+            .map_err(|problem| HttpError::new(503, problem))?;
+        count += 1;
         if piece.len() >= PIECE_BYTES {
             let memory = call.node()?.memory.hold_if_large(piece.len())?;
             sender.send(memory.with(std::mem::take(&mut piece))).await;
         }
     }
-    if call.peer.has_left.load(Relaxed) {
-        return Err(HttpError::new(400, "the client has left"));
+    if table.is_some_and(|table| table.rows != count) {
+        return Err(HttpError::new(503, "retention or compaction has removed records meanwhile"));
     }
     sender.send(piece + end).await;
     Ok(())
@@ -160,7 +225,7 @@ impl FileFormat {
         let [(key, key_format), (value, value_format)] =
             [RecordPart::Key, RecordPart::Value].map(|part| {
                 match (decoded(record, part, schemas), self) {
-                    ((text, format), FileFormat::Csv) => (csv::text_cell(&text), format),
+                    ((text, format), FileFormat::Csv) => (export::text_cell(&text), format),
                     ((text, format @ ("text" | "base64")), _) => (json!(text).to_string(), format),
                     ((_, "null"), _) => ("null".to_owned(), "null"),
                     (json, _) => json,
@@ -171,9 +236,9 @@ impl FileFormat {
             let mark = mark.unwrap_or_default();
             let time = shown::utc(*timestamp)
                 .map_or(timestamp.to_string(), |time| time.replace(' ', "T") + "Z");
-            let headers = csv::text_cell(&headers.to_string());
+            let headers = export::text_cell(&headers.to_string());
             return format!(
-                "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers},{mark}\r\n"
+                "{partition},{offset},{time},{key},{key_format},{value},{value_format},{headers},{mark}"
             );
         }
         let mut place =

@@ -9,6 +9,7 @@ use ottla_console::pages::records::{ListPlaces, RecordLines, TopicRecordsPage};
 use ottla_env::Env;
 use ottla_protocol::acl::AclOperation::Read;
 use ottla_protocol::acl::AclResourceType::Topic;
+use ottla_table::filter::FilterMisses;
 use serde::Serialize;
 
 use super::query::{self, RecordQuery};
@@ -36,6 +37,9 @@ pub(super) struct ListStep {
     pub(super) left: i64,
     pub(super) reached_ms: Option<i64>,
     pub(super) notice: String,
+    #[serde(flatten)]
+    pub(super) misses: FilterMisses,
+    pub(super) first_unfit: Option<String>,
 }
 
 pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicRecordsPage> {
@@ -133,8 +137,11 @@ pub(super) async fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<Http
 impl ListStep {
     pub(super) fn of(scan: &RecordScan, records: &RecordLines) -> ListStep {
         let (html, left) = (records.to_string(), scan.left());
+        let (misses, first_unfit) = scan.misses();
         ListStep {
             html,
+            misses,
+            first_unfit,
             left,
             reached_ms: scan.reached_ms(),
             notice: scan.notice(),

@@ -9,10 +9,12 @@ use ottla_console::payload::{PayloadView, ShownPayload};
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
+use super::sought::SoughtText;
 use super::stored::{KnownSchemas, StoredRecord};
 use crate::call::HttpCall;
 use crate::console::leaders::{TopicLeaders, TopicPosition};
 use crate::error::{HttpError, HttpResult};
+use crate::records::filtering;
 use crate::records::payload::RecordPart;
 
 /// Larger records are put into words in a turn.
@@ -66,15 +68,22 @@ impl RecordQuery {
             .collect();
         let chosen = chosen
             .map_err(|_| HttpError::new(422, "write partitions as numbers, separated by commas"))?;
-        let search = Some(text("q")).filter(|sought| !sought.is_empty());
-        let search =
-            search.map(|sought| RecordSearch::new(&sought, text("regex") == "true", &text("in")));
+        let sought = Some(text("q")).filter(|sought| !sought.is_empty());
+        let search = RecordSearch {
+            text: sought
+                .map(|sought| SoughtText::new(&sought, text("regex") == "true"))
+                .transpose()?,
+            place: text("in"),
+            as_numbers: ["key", "value"].map(|part| text(part) == "number"),
+            filter: filtering::of_query(&call, 422)?,
+            ..RecordSearch::default()
+        };
         let (views, reads_uncommitted) =
             (["key", "value"].map(text), text("uncommitted") == "true");
         Ok(Arc::new(RecordQuery {
             start,
             chosen,
-            search: search.transpose()?.map(Arc::new),
+            search: (search.text.is_some() || search.filter.is_some()).then(|| Arc::new(search)),
             views,
             reads_uncommitted,
             call,
@@ -154,24 +163,21 @@ impl RecordQuery {
     }
 
     fn line_of(&self, record: &StoredRecord, schemas: &KnownSchemas) -> RecordLine {
-        let find = |text: &str| self.search.as_ref()?.find(text.as_bytes());
+        let sought = |place: &str| self.search.as_ref()?.text_for(place);
         let [key, value] = [(RecordPart::Key, 0), (RecordPart::Value, 1)].map(|(part, at)| {
-            let is_searched = self.search.as_ref().is_some_and(|search| search.covers(part));
             let (reading, view) =
                 (schemas.read_part(record, part), PayloadView::by_name(&self.views[at]));
             ShownPayload::line(record.bytes(part), reading.as_ref(), view, &|text| {
-                find(text).filter(|_| is_searched)
+                sought(part.name())?.find(text.as_bytes())
             })
         });
-        let found_header =
-            self.search.as_ref().filter(|search| search.in_headers).and_then(|search| {
-                let is_hit = |bytes: &[u8]| search.find(bytes).is_some();
-                let (name, value) = record
-                    .header_pairs()
-                    .find(|(name, value)| is_hit(name) || value.is_some_and(is_hit))?;
-                let pair = [name, b"=", value.unwrap_or_default()].concat();
-                Some(ShownPayload::line(Some(&pair), None, PayloadView::Text, &find))
-            });
+        let found_header = sought("headers").and_then(|sought| {
+            let (name, value) =
+                record.header_pairs().find(|one| sought.is_in_header(*one, true))?;
+            let pair = [name, b"=", value.unwrap_or_default()].concat();
+            let find = |text: &str| sought.find(text.as_bytes());
+            Some(ShownPayload::line(Some(&pair), None, PayloadView::Text, &find))
+        });
         let path = link::record(self.call.parameter("topic"), record.partition, record.offset);
         RecordLine {
             link: link::with_query(

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_table::filter::FilterMisses;
 
 use super::search::RecordSearch;
 use super::stored::{KnownSchemas, StoredRecord};
@@ -32,6 +33,8 @@ pub(super) struct RecordScan {
     is_backward: bool,
     search: Option<Arc<RecordSearch>>,
     pub(super) schemas: Arc<KnownSchemas>,
+    /// The offsets of the whole scan.
+    ranges: BTreeMap<i32, Range<i64>>,
     partitions: BTreeMap<i32, PartitionScan>,
     /// Partitions that cannot be read, with the reason. The scan goes on without them.
     pub(super) faults: BTreeMap<i32, String>,
@@ -64,13 +67,16 @@ impl RecordScan {
             is_backward,
             search,
             schemas: Arc::default(),
-            partitions: ranges
-                .into_iter()
-                .map(|(index, range)| (index, PartitionScan::new(range)))
-                .collect(),
+            partitions: unread(&ranges),
+            ranges,
             faults: BTreeMap::new(),
             record_bytes_max: KEPT_BYTES_MAX / KEPT_MAX / with_records.max(1),
         })
+    }
+
+    /// Begins again, with the same offsets.
+    pub(super) fn rewind(&mut self) {
+        self.partitions = unread(&self.ranges);
     }
 
     /// The record at an offset, if the log has it.
@@ -229,7 +235,7 @@ impl RecordScan {
         for (index, outcome) in sifted {
             match outcome {
                 Ok(scan) => drop(self.partitions.insert(index, scan)),
-                Err(SiftFault::Memory(error)) => return Err(error),
+                Err(SiftFault::Limit(error)) => return Err(error),
                 Err(SiftFault::Batch(reason)) => {
                     drop(self.faults.insert(index, format!("a batch cannot be read: {reason}")))
                 }
@@ -256,6 +262,13 @@ impl RecordScan {
             .fold(0, i64::saturating_add)
     }
 
+    /// The records before the position that the filter could not judge, and the reason for one that is unfit.
+    pub(super) fn misses(&self) -> (FilterMisses, Option<String>) {
+        let each = self.partitions.values().map(PartitionScan::passed_misses);
+        let reason = self.search.as_ref().and_then(|search| search.first_unfit.get().cloned());
+        (each.fold(FilterMisses::default(), std::ops::Add::add), reason)
+    }
+
     /// The time up to which all partitions have been read.
     pub(super) fn reached_ms(&self) -> Option<i64> {
         let times = self
@@ -280,4 +293,8 @@ impl RecordScan {
             named.join(", ")
         )
     }
+}
+
+fn unread(ranges: &BTreeMap<i32, Range<i64>>) -> BTreeMap<i32, PartitionScan> {
+    ranges.iter().map(|(index, range)| (*index, PartitionScan::new(range.clone()))).collect()
 }

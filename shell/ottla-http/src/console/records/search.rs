@@ -1,88 +1,98 @@
-//! Decides whether a record has the text that a user looks for. A record with a schema is searched as its JSON.
+//! Decides whether a record has the text that a user looks for, and passes the filter. A record with a schema is judged
+//! as its JSON.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::sync::OnceLock;
 
+use ottla_console::payload::SchemaReading;
 use ottla_protocol::records::RecordRef;
-use regex::bytes::{Regex, RegexBuilder};
+use ottla_table::filter::{FilterVerdict, RecordFilter};
+use ottla_table::{PartView, RecordView};
 
+use super::sought::SoughtText;
 use super::stored::{FramedPayload, KnownSchemas, SchemaName};
 use crate::error::{HttpError, HttpResult};
 use crate::records::payload::RecordPart;
 
-const PATTERN_BYTES_MAX: usize = 2 << 20;
-
+#[derive(Default)]
 pub(super) struct RecordSearch {
-    pattern: Regex,
-    is_literal: bool,
-    in_key: bool,
-    in_value: bool,
-    pub(super) in_headers: bool,
+    pub(super) text: Option<SoughtText>,
+    /// `key`, `value` or `headers`; all others mean everywhere.
+    pub(super) place: String,
+    /// Whether the list shows keys and values as integers.
+    pub(super) as_numbers: [bool; 2],
+    pub(super) filter: Option<RecordFilter>,
+    /// The reason why the filter has failed on a record.
+    pub(super) first_unfit: OnceLock<String>,
 }
 
 impl RecordSearch {
-    /// A plain text is found in any case. `place` is `key`, `value` or `headers`; all others mean everywhere.
-    pub(super) fn new(text: &str, is_regex: bool, place: &str) -> HttpResult<RecordSearch> {
-        let source = if is_regex { text.to_owned() } else { regex::escape(text) };
-        let pattern = RegexBuilder::new(&source)
-            .case_insensitive(!is_regex)
-            .size_limit(PATTERN_BYTES_MAX)
-            .build();
-        let pattern = pattern.map_err(|error| {
-            let reason = error.to_string();
-            let reason = reason.rsplit("error: ").next().unwrap_or_default();
-            HttpError::new(422, format!("this is not a regular expression: {reason}"))
-        })?;
-        let has = |own: &str| place == own || !["key", "value", "headers"].contains(&place);
-        Ok(RecordSearch {
-            pattern,
-            is_literal: !is_regex,
-            in_key: has("key"),
-            in_value: has("value"),
-            in_headers: has("headers"),
-        })
+    /// The text, if it is sought in the `key`, the `value` or the `headers`.
+    pub(super) fn text_for(&self, place: &str) -> Option<&SoughtText> {
+        let is_everywhere = !["key", "value", "headers"].contains(&self.place.as_str());
+        self.text.as_ref().filter(|_| is_everywhere || self.place == place)
     }
 
-    pub(super) fn covers(&self, part: RecordPart) -> bool {
-        if part == RecordPart::Key { self.in_key } else { self.in_value }
-    }
-
-    pub(super) fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
-        self.pattern.find(bytes).map(|hit| hit.range())
-    }
-
-    /// False if the bytes of no record in a batch have the text. One pass is much quicker than one for each record.
     pub(super) fn may_be_in(&self, batch: &[u8]) -> bool {
-        !self.is_literal || self.pattern.is_match(batch)
+        self.text.as_ref().is_none_or(|text| text.may_be_in(batch))
     }
 
     /// `may_be_in` is the outcome for the record's batch. Schemas that have not been looked up are added to `lacking`.
-    pub(super) fn matches(
+    pub(super) fn judge(
         &self,
-        record: &RecordRef<'_>,
+        (partition, record): (i32, &RecordRef<'_>),
         may_be_in: bool,
         schemas: &KnownSchemas,
         lacking: &mut BTreeSet<SchemaName>,
-    ) -> bool {
-        let is_in = |bytes: &[u8]| may_be_in && self.pattern.is_match(bytes);
-        for (part, bytes) in [(RecordPart::Key, record.key), (RecordPart::Value, record.value)] {
-            let Some(bytes) = bytes.filter(|_| self.covers(part)) else { continue };
+    ) -> HttpResult<FilterVerdict> {
+        let reads = self.filter.as_ref().map_or([false; 2], RecordFilter::reads);
+        let parts = [(RecordPart::Key, record.key), (RecordPart::Value, record.value)];
+        let readings: [Option<SchemaReading>; 2] = [0, 1].map(|at| {
+            let (part, bytes) = parts[at];
+            let bytes = bytes.filter(|_| reads[at] || self.text_for(part.name()).is_some())?;
             let may_be_framed = bytes.first() == Some(&0) || record.headers_count > 0;
             let framed =
-                may_be_framed.then(|| FramedPayload::of(bytes, part, record.headers())).flatten();
-            lacking.extend(
-                framed.as_ref().map(|framed| framed.name).filter(|name| schemas.lacks(*name)),
-            );
-            let is_found = match framed.and_then(|framed| schemas.read(&framed)) {
-                Some(reading) => self.pattern.is_match(reading.json.as_bytes()),
-                None => is_in(bytes),
+                may_be_framed.then(|| FramedPayload::of(bytes, part, record.headers()))??;
+            lacking.extend(Some(framed.name).filter(|name| schemas.lacks(*name)));
+            schemas.read(&framed)
+        });
+        let json = readings.each_ref().map(|reading| reading.as_ref().map(|one| one.json.as_str()));
+        let is_in_part =
+            |at: usize| match (self.text_for(parts[at].0.name()), json[at], parts[at].1) {
+                (Some(text), Some(json), _) => text.is_in(json.as_bytes(), true, false),
+                (Some(text), None, Some(bytes)) => {
+                    text.is_in(bytes, may_be_in, self.as_numbers[at])
+                }
+                _ => false,
             };
-            if is_found {
-                return true;
-            }
+        let is_in_headers =
+            |text: &SoughtText| record.headers().any(|one| text.is_in_header(one, may_be_in));
+        if self.text.is_some()
+            && !(is_in_part(0)
+                || is_in_part(1)
+                || self.text_for("headers").is_some_and(is_in_headers))
+        {
+            return Ok(FilterVerdict::NoMatch);
         }
-        self.in_headers
-            && may_be_in
-            && record.headers().any(|(name, value)| is_in(name) || value.is_some_and(is_in))
+        let Some(filter) = &self.filter else { return Ok(FilterVerdict::Match) };
+        let wanted = if filter.reads_headers() { HEADERS_MAX } else { 0 };
+        let headers: Vec<_> = record.headers().take(wanted).collect();
+        let [key, value] = [0, 1].map(|at| PartView::new(parts[at].1, json[at]));
+        let (offset, timestamp) = (record.offset, record.timestamp);
+        let view =
+            RecordView { topic: "", partition, offset, timestamp, key, value, headers: &headers };
+        let verdict = match wanted > 0 && record.headers_count > wanted {
+            true => FilterVerdict::Unfit(format!("the record has more than {HEADERS_MAX} headers")),
+            false => filter.judge(&view).map_err(|refusal| HttpError::new(422, refusal))?,
+        };
+        // With a lacking schema, the batch is judged again.
+        if let (FilterVerdict::Unfit(reason), true) = (&verdict, lacking.is_empty()) {
+            self.first_unfit
+                .get_or_init(|| format!("offset {offset} of partition {partition}: {reason}"));
+        }
+        Ok(verdict)
     }
 }
+
+/// A compressed batch of a few kilobytes can have millions of empty headers.
+const HEADERS_MAX: usize = 100_000;

@@ -26,7 +26,7 @@ const RECORDS_MAX: usize = 10_000;
 const DELIVERY_MAX: Duration = Duration::from_secs(25);
 
 /// The way from the text of a field to bytes.
-enum TypedFormat {
+pub(super) enum TypedFormat {
     Text,
     Hex,
     Null,
@@ -35,8 +35,8 @@ enum TypedFormat {
 }
 
 /// A key or a value.
-struct TypedPayload {
-    sent: Option<Bytes>,
+pub(super) struct TypedPayload {
+    pub(super) sent: Option<Bytes>,
     /// For `ottla produce`, which applies a schema itself.
     typed: Option<Bytes>,
 }
@@ -134,7 +134,7 @@ async fn read_values(
     Ok(values)
 }
 
-async fn deliver(
+pub(super) async fn deliver(
     call: &HttpCall,
     records: Vec<ProducerRecord>,
     bytes_max: usize,
@@ -177,12 +177,16 @@ async fn deliver(
     }
 }
 
-fn wrong(reason: String) -> HttpError {
+pub(super) fn wrong(reason: String) -> HttpError {
     HttpError::new(422, reason)
 }
 
 impl TypedFormat {
-    async fn of(call: &HttpCall, form: &ActionForm, part: &str) -> HttpResult<TypedFormat> {
+    pub(super) async fn of(
+        call: &HttpCall,
+        form: &ActionForm,
+        part: &str,
+    ) -> HttpResult<TypedFormat> {
         match form.text(&format!("{part}_format")) {
             "" | "text" => return Ok(TypedFormat::Text),
             "hex" => return Ok(TypedFormat::Hex),
@@ -203,7 +207,7 @@ impl TypedFormat {
         Ok(TypedFormat::Schema(schema, named))
     }
 
-    fn read(&self, part: &str, text: &str) -> HttpResult<TypedPayload> {
+    pub(super) fn read(&self, part: &str, text: &str) -> HttpResult<TypedPayload> {
         let sent = match self {
             TypedFormat::Null => None,
             TypedFormat::Text => Some(Bytes::copy_from_slice(text.as_bytes())),

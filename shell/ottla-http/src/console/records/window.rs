@@ -13,6 +13,7 @@ use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordRef, RecordRefs, TimestampType,
     batches, decompress,
 };
+use ottla_table::filter::{FilterMisses, FilterVerdict};
 
 use super::search::RecordSearch;
 use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
@@ -43,7 +44,8 @@ pub(super) struct SiftRules<'a> {
 pub(super) enum SiftFault {
     /// The scan goes on without the partition.
     Batch(String),
-    Memory(HttpError),
+    /// The scan ends: memory is lacking, or the filter costs too much.
+    Limit(HttpError),
 }
 
 impl From<BatchError> for SiftFault {
@@ -57,6 +59,8 @@ pub(super) struct FoundRecord {
     pub(super) offset: i64,
     pub(super) timestamp: i64,
     pub(super) whole: Option<StoredRecord>,
+    /// Those before this record: in its window by offsets, and once it is ready, in the scan of its partition.
+    misses: FilterMisses,
 }
 
 #[derive(Debug, Clone)]
@@ -67,6 +71,8 @@ pub(super) struct PartitionScan {
     pub(super) reached_ms: Option<i64>,
     /// In the order of the scan.
     pub(super) ready: VecDeque<FoundRecord>,
+    /// The records in the offsets that were read which the filter could not judge.
+    misses: FilterMisses,
     /// The window that has been read in part.
     window: Option<ScanWindow>,
     /// The offsets of the next window.
@@ -81,6 +87,7 @@ struct ScanWindow {
     bytes: usize,
     first_ms: Option<i64>,
     last_ms: Option<i64>,
+    misses: FilterMisses,
     found: VecDeque<FoundRecord>,
 }
 
@@ -90,6 +97,7 @@ impl PartitionScan {
             unread,
             reached_ms: None,
             ready: VecDeque::new(),
+            misses: FilterMisses::default(),
             window: None,
             span: 1,
             bytes_per_offset: 0.0,
@@ -103,6 +111,11 @@ impl PartitionScan {
             Some(first) => first.offset..self.unread.end,
             None => self.unread.clone(),
         }
+    }
+
+    /// Those outside of [`Self::rest`], so that a scan which goes on from there counts none twice.
+    pub(super) fn passed_misses(&self) -> FilterMisses {
+        self.ready.front().map_or(self.misses, |first| first.misses)
     }
 
     /// The offset and the most bytes of the next read.
@@ -181,6 +194,8 @@ impl PartitionScan {
 
     fn take(&mut self, mut read: ScanWindow, rules: SiftRules<'_>) {
         if let Some(mut earlier) = self.window.take() {
+            read.found.iter_mut().for_each(|one| one.misses = one.misses + earlier.misses);
+            earlier.misses = earlier.misses + read.misses;
             earlier.found.append(&mut read.found);
             earlier.found.drain(..earlier.found.len().saturating_sub(KEPT_MAX));
             let (first_ms, bytes) =
@@ -194,12 +209,17 @@ impl PartitionScan {
         }
         // A full window may have left out records, so the scan goes on beside the last one that it has kept.
         let is_full = read.found.len() >= KEPT_MAX;
+        for one in &mut read.found {
+            one.misses =
+                self.misses + if rules.is_backward { read.misses - one.misses } else { one.misses };
+        }
+        let last = if rules.is_backward { read.found.front() } else { read.found.back() };
+        let last = last.filter(|_| is_full);
+        self.misses = last.map_or(self.misses + read.misses, |one| one.misses);
         if rules.is_backward {
-            let last = read.found.front().filter(|_| is_full);
             self.unread.end = last.map_or(read.begin, |one| one.offset);
             self.reached_ms = last.map(|one| one.timestamp).or(read.first_ms).or(self.reached_ms);
         } else {
-            let last = read.found.back().filter(|_| is_full);
             self.unread.start = last.map_or(read.next, |one| one.offset + 1).min(self.unread.end);
             self.reached_ms = last.map(|one| one.timestamp).or(read.last_ms).or(self.reached_ms);
         }
@@ -235,7 +255,7 @@ impl ScanWindow {
             (codec, body) => unpack(codec, &body, rules.memory)?,
         };
         let may_be_in = rules.search.is_none_or(|search| search.may_be_in(&body));
-        let mut hits = VecDeque::<RecordRef<'_>>::new();
+        let mut hits = VecDeque::<(RecordRef<'_>, FilterMisses)>::new();
         for record in RecordRefs::new(header, &body) {
             let record = record?;
             if record.offset >= end
@@ -248,27 +268,31 @@ impl ScanWindow {
             }
             (self.first_ms, self.last_ms) =
                 (self.first_ms.or(Some(record.timestamp)), Some(record.timestamp));
-            if rules
-                .search
-                .is_none_or(|search| search.matches(&record, may_be_in, rules.schemas, lacking))
-            {
+            let judge = |search: &RecordSearch| {
+                search.judge((partition, &record), may_be_in, rules.schemas, lacking)
+            };
+            let verdict =
+                rules.search.map_or(Ok(FilterVerdict::Match), judge).map_err(SiftFault::Limit)?;
+            self.misses.count(&verdict);
+            if verdict == FilterVerdict::Match {
                 if hits.len() == KEPT_MAX {
                     hits.pop_front();
                 }
-                hits.push_back(record);
+                hits.push_back((record, self.misses));
             }
         }
         let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-        for hit in &hits {
+        for (hit, misses) in &hits {
             let overhead = hit.headers_count * size_of::<(Vec<u8>, Vec<u8>)>();
             let is_small = overhead + stored::size_of_parts(hit.key, hit.value, hit.headers())
                 <= rules.record_bytes_max;
             let copy = || StoredRecord::of(partition, hit, (is_append_time, mark), rules.memory);
-            let whole = is_small.then(copy).transpose().map_err(SiftFault::Memory)?;
+            let whole = is_small.then(copy).transpose().map_err(SiftFault::Limit)?;
             self.found.push_back(FoundRecord {
                 offset: hit.offset,
                 timestamp: hit.timestamp,
                 whole,
+                misses: *misses,
             });
         }
         self.found.drain(..self.found.len().saturating_sub(KEPT_MAX));
@@ -280,13 +304,13 @@ impl ScanWindow {
 fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, SiftFault> {
     let mut limit = USUAL_BYTES_MAX;
     loop {
-        let room = memory.hold_if_large(limit).map_err(SiftFault::Memory)?;
+        let room = memory.hold_if_large(limit).map_err(SiftFault::Limit)?;
         match decompress(codec, packed, limit) {
             Err(BatchError::TooLarge { .. }) if limit < UNPACKED_BYTES_MAX => limit *= 2,
             body => {
                 let body = body?;
                 drop(room);
-                return Ok(memory.hold_if_large(body.len()).map_err(SiftFault::Memory)?.with(body));
+                return Ok(memory.hold_if_large(body.len()).map_err(SiftFault::Limit)?.with(body));
             }
         }
     }

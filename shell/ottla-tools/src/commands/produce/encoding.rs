@@ -5,6 +5,7 @@ use clap::Args;
 use ottla_client::ProducerRecord;
 use ottla_env::os::OsEnv;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
+use ottla_table::load::{LoadSchemas, TargetSchema};
 
 use crate::commands::decoding::JsonLook;
 use crate::commands::registry::{RegistryClient, RegistryFlags, escaped};
@@ -86,6 +87,14 @@ impl RecordEncoder {
     /// Whether the schema of the values says that each is an array.
     pub(super) fn takes_lists(&self) -> bool {
         self.0[1].as_ref().is_some_and(|values| values.schema.is_list())
+    }
+
+    pub(super) fn schemas(&self) -> LoadSchemas<'_> {
+        let [key, value] = self
+            .0
+            .each_ref()
+            .map(|part| part.as_ref().map(|part| TargetSchema(&part.schema, &part.path)));
+        LoadSchemas { key, value }
     }
 
     /// A tombstone stays one.

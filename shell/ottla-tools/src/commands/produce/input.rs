@@ -1,4 +1,4 @@
-//! Reads standard input and makes a record of each line.
+//! Reads standard input and makes a record of each line, row or document.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -8,13 +8,16 @@ use ottla_client::ProducerRecord;
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, Stopped};
 use ottla_protocol::Str;
+use ottla_table::load::{LoadedRow, TableLoader};
 
 use super::documents::{self, OpenDocument};
 use super::encoding::RecordEncoder;
+use super::progress::ProgressLine;
 use super::{Input, Produce};
 use crate::commands::record_json::{self, KeptFields};
 use crate::commands::text_input::{TextInput, read_some};
 use crate::commands::{CommandResult, Failure};
+use crate::output;
 
 /// A read of standard input that has begun.
 type InputRead<'a> =
@@ -26,6 +29,11 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     text: TextInput,
+    /// It takes the place of `text` for CSV and JSON, and `number` then counts its rows.
+    table: Option<TableLoader>,
+    progress: Option<ProgressLine>,
+    /// Number of records that were taken.
+    count: u64,
     encoder: RecordEncoder,
     /// The bytes between key and value; empty if lines have no key.
     separator: Vec<u8>,
@@ -48,7 +56,11 @@ impl<'a> InputRecords<'a> {
         topic: &'a Str,
         flags: &'a Produce,
     ) -> CommandResult<Self> {
+        let table = flags.table.options(flags.input.table_format()).map_err(Failure::Input)?;
         Ok(InputRecords {
+            progress: ProgressLine::new(env.now()).filter(|_| table.is_some() && !flags.verbose),
+            table: table.map(TableLoader::new),
+            count: 0,
             encoder: RecordEncoder::fetch(env, topic, &flags.encoding, &flags.connection).await?,
             env,
             topic,
@@ -76,19 +88,30 @@ impl<'a> InputRecords<'a> {
         self.read = None;
         let some = some.map_err(|_| Failure::Input("the program is stopping".to_owned()))??;
         self.has_ended = some.is_empty();
+        if let Some(table) = &mut self.table {
+            table.push(&some);
+            if let Some(progress) = &mut self.progress {
+                progress.advance(some.len(), self.count, env.now());
+            }
+            return Ok(true);
+        }
         let number = self.number;
         let lines = self.text.take(some);
         let lines =
             lines.map_err(|problem| Failure::Input(format!("after line {number}: {problem}")))?;
         match self.flags.input {
-            Input::Text => self.lines.extend(lines),
             Input::Jsonl => self.lines.extend(lines.iter().flat_map(|line| split(line))),
+            _ => self.lines.extend(lines),
         }
         Ok(true)
     }
 
     /// Takes the record of the next line that was read.
     pub(super) fn next(&mut self) -> Option<CommandResult<ProducerRecord>> {
+        if let Some(table) = &mut self.table {
+            let row = table.next_row(self.encoder.schemas())?;
+            return Some(row.and_then(|row| self.row_record(row)).map_err(Failure::Input));
+        }
         loop {
             if let Some((number, position, item)) = self.items.pop_front() {
                 let refusal =
@@ -118,6 +141,31 @@ impl<'a> InputRecords<'a> {
             return Some(
                 self.record(&text).map_err(|problem| Failure::Input(format!("{lines}: {problem}"))),
             );
+        }
+    }
+
+    fn row_record(
+        &mut self,
+        LoadedRow { number, key, value }: LoadedRow,
+    ) -> Result<ProducerRecord, String> {
+        let value = Some(value).filter(|json| !self.flags.null || json != "null");
+        let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
+        self.number = number;
+        let record =
+            ProducerRecord { topic: self.topic.clone(), key, value, ..ProducerRecord::default() };
+        self.completed(record)
+            .map_err(|problem| format!("{} {number}: {problem}", self.flags.input.unit()))
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Removes the progress from the terminal, and tells what the loader has guessed.
+    pub(super) fn finish(&mut self) {
+        self.progress = None;
+        for note in self.table.take().iter().flat_map(TableLoader::notes) {
+            output::complain(&format!("note: {note}"));
         }
     }
 
@@ -170,14 +218,48 @@ impl<'a> InputRecords<'a> {
                 !self.separator.is_empty() || has_schema && !self.flags.null
             }
             Input::Text => self.joins_lines() && line.trim_ascii().is_empty(),
-            Input::Jsonl => line.trim_ascii().is_empty(),
+            _ => line.trim_ascii().is_empty(),
         }
     }
 
-    fn record(&self, text: &[u8]) -> Result<ProducerRecord, String> {
-        let record = record(text, &self.separator, self.topic, self.flags)?;
-        self.encoder.encode(record).and_then(fitting)
+    fn record(&mut self, text: &[u8]) -> Result<ProducerRecord, String> {
+        self.completed(record(text, &self.separator, self.topic, self.flags)?)
     }
+
+    /// Applies the flags and the schemas. A dry run shows the record as it is before its schemas.
+    fn completed(&mut self, mut record: ProducerRecord) -> Result<ProducerRecord, String> {
+        let flags = self.flags;
+        record.value.take_if(|value| flags.null && value.is_empty());
+        if let Some(key) = &flags.key {
+            record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
+        }
+        record.partition = flags.partition.or(record.partition);
+        for (key, value) in &flags.headers {
+            let value = Bytes::copy_from_slice(value.as_bytes());
+            record.headers.push((Str::from(key), Some(value)));
+        }
+        let preview = (flags.dry_run && self.count < PREVIEWS_MAX).then(|| preview(&record));
+        let record = self.encoder.encode(record).and_then(fitting)?;
+        preview.inspect(|line| output::print(line));
+        self.count += 1;
+        Ok(record)
+    }
+}
+
+/// A refusal may end the reading early.
+impl Drop for InputRecords<'_> {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}
+
+const PREVIEWS_MAX: u64 = 10;
+
+/// The key, a tab and the value; without a key only the value.
+fn preview(record: &ProducerRecord) -> String {
+    let key = record.key.as_ref().map(|key| format!("{}\t", String::from_utf8_lossy(key)));
+    let value = String::from_utf8_lossy(record.value.as_deref().unwrap_or(b"null"));
+    format!("{}{value}\n", key.unwrap_or_default())
 }
 
 /// The default of `socket.request.max.bytes`, less room for the request. A broker hangs up on a larger one, without a reason.
@@ -216,7 +298,7 @@ fn record(
     topic: &Str,
     flags: &Produce,
 ) -> Result<ProducerRecord, String> {
-    let mut record = match flags.input {
+    match flags.input {
         Input::Jsonl => {
             let line = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
             let keep = KeptFields {
@@ -225,20 +307,10 @@ fn record(
                 key_json: flags.encoding.key_schema.is_some(),
                 value_json: flags.encoding.schema.is_some(),
             };
-            record_json::from_json(line, topic, keep)?
+            record_json::from_json(line, topic, keep)
         }
-        Input::Text => text_record(line, separator, topic)?,
-    };
-    record.value.take_if(|value| flags.null && value.is_empty());
-    if let Some(key) = &flags.key {
-        record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
+        _ => text_record(line, separator, topic),
     }
-    record.partition = flags.partition.or(record.partition);
-    for (key, value) in &flags.headers {
-        let value = Bytes::copy_from_slice(value.as_bytes());
-        record.headers.push((Str::from(key), Some(value)));
-    }
-    Ok(record)
 }
 
 fn text_record(line: &[u8], separator: &[u8], topic: &Str) -> Result<ProducerRecord, String> {

@@ -63,26 +63,30 @@ pub(super) async fn produce(
     };
     let mut input = InputRecords::new(&env, topic, flags).await?;
     let mut writer = TransactionWriter::open(client, options).await?;
-    let mut committed = 0;
+    let (unit, mut committed) = (flags.input.unit(), 0);
     loop {
-        let transaction = writer.begin().await.inspect_err(|_| explain(committed))?;
+        let transaction = writer.begin().await.inspect_err(|_| explain(unit, committed))?;
         let mut deliveries = Vec::new();
         let filled = fill(&env, &transaction, &mut input, &mut signals, &mut deliveries, flags);
-        let filled = match filled.await {
+        let filled = filled.await;
+        if !matches!(filled, Ok(Filled::Enough)) {
+            input.finish();
+        }
+        let filled = match filled {
             Ok(Filled::Interrupted) => {
                 let _ = transaction.abort().await;
-                explain(committed);
+                explain(unit, committed);
                 return Ok(Exit::Interrupted);
             }
             Ok(filled) => filled,
             Err(failure) => {
                 let _ = transaction.abort().await;
-                explain(committed);
+                explain(unit, committed);
                 return Err(failure);
             }
         };
         if let Err(error) = transaction.commit().await {
-            resolve(&mut writer, error, committed, input.finished_lines()).await?;
+            resolve(&mut writer, error, unit, committed, input.finished_lines()).await?;
         }
         committed = input.finished_lines();
         settle(&mut deliveries, flags.verbose).await?;
@@ -147,6 +151,7 @@ async fn fill(
 async fn resolve(
     writer: &mut TransactionWriter<OsEnv>,
     error: CommitError,
+    unit: &str,
     committed: u64,
     last: u64,
 ) -> CommandResult<()> {
@@ -157,21 +162,21 @@ async fn resolve(
             Err(_) => {
                 let first = committed + 1;
                 output::complain(&format!(
-                    "it is unknown whether lines {first} to {last} were committed"
+                    "it is unknown whether {unit}s {first} to {last} were committed"
                 ));
                 return Err(ottla_client::Error::from(error).into());
             }
         }
     }
-    explain(committed);
+    explain(unit, committed);
     Err(ottla_client::Error::from(error).into())
 }
 
 /// Says what consumers will see after a failure.
-fn explain(committed: u64) {
+fn explain(unit: &str, committed: u64) {
     output::complain(&match committed {
         0 => "nothing was committed".to_owned(),
-        last => format!("the records up to line {last} were committed, and none after them"),
+        last => format!("the records up to {unit} {last} were committed, and none after them"),
     });
 }
 

@@ -92,3 +92,51 @@ fn large_records_count_against_the_memory_for_http() {
         (answer.text().len() == 3 << 20).then_some(())
     });
 }
+
+/// The page of a list has 50 records, and a scan keeps 100. Neither may count a record twice.
+#[test]
+fn a_filter_counts_each_record_without_its_field_once_and_a_download_has_all_hits() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 2);
+    let record = |n: i64| json!({"partition": n % 2, "value": if n % 3 == 0 { json!({}) } else { json!({"n": n}) }});
+    let body = json!({"records": (0..900).map(record).collect::<Vec<_>>()}).to_string();
+    client.with(super::JSON_RECORDS).send("POST", "/topics/t", &body).expect(200);
+    for (from, mut next) in [("oldest", "0:0,1:0".to_owned()), ("newest", "0:450,1:450".to_owned())]
+    {
+        let (path, mut lacking) =
+            (format!("/console/topics/t/records?from={from}&where=value.n%3E9"), 0);
+        loop {
+            let form = json!({"next": next}).to_string();
+            let lines =
+                client.with("Content-Type: application/json").send("POST", &path, &form).text();
+            let last: Value = serde_json::from_str(lines.trim().lines().last().unwrap()).unwrap();
+            lacking += last["lacking"].as_i64().unwrap();
+            next = last["next"].as_str().unwrap().to_owned();
+            if last["left"] == 0 {
+                break;
+            }
+        }
+        assert_eq!(lacking, 300, "{from}");
+    }
+    let table = client.get("/console/topics/t/download?format=csv&where=value.n%3E9").text();
+    assert!(table.lines().next().unwrap().ends_with(",transaction,value.n"));
+    assert_eq!(table.lines().count(), 1 + 594);
+    let refusal = client.get("/console/topics/t/download?format=csv&where=n%3E9").expect(422);
+    assert!(refusal["message"].as_str().unwrap().contains("column 1: n is unknown"));
+}
+
+#[test]
+fn the_table_of_groups_has_a_group_that_is_younger_than_the_last_measure() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    write_numbers(&client, "t", 0..1, 1);
+    let first_cells = || {
+        let table = client.get("/console/groups?format=csv").text();
+        table.lines().map(|line| line.split(',').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(first_cells(), ["\"group\""]);
+    node.run("consume t -g late -n 1");
+    assert_eq!(first_cells(), ["\"group\"", "\"late\""]);
+}

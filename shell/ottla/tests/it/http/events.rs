@@ -205,3 +205,38 @@ fn a_browser_is_told_to_come_again_after_a_passing_fault() {
     assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/event-stream")));
     assert!(answer.text().starts_with("retry: 1000\nevent: failure\ndata: {\"error_code\":503"));
 }
+
+/// The event of an Avro record has `{"double":…}` for a union. The filter sees the bare value, as everywhere.
+#[test]
+fn a_filter_sees_old_and_new_records_by_their_schema_and_counts_the_others() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    let schema =
+        r#"{"type":"record","name":"R","fields":[{"name":"total","type":["null","double"]}]}"#;
+    let write = |totals: Value| {
+        let records: Vec<_> = totals
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|total| json!({"value": {"total": total}}))
+            .collect();
+        let body = json!({"value_schema": schema, "records": records}).to_string();
+        client
+            .with("Content-Type: application/vnd.kafka.avro.v2+json")
+            .send("POST", "/topics/t", &body)
+            .expect(200);
+    };
+    write(json!([{"double": 5}, {"double": 500}]));
+    let mut events =
+        EventReader::open(&client, "/topics/t/events?from=earliest&where=value.total%3E100");
+    assert_eq!(events.next().1["offset"], 1);
+    write(json!([{"double": 101}, {"double": 7}, null]));
+    assert_eq!(events.next().1["offset"], 2);
+    assert_eq!(
+        events.next(),
+        ("unmatched".to_owned(), json!({"lacking": 1, "unfit": 0, "first_unfit": null}))
+    );
+    let refusal = client.get("/topics/t/events?where=value.total%3D1").expect(400);
+    assert!(refusal["message"].as_str().unwrap().contains("column 12"));
+}

@@ -91,8 +91,9 @@ impl ModelLog {
 
 #[test]
 fn a_scan_gives_each_committed_record_of_its_range_once_and_in_order() {
+    let text = Some(super::super::sought::SoughtText::new("NEEDLE", false).unwrap());
     let (needle, schemas) =
-        (RecordSearch::new("NEEDLE", false, "").unwrap(), KnownSchemas::default());
+        (RecordSearch { text, ..RecordSearch::default() }, KnownSchemas::default());
     for seed in 0..12 {
         let log = ModelLog::new(seed);
         let cut = log.records[log.records.len() / 3].0;

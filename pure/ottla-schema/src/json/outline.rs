@@ -1,0 +1,74 @@
+//! Finds the type of a property of a JSON Schema.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::keywords::{Subschema, SubschemaKey};
+use super::schema::JsonSchema;
+use crate::outline::{EmptyField, FieldKind, FieldOutline};
+
+impl JsonSchema {
+    pub(crate) fn outline(&self, names: &[&str]) -> Option<FieldOutline> {
+        let (mut nodes, mut is_required) = (self.in_place(vec![0]), true);
+        for name in names {
+            let key = SubschemaKey::Name((*name).to_owned());
+            is_required = nodes.iter().any(|node| listed(node, "required").any(|one| one == *name));
+            nodes = self
+                .in_place(nodes.iter().filter_map(|node| node.at("properties", &key)).collect());
+        }
+        nodes.first()?;
+        let named = nodes.iter().flat_map(|node| listed(node, "type")).filter_map(Value::as_str);
+        let of_values = nodes.iter().flat_map(|node| listed(node, "enum")).map(type_of);
+        let mut types: BTreeSet<&str> = named
+            .chain(of_values)
+            .map(|name| if name == "integer" { "number" } else { name })
+            .collect();
+        let is_nullable = types.remove("null");
+        let kind = match Vec::from_iter(types)[..] {
+            ["string"] => FieldKind::Text,
+            ["boolean"] => FieldKind::Boolean,
+            ["number"] => FieldKind::Number,
+            ["object" | "array"] => FieldKind::Nested,
+            _ => FieldKind::Any,
+        };
+        let when_empty = match kind {
+            _ if is_nullable => EmptyField::Null,
+            FieldKind::Text | FieldKind::Nested if is_required => EmptyField::Empty,
+            _ => EmptyField::Absent,
+        };
+        Some(FieldOutline { kind, when_empty })
+    }
+
+    /// These subschemas, and all that describe the same value.
+    fn in_place(&self, mut pending: Vec<usize>) -> Vec<&Subschema> {
+        let mut seen = BTreeSet::new();
+        while let Some(at) = pending.pop() {
+            if seen.insert(at) {
+                let keywords = ["$ref", "allOf", "anyOf", "oneOf"];
+                pending.extend(keywords.iter().flat_map(|one| self.graph.nodes[at].all(one)));
+            }
+        }
+        seen.into_iter().map(|at| &self.graph.nodes[at]).collect()
+    }
+}
+
+/// The items of a keyword's list, or its only value.
+fn listed<'a>(node: &'a Subschema, keyword: &str) -> std::slice::Iter<'a, Value> {
+    match node.checks.get(keyword) {
+        Some(Value::Array(items)) => items.iter(),
+        Some(only) => std::slice::from_ref(only).iter(),
+        None => [].iter(),
+    }
+}
+
+fn type_of(value: &Value) -> &str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    }
+}

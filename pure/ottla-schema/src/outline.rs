@@ -1,0 +1,33 @@
+//! The type of a field, as far as a reader of tables needs it to turn a cell into JSON.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FieldOutline {
+    pub kind: FieldKind,
+    pub when_empty: EmptyField,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldKind {
+    /// Also the symbol of an enum, bytes, and a time of day.
+    Text,
+    Boolean,
+    Number,
+    Date,
+    /// A date and a time without a zone.
+    LocalInstant,
+    Instant,
+    /// An object or an array.
+    Nested,
+    /// The schema allows several kinds.
+    Any,
+}
+
+/// The JSON for a field without a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EmptyField {
+    Null,
+    /// The field is left out, so it gets its default or is refused.
+    Absent,
+    /// An empty text, or an object of empty fields.
+    Empty,
+}

@@ -1,0 +1,273 @@
+//! Records as CSV, with a column for each field. The header comes first, so a caller passes the records twice: once to
+//! [`ExportColumns::learn`], and once to [`ExportColumns::row`].
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use time::OffsetDateTime;
+
+use crate::json;
+use crate::record::{PartView, RecordView};
+
+mod cell;
+mod page;
+
+pub use cell::text_cell;
+use cell::{json_cell, line};
+pub use page::{gap_of_page, of_page};
+
+/// Excel reads a file without it in the encoding of the user's country.
+pub const BYTE_ORDER_MARK: &str = "\u{feff}";
+/// The columns of Excel and LibreOffice.
+const COLUMNS_MAX: usize = 16_384;
+const NAMES_BYTES_MAX: usize = 4 << 20;
+/// A deeper object stays JSON in one cell.
+const DEPTH_MAX: usize = 16;
+
+#[derive(Debug, Clone, Default)]
+pub struct ExportColumns {
+    scope: ColumnScope,
+    names: Vec<String>,
+    positions: BTreeMap<String, usize>,
+    names_bytes: usize,
+    /// Whether a record has more than ASCII, so that the file needs its [`BYTE_ORDER_MARK`].
+    pub needs_mark: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum ColumnScope {
+    #[default]
+    All,
+    /// Only the fields inside of keys and values.
+    Fields,
+    Chosen,
+}
+
+/// The content of a cell.
+#[derive(Clone, Copy)]
+enum CellSource<'a> {
+    Json(&'a str),
+    Text(&'a str),
+}
+
+impl ExportColumns {
+    /// The place of each record, its key, its value and its headers.
+    pub fn all(has_topic: bool) -> ExportColumns {
+        let place = ["topic", "partition", "offset", "timestamp"].map(str::to_owned);
+        ExportColumns::named(ColumnScope::All, &place[usize::from(!has_topic)..])
+    }
+
+    /// For a file that has other columns for the whole key and value.
+    pub fn fields() -> ExportColumns {
+        ExportColumns::named(ColumnScope::Fields, &[])
+    }
+
+    /// Only these columns, which need no first pass.
+    ///
+    /// # Errors
+    /// No record can have such a column.
+    pub fn chosen(names: &[String]) -> Result<ExportColumns, String> {
+        const WHOLE: &str = "topic partition offset timestamp key value key_base64 value_base64";
+        let is_column = |name: &&String| match name.find(['.', '[']) {
+            Some(at) => ["key", "value", "headers", "headers_base64"].contains(&&name[..at]),
+            None => WHOLE.split(' ').any(|whole| whole == *name),
+        };
+        if let Some(name) = names.iter().find(|name| !is_column(name)) {
+            return Err(format!(
+                "{name:?} is no column; write one such as offset, key, value.{name} or headers.{name}"
+            ));
+        }
+        let columns =
+            ExportColumns { needs_mark: true, ..ExportColumns::named(ColumnScope::Chosen, names) };
+        (columns.positions.len() == names.len())
+            .then_some(columns)
+            .ok_or("a column is named twice".to_owned())
+    }
+
+    fn named(scope: ColumnScope, names: &[String]) -> ExportColumns {
+        let positions = names.iter().cloned().zip(0..).collect();
+        ExportColumns { scope, names: names.to_vec(), positions, ..ExportColumns::default() }
+    }
+
+    /// Adds the columns of a record.
+    ///
+    /// # Errors
+    /// They are more than a spreadsheet has.
+    pub fn learn(&mut self, record: &RecordView<'_>) -> Result<(), String> {
+        let (scope, mut is_full) = (self.scope, false);
+        visit(record, false, &mut |name, source| {
+            let (CellSource::Json(text) | CellSource::Text(text)) = source;
+            self.needs_mark |= !name.is_ascii() || !text.is_ascii() || text.contains("\\u");
+            if scope.wants(name, source) && !self.positions.contains_key(name) {
+                is_full |= self.names.len() >= COLUMNS_MAX || self.names_bytes > NAMES_BYTES_MAX;
+                if !is_full {
+                    self.positions.insert(name.to_owned(), self.names.len());
+                    self.names.push(name.to_owned());
+                    self.names_bytes += name.len();
+                }
+            }
+        });
+        match is_full {
+            true => Err(format!(
+                "the records have more fields than the {COLUMNS_MAX} columns of a spreadsheet; \
+                choose some with `ottla consume --columns`, or export JSON"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.
+    pub fn sort(&mut self) {
+        let rank = |name: &String| {
+            ["key", "value", "headers"].iter().position(|part| name.starts_with(part))
+        };
+        self.names.sort_by_key(rank);
+        self.positions = self.names.iter().cloned().zip(0..).collect();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// With its line end.
+    pub fn header(&self) -> String {
+        let is_plain =
+            |name: &str| name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
+        line(
+            self.names
+                .iter()
+                .map(|name| if is_plain(name) { name.clone() } else { text_cell(name) }),
+        )
+    }
+
+    /// With its line end.
+    ///
+    /// # Errors
+    /// The record has a field that the first pass has not seen.
+    pub fn row(&self, record: &RecordView<'_>) -> Result<String, String> {
+        let (mut cells, mut unknown) = (vec![String::new(); self.names.len()], None);
+        let mut put = |name: &str, source: CellSource<'_>| match (self.positions.get(name), source)
+        {
+            (Some(at), CellSource::Json(json)) => cells[*at] = json_cell(json),
+            (Some(at), CellSource::Text(text)) => cells[*at] = text_cell(text),
+            (None, _) if self.scope.wants(name, source) => unknown = Some(name.to_owned()),
+            (None, _) => {}
+        };
+        visit(record, self.scope == ColumnScope::Chosen, &mut put);
+        let place = [
+            ("topic", text_cell(record.topic)),
+            ("partition", record.partition.to_string()),
+            ("offset", record.offset.to_string()),
+            ("timestamp", time_cell(record.timestamp)),
+        ];
+        for (name, cell) in place {
+            if let Some(at) = self.positions.get(name) {
+                cells[*at] = cell;
+            }
+        }
+        match (unknown, &cells[..]) {
+            (Some(name), _) => {
+                Err(format!("the field {name} has appeared during the export; try again"))
+            }
+            // Readers skip an empty line.
+            (None, [only]) if only.is_empty() => Ok("\"\"\r\n".to_owned()),
+            (None, _) => Ok(line(cells)),
+        }
+    }
+}
+
+impl ColumnScope {
+    /// Whether a cell must have a column.
+    fn wants(self, name: &str, source: CellSource<'_>) -> bool {
+        let is_field = name.contains(['.', '[']);
+        match self {
+            ColumnScope::All => is_field || !matches!(source, CellSource::Json("null")),
+            ColumnScope::Fields => is_field && !name.starts_with("headers"),
+            ColumnScope::Chosen => false,
+        }
+    }
+}
+
+fn time_cell(millis: i64) -> String {
+    match OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)).ok().filter(|_| millis >= 0)
+    {
+        Some(at) => {
+            let (date, (hour, minute, second)) = (at.date(), at.to_hms());
+            format!("{date}T{hour:02}:{minute:02}:{second:02}.{:03}Z", millis % 1000)
+        }
+        None => millis.to_string(),
+    }
+}
+
+type CellVisitor<'a> = &'a mut dyn FnMut(&str, CellSource<'_>);
+
+/// Passes each cell of the key, the value and the headers. `with_objects` passes each object too, before its fields.
+fn visit(record: &RecordView<'_>, with_objects: bool, each: CellVisitor<'_>) {
+    for (name, part) in [("key", record.key), ("value", record.value)] {
+        let is_json = |text: &str| {
+            matches!(part, PartView::Decoded(_)) || json::is_object(text) && json::is_valid(text)
+        };
+        match (part, part.text()) {
+            (PartView::Null, _) => {}
+            (_, Some(json)) if is_json(json) => {
+                visit_json(&mut name.to_owned(), json.trim_ascii(), (0, with_objects), each);
+            }
+            (_, Some(number)) if json::is_number(number) => each(name, CellSource::Json(number)),
+            (_, Some(text)) => each(name, CellSource::Text(text)),
+            (_, None) => {
+                each(&format!("{name}_base64"), CellSource::Text(&STANDARD.encode(part.bytes())))
+            }
+        }
+    }
+    // A name may repeat. Its values then share a cell, as a list.
+    let mut headers = BTreeMap::<String, Vec<String>>::new();
+    for (name, value) in record.headers {
+        let text = PartView::Bytes(value.unwrap_or_default()).text();
+        let mut path = String::from(if text.is_some() { "headers" } else { "headers_base64" });
+        push_name(&mut path, &String::from_utf8_lossy(name));
+        let text = text.map_or_else(|| STANDARD.encode(value.unwrap_or_default()), str::to_owned);
+        headers.entry(path).or_default().push(text);
+    }
+    for (path, values) in headers {
+        match &values[..] {
+            [only] => each(&path, CellSource::Text(only)),
+            all => each(&path, CellSource::Text(&serde_json::json!(all).to_string())),
+        }
+    }
+}
+
+fn visit_json(
+    path: &mut String,
+    json: &str,
+    (depth, with_objects): (usize, bool),
+    each: CellVisitor<'_>,
+) {
+    let mut members = Vec::new();
+    let is_opened =
+        depth < DEPTH_MAX && json::members(json, |name, value| members.push((name, value)));
+    let is_leaf = !is_opened || members.is_empty();
+    if is_leaf || with_objects {
+        each(path, CellSource::Json(json));
+    }
+    for (name, value) in members.into_iter().filter(|_| !is_leaf) {
+        let length = path.len();
+        push_name(path, &name);
+        visit_json(path, value, (depth + 1, with_objects), each);
+        path.truncate(length);
+    }
+}
+
+/// `a.b` is the field `b` of `a`, and `a["b.c"]` its field `b.c`.
+fn push_name(path: &mut String, name: &str) {
+    if name.is_empty() || name.contains(['.', '[']) {
+        path.push('[');
+        json::push_string(path, name);
+        path.push(']');
+    } else {
+        path.extend([".", name]);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,310 @@
+//! Parses a filter, checks its names, and rewrites it: each path into the record becomes one variable, each pattern is
+//! compiled once, and each read of a loop's variable pays for its size.
+
+use std::sync::Arc;
+
+use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators};
+use cel::common::types::{CelBool, CelInt, CelString, DYN_TYPE, STRING_TYPE};
+use cel::common::value::CowVal;
+use cel::parser::Parser;
+use cel::{DeclarationError, Env, ExecutionError, IdedExpr};
+use regex::RegexBuilder;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::CompiledFilter;
+use super::cost::{self, NODE_STEPS};
+use super::fields::{FieldPlace, FieldPlan, FieldUse};
+use super::mistake::FilterMistake;
+
+const TEXT_BYTES_MAX: usize = 4096;
+/// The parser, this file and the interpreter recurse on the stack of a network thread.
+const DEPTH_MAX: u16 = 20;
+const PATTERNS_MAX: usize = 16;
+const PATTERN_BYTES_MAX: usize = 2 << 20;
+
+/// None of them takes more than linear time and memory, as `replace`, `join` and `indexOf` may.
+const FUNCTIONS: &str = "size int uint double string bytes bool type dyn timestamp matches";
+const METHODS: &str =
+    "contains startsWith endsWith matches size lowerAscii upperAscii trim split substring charAt";
+const TYPES: &str = "int uint double string bytes bool list map null_type type";
+const VARIABLES: &str = "key, value, headers, partition, offset and timestamp";
+const COMPARISONS: [&str; 6] = [
+    operators::EQUALS,
+    operators::NOT_EQUALS,
+    operators::LESS,
+    operators::LESS_EQUALS,
+    operators::GREATER,
+    operators::GREATER_EQUALS,
+];
+const SPEND: &str = "@spend";
+
+struct FilterCompiler<'a> {
+    text: &'a str,
+    source: SourceInfo,
+    env: Env,
+    plan: FieldPlan,
+    /// The variables of the loops around the current node.
+    bound: Vec<String>,
+    patterns: usize,
+    /// The steps of all nodes so far, and of the largest body of a loop.
+    steps: usize,
+    round_steps: usize,
+}
+
+pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterMistake> {
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(FilterMistake::new(
+            text,
+            TEXT_BYTES_MAX,
+            format!("a filter has at most {TEXT_BYTES_MAX} bytes"),
+        ));
+    }
+    let parser = Parser::new().max_recursion_depth(DEPTH_MAX).error_recovery_limit(1);
+    let parsed = parser.enable_ident_escape_syntax(true).parse_with_source_info(text);
+    let (mut expression, source) =
+        parsed.map_err(|errors| FilterMistake::of_syntax(text, &errors))?;
+    let env = environment().map_err(|error| FilterMistake::new(text, 0, error.to_string()))?;
+    let (plan, bound) = (FieldPlan::new(), Vec::new());
+    let mut compiler =
+        FilterCompiler { text, source, env, plan, bound, patterns: 0, steps: 0, round_steps: 0 };
+    compiler.rewrite(&mut expression, FieldUse::Value)?;
+    let FilterCompiler { env, plan, round_steps, .. } = compiler;
+    Ok(CompiledFilter { env: Arc::new(env), expression, plan, round_steps })
+}
+
+fn environment() -> Result<Env, DeclarationError> {
+    let mut env = Env::stdlib();
+    env.add_extension(cel::extensions::strings)?;
+    env.add_overload(SPEND, SPEND, vec![DYN_TYPE], spend)?;
+    env.add_overload("timestamp", "timestamp", vec![STRING_TYPE], timestamp)?;
+    Ok(env)
+}
+
+fn spend<'b, 'v>(mut arguments: Vec<CowVal<'b, 'v>>) -> Result<CowVal<'b, 'v>, ExecutionError> {
+    let paid = arguments
+        .pop()
+        .filter(|value| cost::spend(0) && cost::spend(cost::size_of(value.as_ref())));
+    paid.ok_or(ExecutionError::Interrupted)
+}
+
+/// A time is milliseconds since 1970, like the timestamp of a record.
+fn timestamp<'b, 'v>(arguments: Vec<CowVal<'b, 'v>>) -> Result<CowVal<'b, 'v>, ExecutionError> {
+    let millis = first_text(&arguments).and_then(millis_of);
+    let millis = millis.ok_or_else(|| ExecutionError::function_error("timestamp", NO_TIME))?;
+    Ok(CowVal::owned(CelInt::from(millis)))
+}
+
+const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
+
+fn millis_of(text: &str) -> Option<i64> {
+    let whole = if text.contains(':') { text.to_owned() } else { format!("{text}T00:00:00Z") };
+    let nanos = OffsetDateTime::parse(&whole, &Rfc3339).ok()?.unix_timestamp_nanos();
+    nanos.div_euclid(1_000_000).try_into().ok()
+}
+
+fn first_text<'a>(arguments: &'a [CowVal<'_, '_>]) -> Option<&'a str> {
+    Some(arguments.first()?.downcast_ref::<CelString<'_>>()?.inner())
+}
+
+fn is_among(names: &str, name: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+fn text_literal(node: &IdedExpr) -> Option<&str> {
+    if let Expr::Literal(LiteralValue::String(text)) = &node.expr {
+        Some(text.inner())
+    } else {
+        None
+    }
+}
+
+fn is_number(node: &IdedExpr) -> bool {
+    match &node.expr {
+        Expr::Literal(LiteralValue::Int(_) | LiteralValue::UInt(_) | LiteralValue::Double(_)) => {
+            true
+        }
+        Expr::List(list) => !list.elements.is_empty() && list.elements.iter().all(is_number),
+        _ => false,
+    }
+}
+
+/// The first node of `a.b["c"]`, and all of its names.
+fn path_of(node: &IdedExpr) -> Option<(u64, Vec<&str>)> {
+    let (above, name) = match &node.expr {
+        Expr::Ident(name) => return Some((node.id, vec![name])),
+        Expr::Select(select) => (&*select.operand, select.field.as_str()),
+        Expr::Call(CallExpr { func_name, args, .. }) if func_name == operators::INDEX => {
+            (args.first()?, text_literal(args.get(1)?)?)
+        }
+        _ => return None,
+    };
+    let is_test = matches!(&above.expr, Expr::Select(select) if select.test);
+    let (first, mut names) = path_of(above).filter(|_| !is_test)?;
+    names.push(name);
+    Some((first, names))
+}
+
+impl FilterCompiler<'_> {
+    /// The parser places a call at its bracket, so a mistake in `name` is found before that.
+    fn mistake(&self, id: u64, name: &str, reason: String) -> FilterMistake {
+        let at = self.source.offset_for(id).map_or(0, |(start, _)| start as usize);
+        let before = self.text.get(..at).unwrap_or_default().trim_end();
+        let at = before.strip_suffix(name).filter(|_| !name.is_empty()).map_or(at, str::len);
+        FilterMistake::new(self.text, at, reason)
+    }
+
+    fn rewrite(&mut self, node: &mut IdedExpr, usage: FieldUse) -> Result<(), FilterMistake> {
+        self.steps += NODE_STEPS;
+        let is_free = |names: &[&str]| !self.bound.iter().any(|bound| bound == names[0]);
+        if let Some((first, names)) = path_of(node).filter(|(_, names)| is_free(names)) {
+            if matches!(names[..], [only] if is_among(TYPES, only)) {
+                return Ok(());
+            }
+            let place = self.place(&names).map_err(|reason| self.mistake(first, "", reason))?;
+            let is_test = matches!(&node.expr, Expr::Select(select) if select.test);
+            node.expr = Expr::Ident(
+                self.plan.slot(place, if is_test { FieldUse::Presence } else { usage }),
+            );
+            return Ok(());
+        }
+        match &mut node.expr {
+            // The result of a loop is paid for by its rounds.
+            Expr::Ident(name) if name.starts_with('@') => {}
+            Expr::Ident(_) => {
+                let args = vec![node.clone()];
+                node.expr =
+                    Expr::Call(CallExpr { func_name: SPEND.to_owned(), target: None, args });
+            }
+            Expr::Literal(literal) => self.steps += cost::size_of(literal.to_val().as_ref()),
+            Expr::Select(select) => self.rewrite(&mut select.operand, FieldUse::Value)?,
+            Expr::Call(call) => self.rewrite_call(node.id, call)?,
+            Expr::List(list) => self.rewrite_all(&mut list.elements)?,
+            Expr::Map(map) => {
+                for entry in &mut map.entries {
+                    if let EntryExpr::MapEntry(entry) = &mut entry.expr {
+                        self.rewrite_all([&mut entry.key, &mut entry.value])?;
+                    }
+                }
+            }
+            Expr::Comprehension(round) => {
+                let round = &mut **round;
+                self.rewrite_all([&mut round.iter_range, &mut round.accu_init])?;
+                let (outer, before) = (self.bound.len(), self.steps);
+                self.bound.extend([round.iter_var.clone(), round.accu_var.clone()]);
+                self.rewrite_all([&mut round.loop_cond, &mut round.loop_step, &mut round.result])?;
+                self.bound.truncate(outer);
+                self.round_steps = self.round_steps.max(self.steps - before);
+            }
+            Expr::Struct(_) | Expr::Unspecified => {
+                return Err(self.mistake(node.id, "", "a filter cannot make a message".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    fn rewrite_all<'n>(
+        &mut self,
+        nodes: impl IntoIterator<Item = &'n mut IdedExpr>,
+    ) -> Result<(), FilterMistake> {
+        nodes.into_iter().try_for_each(|node| self.rewrite(node, FieldUse::Value))
+    }
+
+    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterMistake> {
+        let (name, known) =
+            (call.func_name.clone(), if call.target.is_some() { METHODS } else { FUNCTIONS });
+        let is_operator =
+            name.contains(|sign: char| !sign.is_alphanumeric() && !"_.".contains(sign));
+        if !is_operator && !is_among(known, &name) {
+            let macros =
+                if call.target.is_some() { "exists, all, exists_one, filter, map" } else { "has" };
+            let reason = format!(
+                "{name} cannot be called like this; here stand {macros}, {}",
+                known.replace(' ', ", ")
+            );
+            return Err(self.mistake(id, &name, reason));
+        }
+        if name == "matches" {
+            self.compile_pattern(id, call)?;
+        }
+        if name == "timestamp"
+            && call
+                .args
+                .first()
+                .and_then(text_literal)
+                .is_some_and(|text| millis_of(text).is_none())
+        {
+            return Err(self.mistake(call.args[0].id, "", NO_TIME.to_owned()));
+        }
+        let is_comparison = COMPARISONS.contains(&name.as_str()) || name == operators::IN;
+        let is_numeric = call.args.iter().any(is_number) && is_comparison;
+        for (at, node) in call.target.as_deref_mut().into_iter().chain(&mut call.args).enumerate() {
+            let is_container = name == operators::IN && at == 1;
+            self.rewrite(
+                node,
+                if is_numeric && !is_container { FieldUse::Number } else { FieldUse::Value },
+            )?;
+        }
+        Ok(())
+    }
+
+    fn compile_pattern(&mut self, id: u64, call: &mut CallExpr) -> Result<(), FilterMistake> {
+        let mut arguments: Vec<_> = call.target.take().map(|target| *target).into_iter().collect();
+        arguments.append(&mut call.args);
+        let pattern =
+            arguments.pop().filter(|_| arguments.len() == 1 && self.patterns < PATTERNS_MAX);
+        let Some((id, source)) =
+            pattern.as_ref().and_then(|node| Some((node.id, text_literal(node)?)))
+        else {
+            let reason = format!(
+                "matches takes a pattern in quotes, and a filter has at most {PATTERNS_MAX}"
+            );
+            return Err(self.mistake(id, "matches", reason));
+        };
+        let pattern =
+            RegexBuilder::new(source).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
+                let reason = error.to_string();
+                let reason = reason.rsplit("error: ").next().unwrap_or_default();
+                self.mistake(id, "", format!("this is not a regular expression: {reason}"))
+            })?;
+        self.patterns += 1;
+        let name = format!("@matches{}", self.patterns);
+        let added = self.env.add_overload_with(&name, &name, vec![STRING_TYPE], move |arguments| {
+            let is_match = first_text(&arguments).is_some_and(|text| pattern.is_match(text));
+            Ok(CowVal::owned(CelBool::from(is_match)))
+        });
+        added.map_err(|error| self.mistake(id, "", error.to_string()))?;
+        *call = CallExpr { func_name: name, target: None, args: arguments };
+        Ok(())
+    }
+
+    /// kafbat UI writes `record.` before each name, and has three names of its own.
+    fn place(&mut self, names: &[&str]) -> Result<FieldPlace, String> {
+        let names = if names.len() > 1 && names[0] == "record" { &names[1..] } else { names };
+        Ok(match names {
+            [part @ ("key" | "value"), path @ ..] => {
+                let part = usize::from(*part == "value");
+                FieldPlace::Node(
+                    part,
+                    path.iter().fold(part, |node, name| self.plan.member(node, name)),
+                )
+            }
+            ["keyAsText"] => FieldPlace::AsText(0),
+            ["valueAsText"] => FieldPlace::AsText(1),
+            ["headers"] => FieldPlace::Headers,
+            ["headers", name] => FieldPlace::Header((*name).to_owned()),
+            ["headers", path @ ..] => {
+                return Err(format!("a header has no fields; write headers[{:?}]", path.join(".")));
+            }
+            ["partition"] => FieldPlace::Partition,
+            ["offset"] => FieldPlace::Offset,
+            ["timestamp" | "timestampMs"] => FieldPlace::Timestamp,
+            _ => {
+                let name = names.join(".");
+                return Err(format!(
+                    "{name} is unknown: a filter sees {VARIABLES}. Write value.{name} for a field, or \"{name}\" for a text"
+                ));
+            }
+        })
+    }
+}

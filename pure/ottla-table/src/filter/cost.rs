@@ -1,0 +1,56 @@
+//! The limit on a filter's work. A step is about one byte that the filter reads. Each read of a variable costs its size,
+//! and no function makes much more than it gets, so the steps bound the memory too.
+//!
+//! The functions of an environment get no state of their evaluation, so the count belongs to the thread.
+
+use std::cell::Cell;
+
+use cel::common::types::{CelBytes, CelList, CelMap, CelMapKey, CelString};
+use cel::common::value::Val;
+
+use crate::record::RecordView;
+
+const STEPS_PER_RECORD: usize = 50_000;
+const STEPS_PER_BYTE: usize = 200;
+/// For a value without its text, and for a node of the expression.
+pub(super) const NODE_STEPS: usize = 8;
+
+thread_local! {
+    /// `None` once they are used up.
+    static STEPS_LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Returns the steps that the filter may take on this record.
+pub(super) fn begin(record: &RecordView<'_>) -> usize {
+    let headers =
+        record.headers.iter().map(|(name, value)| 1 + name.len() + value.map_or(0, <[u8]>::len));
+    let bytes = record.key.bytes().len() + record.value.bytes().len() + headers.sum::<usize>();
+    let steps = bytes.saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_PER_RECORD);
+    STEPS_LEFT.set(Some(steps));
+    steps
+}
+
+/// Whether so many steps were left.
+pub(super) fn spend(steps: usize) -> bool {
+    let left = STEPS_LEFT.get().and_then(|left| left.checked_sub(steps));
+    STEPS_LEFT.set(left);
+    left.is_some()
+}
+
+pub(super) fn size_of(value: &dyn Val) -> usize {
+    let inner = if let Some(text) = value.downcast_ref::<CelString<'_>>() {
+        text.inner().len()
+    } else if let Some(bytes) = value.downcast_ref::<CelBytes<'_>>() {
+        bytes.inner().len()
+    } else if let Some(list) = value.downcast_ref::<CelList<'_>>() {
+        list.inner().iter().map(|item| size_of(item.as_ref())).sum()
+    } else if let Some(map) = value.downcast_ref::<CelMap<'_>>() {
+        let name = |key: &CelMapKey<'_>| {
+            if let CelMapKey::String(name) = key { name.inner().len() } else { 0 }
+        };
+        map.inner().iter().map(|(key, item)| name(key) + size_of(item.as_ref())).sum()
+    } else {
+        0
+    };
+    NODE_STEPS + inner
+}

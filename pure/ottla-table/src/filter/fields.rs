@@ -1,0 +1,316 @@
+//! The fields that a filter names, and their values in one record. One pass over an object finds all of its fields.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::fmt;
+
+use cel::common::types::{
+    CelBool, CelBytes, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString, CelUInt,
+};
+use cel::common::value::{CowVal, Val};
+use cel::context::VariableResolver;
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+
+use super::cost;
+use crate::json;
+use crate::record::{PartView, RecordView};
+
+/// The compiled expression calls the Nth of the `slots` `@N`.
+pub(super) struct FieldPlan {
+    slots: Vec<(FieldPlace, FieldUse)>,
+    /// The members that are wanted of the key, of the value, and of the objects in them. Each comes behind its object.
+    nodes: Vec<Vec<(String, usize)>>,
+    pub(super) reads_parts: [bool; 2],
+    pub(super) reads_headers: bool,
+    pub(super) asks_presence: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum FieldPlace {
+    /// 0 for the key and 1 for the value, and a position in [`FieldPlan::nodes`].
+    Node(usize, usize),
+    AsText(usize),
+    Headers,
+    Header(String),
+    Partition,
+    Offset,
+    Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FieldUse {
+    Value,
+    /// The filter compares the field with a number.
+    Number,
+    Presence,
+}
+
+impl FieldPlan {
+    pub(super) fn new() -> FieldPlan {
+        let (slots, nodes) = (Vec::new(), vec![Vec::new(); 2]);
+        FieldPlan {
+            slots,
+            nodes,
+            reads_parts: [false; 2],
+            reads_headers: false,
+            asks_presence: false,
+        }
+    }
+
+    pub(super) fn member(&mut self, node: usize, name: &str) -> usize {
+        if let Some((_, known)) = self.nodes[node].iter().find(|(own, _)| own == name) {
+            return *known;
+        }
+        let new = self.nodes.len();
+        self.nodes[node].push((name.to_owned(), new));
+        self.nodes.push(Vec::new());
+        new
+    }
+
+    /// The name of the variable.
+    pub(super) fn slot(&mut self, place: FieldPlace, usage: FieldUse) -> String {
+        match place {
+            FieldPlace::Node(part, _) | FieldPlace::AsText(part) => self.reads_parts[part] = true,
+            FieldPlace::Headers | FieldPlace::Header(_) => self.reads_headers = true,
+            _ => {}
+        }
+        self.asks_presence |= usage == FieldUse::Presence;
+        let slot = (place, usage);
+        let at = self.slots.iter().position(|known| *known == slot).unwrap_or(self.slots.len());
+        if at == self.slots.len() {
+            self.slots.push(slot);
+        }
+        format!("@{at}")
+    }
+}
+
+type FieldValue<'a> = Box<dyn Val + 'a>;
+
+#[derive(Default)]
+pub(super) struct FieldValues<'a> {
+    /// Each with the steps that a read costs.
+    slots: Vec<Option<(FieldValue<'a>, usize)>>,
+    pub(super) lacks_field: bool,
+    pub(super) has_null: bool,
+    /// The reason why a field may exist, but cannot be read.
+    pub(super) unreadable: Option<&'static str>,
+}
+
+/// Each takes several times the memory of its JSON.
+const VALUES_MAX: usize = 500_000;
+
+impl<'a> FieldValues<'a> {
+    /// # Errors
+    /// The limit that the named fields exceed.
+    pub(super) fn of(plan: &FieldPlan, record: &RecordView<'a>) -> Result<FieldValues<'a>, String> {
+        let (parts, left) = ([record.key, record.value], Cell::new(VALUES_MAX));
+        let found = find_nodes(plan, parts);
+        let mut values =
+            FieldValues { slots: Vec::with_capacity(plan.slots.len()), ..Self::default() };
+        for (place, usage) in &plan.slots {
+            let header =
+                |name: &str| record.headers.iter().rfind(|(own, _)| *own == name.as_bytes());
+            let value: Option<FieldValue<'a>> = match place {
+                FieldPlace::Node(part, node)
+                    if *node > 1 && found[*node].is_none() && parts[*part].is_binary() =>
+                {
+                    values.unreadable =
+                        Some("the key or value is binary, and no known schema decodes it");
+                    None
+                }
+                FieldPlace::Node(_, node) if *usage == FieldUse::Presence => {
+                    Some(flag(found[*node].is_some()))
+                }
+                FieldPlace::Node(part, node) if *node > 1 => found[*node].and_then(|json| {
+                    let is_loose =
+                        *usage == FieldUse::Number && matches!(parts[*part], PartView::Decoded(_));
+                    let value = from_json(json, is_loose, &left);
+                    values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
+                    value
+                }),
+                FieldPlace::Node(part, _) => Some(whole(parts[*part], *usage, &left)),
+                FieldPlace::AsText(part) => {
+                    Some(text(String::from_utf8_lossy(parts[*part].bytes())))
+                }
+                FieldPlace::Header(name) if *usage == FieldUse::Presence => {
+                    Some(flag(header(name).is_some()))
+                }
+                FieldPlace::Header(name) => {
+                    header(name).map(|(_, value)| plain(PartView::new(*value, None), *usage))
+                }
+                FieldPlace::Headers => Some(headers(record, &left)),
+                FieldPlace::Partition => Some(Box::new(CelInt::from(i64::from(record.partition)))),
+                FieldPlace::Offset => Some(Box::new(CelInt::from(record.offset))),
+                FieldPlace::Timestamp => Some(Box::new(CelInt::from(record.timestamp))),
+            };
+            if left.get() == 0 {
+                return Err(format!("reads more than {VALUES_MAX} values"));
+            }
+            values.lacks_field |= value.is_none();
+            values.has_null |=
+                value.as_ref().is_some_and(|one| one.downcast_ref::<CelNull>().is_some());
+            values.slots.push(value.map(|value| {
+                let steps = cost::size_of(value.as_ref());
+                (value, steps)
+            }));
+        }
+        Ok(values)
+    }
+}
+
+const BAD_JSON: &str =
+    "a field nests too deeply, or has a number or an escape that is out of range";
+
+impl VariableResolver for FieldValues<'_> {
+    fn resolve<'b>(&'b self, variable: &str) -> Option<CowVal<'b, 'b>> {
+        let (value, steps) =
+            self.slots.get(variable.strip_prefix('@')?.parse::<usize>().ok()?)?.as_ref()?;
+        let value: &'b (dyn Val + 'b) = value.as_ref();
+        cost::spend(*steps).then_some(CowVal::Borrowed(value))
+    }
+}
+
+/// The JSON of each node. A part that is no valid object has no members.
+fn find_nodes<'a>(plan: &FieldPlan, parts: [PartView<'a>; 2]) -> Vec<Option<&'a str>> {
+    let mut found = vec![None; plan.nodes.len()];
+    for (node, wanted) in plan.nodes.iter().enumerate().filter(|(_, wanted)| !wanted.is_empty()) {
+        let Some(object) = parts.get(node).map_or(found[node], |part| part.text()) else {
+            continue;
+        };
+        let is_valid = json::members(object, |name, value| {
+            if let Some((_, member)) = wanted.iter().find(|(own, _)| *own == name) {
+                found[*member] = Some(value);
+            }
+        });
+        if !is_valid {
+            wanted.iter().for_each(|(_, member)| found[*member] = None);
+        }
+    }
+    found
+}
+
+fn flag<'a>(is_set: bool) -> FieldValue<'a> {
+    Box::new(CelBool::from(is_set))
+}
+
+fn text(text: Cow<'_, str>) -> FieldValue<'_> {
+    Box::new(CelString::from(text))
+}
+
+/// A whole key or value: JSON if it is an object, an array or a string.
+fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> FieldValue<'a> {
+    let is_decoded = matches!(part, PartView::Decoded(_));
+    let json = part
+        .text()
+        .filter(|text| is_decoded || text.trim_ascii_start().starts_with(['{', '[', '"']));
+    let value = json.and_then(|json| from_json(json, usage == FieldUse::Number, left));
+    value.unwrap_or_else(|| plain(part, usage))
+}
+
+/// Bytes have no type, so they are a number where the filter wants one: as digits, or as Kafka's serializers write it.
+fn plain(part: PartView<'_>, usage: FieldUse) -> FieldValue<'_> {
+    let (bytes, wants_number) = (part.bytes(), usage == FieldUse::Number);
+    let number = match part.text() {
+        _ if matches!(part, PartView::Null) => return Box::new(CelNull),
+        Some(digits) if wants_number && json::is_number(digits) => {
+            from_json(digits, false, &Cell::new(1))
+        }
+        Some(other) => return text(other.into()),
+        None if wants_number => {
+            let short = || Some(i16::from_be_bytes(bytes.try_into().ok()?).into());
+            let int = || Some(i32::from_be_bytes(bytes.try_into().ok()?).into());
+            let number: Option<i64> =
+                bytes.try_into().ok().map(i64::from_be_bytes).or_else(int).or_else(short);
+            number.map(|number| Box::new(CelInt::from(number)) as FieldValue<'_>)
+        }
+        None => None,
+    };
+    number.unwrap_or_else(|| Box::new(CelBytes::from(bytes)))
+}
+
+fn headers<'a>(record: &RecordView<'a>, left: &Cell<usize>) -> FieldValue<'a> {
+    let mut map = CelMap::default().into_inner();
+    for (name, value) in record.headers.iter().take(left.get()) {
+        let name = CelMapKey::String(String::from_utf8_lossy(name).into());
+        map.insert(name, plain(PartView::new(*value, None), FieldUse::Value));
+    }
+    left.set(left.get().saturating_sub(record.headers.len()));
+    Box::new(CelMap::from(map))
+}
+
+/// Schemas write decimals and longs as strings. `is_loose` takes such a string as its number.
+fn from_json<'a>(json: &'a str, is_loose: bool, left: &Cell<usize>) -> Option<FieldValue<'a>> {
+    let inner = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let json = inner.filter(|inner| is_loose && json::is_number(inner)).unwrap_or(json);
+    let mut from = serde_json::Deserializer::from_str(json);
+    ValueMaker(left).deserialize(&mut from).ok().filter(|_| from.end().is_ok())
+}
+
+/// Makes a value of CEL from JSON, and counts down the values that it may still make.
+#[derive(Clone, Copy)]
+struct ValueMaker<'c>(&'c Cell<usize>);
+
+impl<'a> DeserializeSeed<'a> for ValueMaker<'_> {
+    type Value = FieldValue<'a>;
+
+    fn deserialize<D: Deserializer<'a>>(self, from: D) -> Result<FieldValue<'a>, D::Error> {
+        self.0
+            .set(self.0.get().checked_sub(1).ok_or_else(|| de::Error::custom("too many values"))?);
+        from.deserialize_any(self)
+    }
+}
+
+impl<'a> Visitor<'a> for ValueMaker<'_> {
+    type Value = FieldValue<'a>;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<Self::Value, E> {
+        Ok(Box::new(CelNull))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(flag(value))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
+        Ok(Box::new(CelInt::from(value)))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
+        Ok(match i64::try_from(value) {
+            Ok(value) => Box::new(CelInt::from(value)),
+            Err(_) => Box::new(CelUInt::from(value)),
+        })
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
+        Ok(Box::new(CelDouble::from(value)))
+    }
+
+    fn visit_borrowed_str<E>(self, value: &'a str) -> Result<Self::Value, E> {
+        Ok(text(value.into()))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
+        Ok(text(value.to_owned().into()))
+    }
+
+    fn visit_seq<S: SeqAccess<'a>>(self, mut from: S) -> Result<Self::Value, S::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = from.next_element_seed(self)? {
+            items.push(item);
+        }
+        Ok(Box::new(CelList::from(items)))
+    }
+
+    fn visit_map<M: MapAccess<'a>>(self, mut from: M) -> Result<Self::Value, M::Error> {
+        let mut map = CelMap::default().into_inner();
+        while let Some(name) = from.next_key::<String>()? {
+            map.insert(CelMapKey::from(name), from.next_value_seed(self)?);
+        }
+        Ok(Box::new(CelMap::from(map)))
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads and writes JSON as text, so that numbers keep their digits and members their order.
+
+use std::borrow::Cow;
+use std::fmt::{self, Write as _};
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// Calls `each` with the name and the JSON of each member. Returns false unless the text is one valid object; `each` may
+/// have had some members by then.
+pub(crate) fn members<'a>(json: &'a str, each: impl FnMut(Cow<'a, str>, &'a str)) -> bool {
+    let mut from = serde_json::Deserializer::from_str(json);
+    is_object(json) && from.deserialize_map(EachMember(each)).and_then(|()| from.end()).is_ok()
+}
+
+/// The last member of this name.
+pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a str> {
+    let mut found = None;
+    members(json, |own, value| found = if own == name { Some(value) } else { found })
+        .then_some(found)?
+}
+
+/// Looks only at the first sign.
+pub(crate) fn is_object(json: &str) -> bool {
+    json.trim_ascii_start().starts_with('{')
+}
+
+pub(crate) fn is_valid(json: &str) -> bool {
+    serde_json::from_str::<serde::de::IgnoredAny>(json).is_ok()
+}
+
+pub(crate) fn is_number(text: &str) -> bool {
+    text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && text.ends_with(|last: char| last.is_ascii_digit())
+        && is_valid(text)
+}
+
+/// The text of a JSON string.
+pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+    serde_json::from_str::<BorrowedText<'_>>(json).ok().map(|text| text.0)
+}
+
+pub(crate) fn push_string(out: &mut String, text: &str) {
+    out.push('"');
+    let mut rest = text;
+    while let Some(at) = rest.bytes().position(|byte| byte < b' ' || byte == b'"' || byte == b'\\')
+    {
+        out.push_str(&rest[..at]);
+        match rest.as_bytes()[at] {
+            b'\n' => out.push_str("\\n"),
+            b'\r' => out.push_str("\\r"),
+            b'\t' => out.push_str("\\t"),
+            sign @ (b'"' | b'\\') => out.extend(['\\', char::from(sign)]),
+            control => drop(write!(out, "\\u{control:04x}")),
+        }
+        rest = &rest[at + 1..];
+    }
+    out.push_str(rest);
+    out.push('"');
+}
+
+/// Valid JSON without the spaces between its tokens.
+pub(crate) fn push_compact(out: &mut String, json: &str) {
+    let (mut strings, mut start) = (StringTracker::default(), 0);
+    for (at, byte) in json.bytes().enumerate() {
+        if !strings.takes(byte) && byte.is_ascii_whitespace() {
+            out.push_str(&json[start..at]);
+            start = at + 1;
+        }
+    }
+    out.push_str(&json[start..]);
+}
+
+/// Follows the bytes of JSON into its strings and out of them.
+#[derive(Debug, Default)]
+pub(crate) struct StringTracker {
+    pub(crate) is_inside: bool,
+    is_escaped: bool,
+}
+
+impl StringTracker {
+    /// Whether the byte belongs to a string, with its quotes.
+    pub(crate) fn takes(&mut self, byte: u8) -> bool {
+        let was_inside = self.is_inside;
+        match byte {
+            _ if std::mem::take(&mut self.is_escaped) => {}
+            b'\\' => self.is_escaped = self.is_inside,
+            b'"' => self.is_inside = !self.is_inside,
+            _ => {}
+        }
+        was_inside || self.is_inside
+    }
+}
+
+#[derive(serde::Deserialize)]
+struct BorrowedText<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct EachMember<F>(F);
+
+impl<'a, F: FnMut(Cow<'a, str>, &'a str)> Visitor<'a> for EachMember<F> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(mut self, mut map: M) -> Result<(), M::Error> {
+        while let Some((name, value)) = map.next_entry::<BorrowedText<'a>, &'a RawValue>()? {
+            (self.0)(name.0, value.get());
+        }
+        Ok(())
+    }
+}
+
+/// The items of an array.
+pub(crate) fn items(json: &str) -> Option<Vec<&str>> {
+    let items =
+        Vec::<&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(json)).ok()?;
+    Some(items.into_iter().map(RawValue::get).collect())
+}

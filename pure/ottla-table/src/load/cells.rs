@@ -1,0 +1,230 @@
+//! Turns the text of a cell into JSON. Without a schema it never loses a digit, and with one it never guesses.
+
+use std::borrow::Cow;
+
+use ottla_schema::FieldKind;
+
+use super::options::{DateOrder, DecimalMark, UtcOffset};
+use super::quoted;
+use crate::json;
+
+/// The way in which a file writes numbers and dates.
+pub(super) struct CellRules {
+    pub(super) decimal: Option<DecimalMark>,
+    /// Semicolons separate cells where the comma is the decimal mark, so `1.234` may be above a thousand.
+    pub(super) may_group_by_points: bool,
+    pub(super) dates: Option<DateOrder>,
+    pub(super) utc_offset: Option<UtcOffset>,
+}
+
+/// The outcome for a cell without a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CellReading {
+    Number,
+    /// Text, because a number would lose digits.
+    Digits,
+    /// Text, because it is another number with each decimal mark.
+    Ambiguous,
+    Other,
+}
+
+/// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
+const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
+const EXACT_DIGITS_MAX: usize = 15;
+
+impl CellRules {
+    /// Writes a cell that no schema describes.
+    pub(super) fn write_any(&self, out: &mut String, cell: &str) -> CellReading {
+        if matches!(cell, "true" | "false") {
+            out.push_str(cell);
+            return CellReading::Other;
+        }
+        let is_numeric = cell.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        let reading = match is_numeric.then(|| self.number(cell)) {
+            Some(Ok(Some(number))) if is_exact(&number) => {
+                out.push_str(&number);
+                return CellReading::Number;
+            }
+            Some(Ok(Some(_))) => CellReading::Digits,
+            Some(Err(_)) => CellReading::Ambiguous,
+            _ => CellReading::Other,
+        };
+        let date = self.dates.filter(|_| is_numeric).and_then(|_| self.date(cell).ok().flatten());
+        json::push_string(out, date.as_deref().unwrap_or(cell));
+        reading
+    }
+
+    /// Writes a cell as the schema wants it. A text that is not of that kind stays text, and the schema refuses it.
+    pub(super) fn write_typed(
+        &self,
+        out: &mut String,
+        cell: &str,
+        kind: FieldKind,
+    ) -> Result<(), String> {
+        let bare = cell.trim();
+        match kind {
+            FieldKind::Text => json::push_string(out, cell),
+            FieldKind::Any => drop(self.write_any(out, cell)),
+            FieldKind::Nested if json::is_valid(bare) => json::push_compact(out, bare),
+            FieldKind::Nested => {
+                return Err(format!(
+                    "{} is not JSON, but the field is a list or an object",
+                    quoted(cell)
+                ));
+            }
+            FieldKind::Boolean => out.push_str(match bare.to_ascii_lowercase().as_str() {
+                "true" | "yes" | "1" => "true",
+                "false" | "no" | "0" => "false",
+                _ => {
+                    return Err(format!(
+                        "{} is none of true, false, yes, no, 1 and 0",
+                        quoted(cell)
+                    ));
+                }
+            }),
+            FieldKind::Number => self.write_number(out, bare)?,
+            FieldKind::Date | FieldKind::LocalInstant | FieldKind::Instant => {
+                self.write_time(out, bare, kind)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_number(&self, out: &mut String, cell: &str) -> Result<(), String> {
+        let (digits, exponent) = cell.split_at(cell.find(['e', 'E']).unwrap_or(cell.len()));
+        let number = self.number(digits.strip_prefix('+').unwrap_or(digits))?.map(|number| {
+            let (sign, digits) = number.split_at(usize::from(number.starts_with('-')));
+            let digits = digits.trim_start_matches('0');
+            let zero = if digits.is_empty() || digits.starts_with('.') { "0" } else { "" };
+            [sign, zero, digits, exponent].concat()
+        });
+        match number.filter(|number| json::is_number(number)) {
+            Some(number) => out.push_str(&number),
+            None if matches!(cell, "NaN" | "Infinity" | "-Infinity") => {
+                json::push_string(out, cell)
+            }
+            None => return Err(format!("{} is not a number", quoted(cell))),
+        }
+        Ok(())
+    }
+
+    /// The digits with a decimal point, and without groups. `None` if the cell is no number.
+    fn number<'a>(&self, cell: &'a str) -> Result<Option<Cow<'a, str>>, String> {
+        let (point, comma) = (|| digits_of(cell, '.', ','), || digits_of(cell, ',', '.'));
+        let is_ambiguous = match self.decimal {
+            Some(DecimalMark::Point) => return Ok(point()),
+            Some(DecimalMark::Comma) => return Ok(comma()),
+            None if cell.contains(',') => point().or_else(comma).is_some(),
+            None => self.may_group_by_points && cell.contains('.') && comma().is_some(),
+        };
+        match is_ambiguous {
+            true => Err(format!(
+                "{} depends on the decimal mark; add --decimal comma or --decimal point",
+                quoted(cell)
+            )),
+            false => Ok(point()),
+        }
+    }
+
+    fn write_time(&self, out: &mut String, cell: &str, kind: FieldKind) -> Result<(), String> {
+        // A spreadsheet counts days from 1900, and a schema from 1970.
+        if cell.parse::<i64>().is_ok() && kind == FieldKind::Date {
+            return Err(format!("{} is a number; write a date such as 2026-12-13", quoted(cell)));
+        }
+        let mut text = self.date(cell)?.unwrap_or_else(|| cell.to_owned());
+        let time = text.split_once('T').map(|(_, time)| time);
+        if kind == FieldKind::Instant
+            && time.is_some_and(|time| !time.contains(['Z', 'z', '+', '-']))
+        {
+            let lacking = || {
+                format!("{} has no zone; add --utc-offset Z or --utc-offset +01:00", quoted(cell))
+            };
+            text += &self.utc_offset.as_ref().ok_or_else(lacking)?.0;
+        }
+        json::push_string(out, &text);
+        Ok(())
+    }
+
+    /// A date, or a date and a time, as ISO 8601. `None` if the cell is neither.
+    fn date(&self, cell: &str) -> Result<Option<String>, String> {
+        let (date, time) = cell.split_once([' ', 'T']).unwrap_or((cell, ""));
+        let parts: Vec<&str> = date.splitn(4, ['/', '.', '-']).collect();
+        let (year, month, day) = match (&parts[..], self.dates) {
+            _ if !parts.iter().all(|part| is_digits(part)) => return Ok(None),
+            (&[year, month, day], _) if year.len() == 4 => (year, month, day),
+            (&[_, _, year], _) if year.len() != 4 => {
+                return Err(format!("{} needs a year of four digits", quoted(cell)));
+            }
+            (&[day, month, year], Some(DateOrder::DayFirst))
+            | (&[month, day, year], Some(DateOrder::MonthFirst)) => (year, month, day),
+            ([_, _, _], None) => {
+                return Err(format!(
+                    "{} depends on the order of day and month; add --dates dmy or --dates mdy",
+                    quoted(cell)
+                ));
+            }
+            _ => return Ok(None),
+        };
+        let checked = || {
+            let month = time::Month::try_from(month.parse::<u8>().ok()?).ok()?;
+            time::Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()
+        };
+        checked().ok_or_else(|| format!("{} is not a day of the calendar", quoted(cell)))?;
+        let time = if time.is_empty() { Some(String::new()) } else { time_of_day(time) };
+        Ok(time.map(|time| format!("{year}-{month:0>2}-{day:0>2}{time}")))
+    }
+}
+
+/// `9:05`, `9:05 PM` or `09:05:00.5+01:00` as `T09:05:00`, with the fraction and the zone.
+fn time_of_day(text: &str) -> Option<String> {
+    let (clock, half) = match text.rsplit_once(' ') {
+        Some((clock, "AM" | "am")) => (clock, Some(0)),
+        Some((clock, "PM" | "pm")) => (clock, Some(12)),
+        _ => (text, None),
+    };
+    let (hour, rest) = clock.split_once(':')?;
+    let (hour, (minute, rest)) = (hour.parse::<u8>().ok()?, rest.split_at_checked(2)?);
+    let is_time = hour <= half.map_or(23, |_| 12)
+        && is_digits(minute)
+        && rest.bytes().all(|byte| byte.is_ascii_digit() || b":.+-Zz".contains(&byte));
+    let seconds = if rest.starts_with(':') { "" } else { ":00" };
+    is_time.then(|| {
+        format!("T{:02}:{minute}{seconds}{rest}", half.map_or(hour, |half| hour % 12 + half))
+    })
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Groups must have three digits each.
+fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
+    let unsigned = cell.strip_prefix('-').unwrap_or(cell);
+    let (whole, fraction) = unsigned.split_once(mark).unwrap_or((unsigned, "0"));
+    if !is_digits(fraction) {
+        return None;
+    }
+    if is_digits(whole) {
+        return Some(if mark == '.' { cell.into() } else { cell.replace(mark, ".").into() });
+    }
+    let mut groups = whole.split(group);
+    let first = groups.next().filter(|first| is_digits(first) && first.len() <= 3)?;
+    let is_grouped = !first.starts_with('0') && groups.all(|one| one.len() == 3 && is_digits(one));
+    is_grouped.then(|| cell.replace(group, "").replace(mark, ".").into())
+}
+
+/// Whether every reader of JSON gets these digits back.
+fn is_exact(number: &str) -> bool {
+    let unsigned = number.strip_prefix('-').unwrap_or(number);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    if whole.len() > 1 && whole.starts_with('0') || number == "-0" {
+        return false;
+    }
+    if fraction.is_empty() {
+        return whole.parse().is_ok_and(|whole: u64| whole <= EXACT_INTEGER_MAX);
+    }
+    let shortest = unsigned.trim_end_matches('0').trim_end_matches('.');
+    // A program that prints a double writes up to 17 digits.
+    shortest.len() <= EXACT_DIGITS_MAX
+        || unsigned.parse().is_ok_and(|double: f64| double.to_string() == shortest)
+}

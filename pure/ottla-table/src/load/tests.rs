@@ -1,0 +1,256 @@
+use ottla_schema::{JsonStyle, SchemaFormat};
+
+use super::*;
+
+/// The rows as `NUMBER KEY VALUE`, and then the refusal. The outcome must not depend on the size of the pieces.
+fn load_for(bytes: &[u8], options: &LoadOptions, schemas: LoadSchemas<'_>) -> Vec<String> {
+    let [whole, others @ ..] = [1 << 20, 1, 7].map(|size| {
+        let (mut loader, mut rows) = (TableLoader::new(options.clone()), Vec::new());
+        for piece in bytes.chunks(size).chain([&[][..]]) {
+            loader.push(piece);
+            rows.extend(std::iter::from_fn(|| loader.next_row(schemas)).map(|row| match row {
+                Ok(row) => format!(
+                    "{} {}{}",
+                    row.number,
+                    row.key.map_or(String::new(), |key| key + " "),
+                    row.value
+                ),
+                Err(refusal) => refusal,
+            }));
+        }
+        rows
+    });
+    assert!(others.iter().all(|other| *other == whole), "{whole:?} {others:?}");
+    whole
+}
+
+fn load(text: &str, options: LoadOptions) -> Vec<String> {
+    load_for(text.as_bytes(), &options, LoadSchemas::default())
+}
+
+fn values(rows: Vec<String>) -> Vec<String> {
+    rows.iter().map(|row| row.split_once(' ').unwrap().1.to_owned()).collect()
+}
+
+fn csv() -> LoadOptions {
+    LoadOptions::default()
+}
+
+fn json() -> LoadOptions {
+    LoadOptions { format: TableFormat::Json, ..csv() }
+}
+
+#[test]
+fn every_form_of_a_spreadsheet_gives_the_same_records() {
+    let expected = [
+        r#"{"id":1,"city":"Köln €","note":"a,b;\"c\"\nd"}"#,
+        r#"{"id":2,"city":"Zoë","note":null}"#,
+    ];
+    let table = "id~city~note¶1~Köln €~\"a,b;\"\"c\"\"\nd\"¶¶~~¶2~Zoë~";
+    let titles =
+        ["", "Orders¶", "Orders~~¶~~¶", "Orders, all¶¶", "Made on:~2026-01-31¶¶", "sep=~¶"];
+    for (delimiter, title) in
+        [",", ";", "\t"].into_iter().flat_map(|one| titles.map(|title| (one, title)))
+    {
+        for (line_end, last) in [("\n", ""), ("\r\n", "¶¶"), ("\r", "¶")] {
+            let text =
+                format!("{title}{table}{last}").replace('~', delimiter).replace('¶', line_end);
+            let marked = format!("\u{feff}{text}");
+            let files = [
+                marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                encoding_rs::WINDOWS_1252.encode(&text).0.into_owned(),
+                marked.into_bytes(),
+                text.clone().into_bytes(),
+            ];
+            for file in files {
+                assert_eq!(
+                    values(load_for(&file, &csv(), LoadSchemas::default())),
+                    expected,
+                    "{text:?}"
+                );
+            }
+        }
+    }
+}
+
+/// The first rows are read as a whole, so only later ones meet the ends of pieces.
+#[test]
+fn rows_keep_their_numbers_and_cells_across_pieces() {
+    let rows = (1..=60).map(|id| format!("{id};\"ö\"\"\r\n\"\r\n\r\n"));
+    let expected = (1..=60).map(|id| format!(r#"{} {{"a":{id},"b":"ö\"\r\n"}}"#, 2 * id));
+    assert_eq!(
+        load(&format!("a;b\r\n{}", rows.collect::<String>()), csv()),
+        expected.collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_cell_becomes_a_number_only_if_nothing_is_lost() {
+    let cell = |text: &str, options| {
+        let row = load(&format!("a;b\n{text};x"), options).remove(0);
+        row.strip_prefix(r#"2 {"a":"#).unwrap().strip_suffix(r#","b":"x"}"#).unwrap().to_owned()
+    };
+    for number in ["0", "-5", "12.50", "0.001", "9007199254740991", "0.30000000000000004", "true"] {
+        assert_eq!(cell(number, csv()), number);
+    }
+    let texts = "01067 9007199254740993 1,5 1.234 03/04/2026 1e5 +49 -0 .5 5. 0.12345678901234567890 1.2.3 NaN";
+    for text in texts.split(' ').chain([" 7"]) {
+        assert_eq!(cell(text, csv()), format!("\"{text}\""));
+    }
+    let german = || LoadOptions {
+        decimal: Some(DecimalMark::Comma),
+        dates: Some(DateOrder::DayFirst),
+        ..csv()
+    };
+    for (text, json) in [
+        ("1,5", "1.5"),
+        ("-1.234,50", "-1234.50"),
+        ("1.5", "\"1.5\""),
+        ("3.4.2026", "\"2026-04-03\""),
+    ] {
+        assert_eq!(cell(text, german()), json);
+    }
+    assert_eq!(cell("7", LoadOptions { text_fields: vec!["a".to_owned()], ..csv() }), "\"7\"");
+}
+
+#[test]
+fn a_refusal_names_its_row_and_the_flag() {
+    for (text, loaded, refusal) in [
+        ("a,b\n1,2\n\n3,4,5\n6,7", 1, "row 4: it has 3 cells, but the header has 2"),
+        ("a,b\n\"x\ny\",2\n3", 1, "row 3: it has 1 cell, but the header has 2; --short-rows"),
+        ("a,b\n1,2\n3,\"open\n4,5\n", 1, "row 3: a quoted cell"),
+        ("a,b\n1,\"x\"y\n", 0, "row 2: a quoted cell"),
+        (
+            "1,Bob\n2,Al",
+            0,
+            "row 1 has \"1\", so it does not look like a header; add --header-row 1",
+        ),
+        ("a,b\nx,y,z\nu,v,w", 0, "the header may be row 1 or row 2"),
+        ("a,a\n1,2", 0, "row 1: two columns are called \"a\""),
+        ("[{\"a\":1}]", 0, "the input looks like JSON"),
+        ("PK\x03\x04", 0, "the input is a ZIP archive"),
+        ("a,b\n1,2\n3,\0", 1, "row 3: the input has a zero byte"),
+    ] {
+        let rows = load(text, csv());
+        assert!(
+            rows.len() == loaded + 1 && rows[loaded].starts_with(refusal),
+            "{text:?}: {rows:?}"
+        );
+    }
+    let mixed = load_for(b"a,b\n1,\xc3\xb6\n2,\xf6\n", &csv(), LoadSchemas::default());
+    assert!(mixed[1].starts_with("row 3: the input began as UTF-8"), "{mixed:?}");
+}
+
+#[test]
+fn flags_decide_what_a_file_leaves_open() {
+    let names = vec!["id".to_owned(), "name".to_owned()];
+    let key_field = Some("id".to_owned());
+    assert_eq!(
+        load("007,Bob", LoadOptions { columns: names, key_field, ..csv() }),
+        [r#"1 007 {"id":"007","name":"Bob"}"#]
+    );
+    assert_eq!(
+        load(
+            "a,b\n1,2,3\n4",
+            LoadOptions { header_row: Some(1), first_row: 3, allows_short_rows: true, ..csv() }
+        ),
+        [r#"3 {"a":4,"b":null}"#]
+    );
+    assert_eq!(load("name\nDoe, J\nRoe\nPoe", csv())[0], r#"2 {"name":"Doe, J"}"#);
+    assert_eq!(load(",a,b,\n0,x,y,\n,a,b,\n", csv()), [r#"2 {"column_1":0,"a":"x","b":"y"}"#]);
+    assert_eq!(load("a, b\n1, 2", csv()), [r#"2 {"a":1,"b":2}"#]);
+    assert_eq!([load("", csv()), load("a,b\n", csv())], [[""; 0]; 2]);
+}
+
+#[test]
+fn guesses_are_told() {
+    let mut loader = TableLoader::new(csv());
+    [&b"K\xf6ln\nzip;price\n01067;1,5\n50667;2"[..], b""]
+        .into_iter()
+        .for_each(|piece| loader.push(piece));
+    assert_eq!(std::iter::from_fn(|| loader.next_row(LoadSchemas::default())).count(), 2);
+    let notes = loader.notes();
+    let wanted = ["--encoding", "the header is row 2", "--text-field \"zip\"", "\"1,5\" in row 3"];
+    assert!(
+        notes.len() == 4 && notes.iter().zip(wanted).all(|(note, part)| note.contains(part)),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn json_is_an_array_or_documents_and_keeps_its_digits() {
+    let expected = [r#"1 {"a":1.10,"b":"x ]\" y"}"#, "2 18446744073709551617", r#"3 {"a":[1,{}]}"#];
+    let documents =
+        ["{\n \"a\": 1.10, \"b\": \"x ]\\\" y\"\n}", "18446744073709551617", "{\"a\": [1, {}]}"];
+    for text in [documents.join("\r\n"), format!("\u{feff}[\n{}\n]\n", documents.join(","))] {
+        assert_eq!(load(&text, json()), expected);
+    }
+    for (text, refusal) in [
+        ("[{},\n{\n\"a\":}]", "document 2, line 3: this is not JSON: expected value"),
+        ("[{}", "document 2, line 1: the input ends before the ]"),
+        ("[{} {}]", "document 2, line 1: a comma"),
+        ("{}\n{\"a\":", "document 2, line 2: this is not JSON: EOF"),
+        ("{},{}", "document 2, line 1: this is not JSON"),
+    ] {
+        let rows = load(text, json());
+        assert!(rows.len() == 2 && rows[1].starts_with(refusal), "{text:?}: {rows:?}");
+    }
+    let keyed =
+        load(r#"{"a":{"b":"k"}} {}"#, LoadOptions { key_field: Some("a.b".to_owned()), ..json() });
+    assert_eq!(
+        keyed,
+        [r#"1 k {"a":{"b":"k"}}"#, r#"document 2, line 1: it has no field "a.b" for the key"#]
+    );
+}
+
+#[test]
+fn a_schema_decides_the_type_of_each_cell() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"zip","type":"string"},{"name":"id","type":"long"},
+        {"name":"total","type":["null","double"]},{"name":"paid","type":"boolean"},
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+        {"name":"to","type":["null",{"type":"record","name":"A","fields":[{"name":"tags","type":{"type":"array","items":"int"}}]}]}]}"#;
+    let protobuf = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto"; message R { string zip = 1; int64 id = 2;
+        double total = 3; bool paid = 4; google.protobuf.Timestamp at = 5; A to = 6; message A { repeated int32 tags = 1; } }"#;
+    let json_schema = r##"{"properties":{"zip":{"type":"string"},"id":{"$ref":"#/$defs/id"},"total":{"type":"number"},
+        "paid":{"type":"boolean"},"to":{"type":"object","properties":{"tags":{"type":"array"}}}},"$defs":{"id":{"type":"integer"}}}"##;
+    let table = b"zip;id;total;paid;at;to.tags\n50667;9007199254740993;1,5;TRUE;03/04/2026 9:05;[1, 2]\n1;02;;no;2026-01-01T00:00:00Z;";
+    let decided = LoadOptions {
+        decimal: Some(DecimalMark::Comma),
+        dates: Some(DateOrder::MonthFirst),
+        utc_offset: "Z".parse().ok(),
+        ..csv()
+    };
+    for (format, text, zone, empty) in [
+        (SchemaFormat::Avro, avro, "Z", [r#""total":null,"#, r#","to":null"#]),
+        (SchemaFormat::Protobuf, protobuf, "Z", ["", ""]),
+        (SchemaFormat::Json, json_schema, "", ["", ""]),
+    ] {
+        let schema = ParsedSchema::parse(format, text, &[]).unwrap();
+        let schemas = LoadSchemas { key: None, value: Some(TargetSchema(&schema, &[])) };
+        let rows = values(load_for(table, &decided, schemas));
+        let expected = [
+            format!(
+                r#"{{"zip":"50667","id":9007199254740993,"total":1.5,"paid":true,"at":"2026-03-04T09:05:00{zone}","to":{{"tags":[1,2]}}}}"#
+            ),
+            format!(
+                r#"{{"zip":"1","id":2,{}"paid":false,"at":"2026-01-01T00:00:00Z"{}}}"#,
+                empty[0], empty[1]
+            ),
+        ];
+        assert_eq!(rows, expected);
+        rows.iter().for_each(|row| drop(schema.from_json_in(JsonStyle::Plain, &[], row).unwrap()));
+        let refusal = |options: LoadOptions| load_for(table, &options, schemas).remove(0);
+        assert!(refusal(csv()).starts_with(
+            r#"row 2: column "total": "1,5" depends on the decimal mark; add --decimal"#
+        ));
+        let lacking = [
+            LoadOptions { dates: None, ..decided.clone() },
+            LoadOptions { utc_offset: None, ..decided.clone() },
+        ];
+        for (options, flag) in lacking.into_iter().zip(["--dates", "--utc-offset"]) {
+            assert_eq!(refusal(options).contains(flag), format != SchemaFormat::Json);
+        }
+    }
+}

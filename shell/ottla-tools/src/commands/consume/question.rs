@@ -1,0 +1,233 @@
+//! The flags that choose records and shape the answer, and their work on one record. An answer may need several passes
+//! over the same offsets, so that its memory does not grow with the topic.
+
+use std::ffi::OsStr;
+
+use clap::Args;
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
+use ottla_client::{ConsumedRecord, TopicPartition};
+use ottla_table::export::{BYTE_ORDER_MARK, ExportColumns};
+use ottla_table::filter::{FilterMisses, FilterMistake, FilterVerdict, RecordFilter};
+use ottla_table::{PartView, RecordView};
+
+use super::last_offsets::LastOffsets;
+use crate::commands::decoding::DecodedPart;
+use crate::commands::{CommandResult, Failure};
+use crate::output;
+
+#[derive(Debug, Args)]
+pub(super) struct QuestionFlags {
+    /// Only records for which this CEL expression is true: 'value.city == "Köln" && value.total > 100'. It sees key,
+    /// value, headers, partition, offset and timestamp.
+    #[arg(long = "where", value_name = "FILTER", value_parser = FilterParser, allow_hyphen_values = true)]
+    pub(super) filter: Option<RecordFilter>,
+    /// Print only the number of records, up to the current end.
+    #[arg(long, conflicts_with_all = ["group", "format", "output"])]
+    pub(super) count: bool,
+    /// Only the last record of each key up to the current end, without deleted keys: the state of a compacted topic.
+    /// Keeps up to 1 GiB of keys in memory.
+    #[arg(long, conflicts_with = "group")]
+    pub(super) last_by_key: bool,
+    /// With -o csv: only these columns, such as key,value.city. Without it the topics are read twice, up to their current end.
+    #[arg(long, value_name = "PATHS", value_delimiter = ',')]
+    pub(super) columns: Vec<String>,
+}
+
+/// One reading of the offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadingPass {
+    Keys,
+    Columns,
+    Answer,
+}
+
+pub(super) struct RecordQuestion<'a> {
+    flags: &'a QuestionFlags,
+    pub(super) pass: ReadingPass,
+    last: Option<LastOffsets>,
+    /// `None` unless the output is CSV.
+    columns: Option<ExportColumns>,
+    /// Of the current pass: the last records of their keys, and those that the filter could not judge.
+    last_seen: u64,
+    misses: FilterMisses,
+    first_unfit: Option<String>,
+    /// The records of the pass for the columns.
+    rows: Option<u64>,
+}
+
+type DecodedParts = [Option<DecodedPart>; 2];
+
+impl<'a> RecordQuestion<'a> {
+    pub(super) fn new(
+        flags: &'a QuestionFlags,
+        is_csv: bool,
+        has_topic: bool,
+    ) -> CommandResult<Self> {
+        let columns = match &flags.columns[..] {
+            [] => is_csv.then(|| ExportColumns::all(has_topic)),
+            names if is_csv => Some(ExportColumns::chosen(names).map_err(Failure::Input)?),
+            _ => return Err(Failure::Input("--columns needs -o csv".to_owned())),
+        };
+        Ok(RecordQuestion {
+            flags,
+            pass: ReadingPass::Answer,
+            last: flags.last_by_key.then(LastOffsets::default),
+            columns,
+            last_seen: 0,
+            misses: FilterMisses::default(),
+            first_unfit: None,
+            rows: None,
+        })
+    }
+
+    pub(super) fn passes(&self) -> Vec<ReadingPass> {
+        let keys = self.flags.last_by_key.then_some(ReadingPass::Keys);
+        let columns = (self.columns.is_some() && self.flags.columns.is_empty())
+            .then_some(ReadingPass::Columns);
+        keys.into_iter().chain(columns).chain([ReadingPass::Answer]).collect()
+    }
+
+    /// Whether the answer is about all records up to an end, so that a part of it would be wrong.
+    pub(super) fn needs_end(&self) -> bool {
+        self.flags.count || self.passes().len() > 1
+    }
+
+    pub(super) fn begin(&mut self, pass: ReadingPass) {
+        (self.pass, self.last_seen, self.misses) = (pass, 0, FilterMisses::default());
+        if let Some(columns) = self.columns.as_ref().filter(|_| pass == ReadingPass::Answer) {
+            let mark =
+                if columns.needs_mark && !*output::IS_TERMINAL { BYTE_ORDER_MARK } else { "" };
+            output::print(&format!("{mark}{}", columns.header().replace("\r\n", line_end())));
+        }
+    }
+
+    /// Whether a record needs more than its key and its offset.
+    pub(super) fn is_candidate(
+        &mut self,
+        partition: &TopicPartition,
+        record: &ConsumedRecord,
+    ) -> CommandResult<bool> {
+        let Some(last) = &mut self.last else { return Ok(true) };
+        if self.pass == ReadingPass::Keys {
+            return last.add(partition, record).map(|()| false);
+        }
+        let is_last = last.has(partition, record);
+        self.last_seen += u64::from(is_last);
+        Ok(is_last)
+    }
+
+    pub(super) fn matches(
+        &mut self,
+        record: &ConsumedRecord,
+        parts: &DecodedParts,
+    ) -> CommandResult<bool> {
+        let Some(filter) = &self.flags.filter else { return Ok(true) };
+        let verdict = viewed(record, parts, |view| filter.judge(view)).map_err(Failure::Input)?;
+        self.misses.count(&verdict);
+        if let (FilterVerdict::Unfit(reason), None) = (&verdict, &self.first_unfit) {
+            let ConsumedRecord { topic, partition, offset, .. } = record;
+            self.first_unfit =
+                Some(format!("{topic}/{partition}@{offset}: {}", output::shown(reason)));
+        }
+        Ok(verdict == FilterVerdict::Match)
+    }
+
+    /// Returns false if the caller has to write the record.
+    pub(super) fn take(
+        &mut self,
+        record: &ConsumedRecord,
+        parts: &DecodedParts,
+        out: &mut Vec<u8>,
+    ) -> CommandResult<bool> {
+        let Some(columns) = &mut self.columns else { return Ok(self.flags.count) };
+        let taken = viewed(record, parts, |view| match self.pass {
+            ReadingPass::Answer => {
+                columns.row(view).map(|row| out.extend_from_slice(row.as_bytes()))
+            }
+            _ => columns.learn(view),
+        });
+        taken.map(|()| true).map_err(Failure::Other)
+    }
+
+    /// Ends a pass that has `taken` so many records. `is_limited` says that it has stopped before the end.
+    pub(super) fn end(&mut self, taken: u64, is_limited: bool) -> CommandResult<()> {
+        let is_state_whole = self.pass == ReadingPass::Keys
+            || is_limited
+            || self.last.as_ref().is_none_or(|last| last.count() == self.last_seen);
+        if !is_state_whole || self.rows.is_some_and(|rows| rows != taken) {
+            let text = "retention or compaction has removed records during the reading, so the output is not whole; try again";
+            return Err(Failure::Other(text.to_owned()));
+        }
+        match (self.pass, &mut self.columns) {
+            (ReadingPass::Columns, Some(columns)) => {
+                columns.sort();
+                self.rows = Some(taken);
+            }
+            (ReadingPass::Answer, _) if self.flags.count => output::print(&format!("{taken}\n")),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Tells about the records that were left out without being judged.
+    pub(super) fn tell(&self) {
+        let keyless = self.last.as_ref().map_or(0, |last| last.keyless);
+        let unfit = format!(
+            "the filter fails, first on {}",
+            self.first_unfit.as_deref().unwrap_or_default()
+        );
+        for (count, reason) in [
+            (keyless, "--last-by-key needs a key"),
+            (self.misses.lacking, "a field of the filter is missing"),
+            (self.misses.unfit, &unfit),
+        ] {
+            match count {
+                0 => {}
+                1 => output::complain(&format!("note: 1 record was left out: {reason}")),
+                _ => output::complain(&format!("note: {count} records were left out: {reason}")),
+            }
+        }
+    }
+}
+
+/// A terminal would show the carriage return as an escape.
+fn line_end() -> &'static str {
+    if *output::IS_TERMINAL { "\n" } else { "\r\n" }
+}
+
+fn viewed<T>(
+    record: &ConsumedRecord,
+    parts: &DecodedParts,
+    look: impl FnOnce(&RecordView<'_>) -> T,
+) -> T {
+    let headers: Vec<_> =
+        record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
+    let [key, value] =
+        [(&record.key, &parts[0]), (&record.value, &parts[1])].map(|(bytes, part)| {
+            PartView::new(bytes.as_deref(), part.as_ref().map(|part| part.json.as_str()))
+        });
+    let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
+    look(&RecordView { topic, partition, offset, timestamp, key, value, headers: &headers })
+}
+
+/// Shows a mistake below its line, where clap would put both into one.
+#[derive(Clone)]
+struct FilterParser;
+
+impl TypedValueParser for FilterParser {
+    type Value = RecordFilter;
+
+    fn parse_ref(
+        &self,
+        _: &clap::Command,
+        _: Option<&clap::Arg>,
+        text: &OsStr,
+    ) -> Result<RecordFilter, clap::Error> {
+        let refusal = |text: String| clap::Error::raw(ErrorKind::ValueValidation, text);
+        let text = text.to_str().ok_or_else(|| refusal("the filter is not UTF-8\n".to_owned()))?;
+        text.parse().map_err(|mistake: FilterMistake| {
+            refusal(format!("{mistake}\n{}\n", mistake.pointer()))
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Sends the rows of a table, and says afterwards which of them the cluster has.
+
+use ottla_client::{Delivery, Producer};
+use ottla_env::os::{OsEnv, shutdown_signal};
+
+use super::input::{self, InputRecords};
+use super::{DELIVERIES_MAX, LARGE_BYTES, Produce, tell_place};
+use crate::commands::{CommandResult, Failure};
+use crate::exit::Exit;
+use crate::output;
+
+#[derive(Default)]
+struct SentRows {
+    open: Vec<(u64, Delivery)>,
+    /// The first and the last row that were given to the producer.
+    span: Option<(u64, u64)>,
+    acknowledged: u64,
+    /// Runs of rows in the span that were not acknowledged.
+    failed: Vec<(u64, u64)>,
+    failure: Option<Failure>,
+}
+
+pub(super) async fn load(
+    producer: &Producer<OsEnv>,
+    mut input: InputRecords<'_>,
+    flags: &Produce,
+) -> CommandResult {
+    let mut rows = SentRows::default();
+    let outcome = rows.send(producer, &mut input, flags.verbose).await;
+    producer.flush().await;
+    rows.settle(flags.verbose).await;
+    input.finish();
+    let outcome = rows.failure.take().map_or(outcome, Err);
+    let is_whole = matches!(outcome, Ok(Exit::Done));
+    let exit = outcome.unwrap_or_else(|failure| failure.report());
+    output::complain(&rows.account(flags.input.unit(), is_whole));
+    Ok(exit)
+}
+
+impl SentRows {
+    async fn send(
+        &mut self,
+        producer: &Producer<OsEnv>,
+        input: &mut InputRecords<'_>,
+        verbose: bool,
+    ) -> CommandResult {
+        let mut signals = shutdown_signal()?;
+        while self.failure.is_none() {
+            tokio::select! {
+                biased;
+                _ = signals.next() => return Ok(Exit::Interrupted),
+                more = input.read() => if !more? {
+                    break;
+                },
+            }
+            while self.failure.is_none()
+                && let Some(record) = input.next()
+            {
+                let (record, row) = (record?, input.finished_lines());
+                let is_large = input::size(&record) > LARGE_BYTES;
+                self.open.push((row, producer.send(record).await?));
+                if is_large {
+                    self.settle(verbose).await;
+                }
+            }
+            if self.open.len() >= DELIVERIES_MAX || verbose {
+                self.settle(verbose).await;
+            }
+        }
+        Ok(Exit::Done)
+    }
+
+    async fn settle(&mut self, verbose: bool) {
+        for (row, delivery) in std::mem::take(&mut self.open) {
+            let outcome = delivery.await;
+            self.count(row, outcome.is_ok());
+            match outcome {
+                Ok(delivered) if verbose => tell_place(&delivered),
+                Ok(_) => {}
+                Err(error) => drop(self.failure.get_or_insert(error.into())),
+            }
+        }
+    }
+
+    fn count(&mut self, row: u64, is_acknowledged: bool) {
+        let before = self.span.map(|(_, last)| last);
+        self.span = Some((self.span.map_or(row, |(first, _)| first), row));
+        match self.failed.last_mut() {
+            _ if is_acknowledged => self.acknowledged += 1,
+            Some((_, last)) if Some(*last) == before => *last = row,
+            _ => self.failed.push((row, row)),
+        }
+    }
+
+    fn account(&self, unit: &str, is_whole: bool) -> String {
+        let run = |(first, last): (u64, u64)| match first == last {
+            true => format!("{unit} {first}"),
+            false => format!("{unit}s {first} to {last}"),
+        };
+        let records = format!(
+            "{} record{}",
+            self.acknowledged,
+            if self.acknowledged == 1 { "" } else { "s" }
+        );
+        let failed: Vec<String> = self.failed.iter().copied().map(run).collect();
+        match self.span {
+            _ if is_whole => format!("sent {records}"),
+            None => "nothing was sent".to_owned(),
+            Some(span) if failed.is_empty() => {
+                format!("sent {} ({records}); to go on, add --first-row {}", run(span), span.1 + 1)
+            }
+            Some(span) if self.acknowledged == 0 => {
+                format!(
+                    "the cluster has acknowledged none of {}, and no later one was sent",
+                    run(span)
+                )
+            }
+            Some(span) => format!(
+                "sent {} ({records}), except {}, which the cluster has not acknowledged",
+                run(span),
+                failed.join(", ")
+            ),
+        }
+    }
+}
