@@ -37,10 +37,10 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node; `ottla` without a command does the same.
     Server(ServerFlags),
-    /// Create, list, describe, delete and alter topics.
+    /// Create, list, describe, empty, delete and alter topics.
     #[command(subcommand, alias = "topics")]
     Topic(TopicCommand),
-    /// Send the lines of standard input as records.
+    /// Send the lines or the table on standard input as records.
     Produce(Produce),
     /// Write the records of topics to standard output.
     Consume(Consume),

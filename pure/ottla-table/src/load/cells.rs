@@ -21,11 +21,11 @@ pub(super) struct CellRules {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CellReading {
     Number,
-    /// Text, because a number would lose digits.
-    Digits,
     /// Text, because it is another number with each decimal mark.
     Ambiguous,
-    Other,
+    /// Any other text, and digits that a number would lose.
+    Text,
+    Boolean,
 }
 
 /// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
@@ -37,7 +37,7 @@ impl CellRules {
     pub(super) fn write_any(&self, out: &mut String, cell: &str) -> CellReading {
         if matches!(cell, "true" | "false") {
             out.push_str(cell);
-            return CellReading::Other;
+            return CellReading::Boolean;
         }
         let is_numeric = cell.starts_with(|first: char| first == '-' || first.is_ascii_digit());
         let reading = match is_numeric.then(|| self.number(cell)) {
@@ -45,9 +45,12 @@ impl CellRules {
                 out.push_str(&number);
                 return CellReading::Number;
             }
-            Some(Ok(Some(_))) => CellReading::Digits,
+            Some(Ok(None)) if is_scientific(cell) => {
+                out.push_str(cell);
+                return CellReading::Number;
+            }
             Some(Err(_)) => CellReading::Ambiguous,
-            _ => CellReading::Other,
+            _ => CellReading::Text,
         };
         let date = self.dates.filter(|_| is_numeric).and_then(|_| self.date(cell).ok().flatten());
         json::push_string(out, date.as_deref().unwrap_or(cell));
@@ -197,7 +200,17 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Groups must have three digits each.
+/// `1.5e-05` and `1.2345E+03`, as programs print them. `1e5` may be a code.
+fn is_scientific(cell: &str) -> bool {
+    let Some((digits, exponent)) = cell.split_once(['e', 'E']) else { return false };
+    let whole = digits.trim_start_matches('-').split('.').next().unwrap_or_default();
+    matches!(exponent.as_bytes(), [b'+' | b'-', _, _])
+        && whole.len() == 1
+        && json::is_number(cell)
+        && is_exact(digits)
+}
+
+/// Groups must have three digits each. Some countries put a space that does not break between them.
 fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
     let unsigned = cell.strip_prefix('-').unwrap_or(cell);
     let (whole, fraction) = unsigned.split_once(mark).unwrap_or((unsigned, "0"));
@@ -207,6 +220,7 @@ fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
     if is_digits(whole) {
         return Some(if mark == '.' { cell.into() } else { cell.replace(mark, ".").into() });
     }
+    let group = [group, '\u{a0}', '\u{202f}'];
     let mut groups = whole.split(group);
     let first = groups.next().filter(|first| is_digits(first) && first.len() <= 3)?;
     let is_grouped = !first.starts_with('0') && groups.all(|one| one.len() == 3 && is_digits(one));

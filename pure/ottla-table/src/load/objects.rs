@@ -21,7 +21,7 @@ struct SheetColumn {
     kind: Option<FieldKind>,
     has_numbers: bool,
     /// The row and the text of the first cell of that reading.
-    first_digits: Option<(u64, String)>,
+    first_text: Option<(u64, String)>,
     first_ambiguous: Option<(u64, String)>,
 }
 
@@ -84,7 +84,7 @@ impl RowShape {
                 name,
                 kind,
                 has_numbers: false,
-                first_digits: None,
+                first_text: None,
                 first_ambiguous: None,
             });
         }
@@ -172,7 +172,7 @@ impl RowShape {
             let ambiguous = column.first_ambiguous.as_ref().map(|(row, cell)| {
                 format!("column {name}: cells such as {cell} in row {row} stay text; --decimal comma or --decimal point makes numbers of them")
             });
-            let mixed = column.first_digits.as_ref().filter(|_| column.has_numbers).map(|(row, cell)| {
+            let mixed = column.first_text.as_ref().filter(|_| column.has_numbers).map(|(row, cell)| {
                 format!("column {name} has numbers, and texts such as {cell} in row {row}; --text-field {name} keeps all as text")
             });
             ambiguous.into_iter().chain(mixed)
@@ -241,7 +241,7 @@ impl SheetColumn {
             return rules.write_typed(out, cell, kind).map_err(|problem| self.refusal(&problem));
         }
         let first = match rules.write_any(out, cell) {
-            CellReading::Digits => &mut self.first_digits,
+            CellReading::Text => &mut self.first_text,
             CellReading::Ambiguous => &mut self.first_ambiguous,
             reading => {
                 self.has_numbers |= reading == CellReading::Number;

@@ -92,7 +92,9 @@ fn a_cell_becomes_a_number_only_if_nothing_is_lost() {
         let row = load(&format!("a;b\n{text};x"), options).remove(0);
         row.strip_prefix(r#"2 {"a":"#).unwrap().strip_suffix(r#","b":"x"}"#).unwrap().to_owned()
     };
-    for number in ["0", "-5", "12.50", "0.001", "9007199254740991", "0.30000000000000004", "true"] {
+    for number in
+        ["0", "-5", "12.50", "0.001", "1.5e-05", "9007199254740991", "0.30000000000000004", "true"]
+    {
         assert_eq!(cell(number, csv()), number);
     }
     let texts = "01067 9007199254740993 1,5 1.234 03/04/2026 1e5 +49 -0 .5 5. 0.12345678901234567890 1.2.3 NaN";
@@ -106,6 +108,7 @@ fn a_cell_becomes_a_number_only_if_nothing_is_lost() {
     };
     for (text, json) in [
         ("1,5", "1.5"),
+        ("1\u{a0}234,5", "1234.5"),
         ("-1.234,50", "-1234.50"),
         ("1.5", "\"1.5\""),
         ("3.4.2026", "\"2026-04-03\""),
