@@ -108,9 +108,10 @@ fn pattern_of(text: &str) -> String {
         let sign = rest.trim_ascii_start();
         if is_json && sign.starts_with(|sign| JSON_SIGNS.contains(sign)) {
             let (before, after) = (&text[..text.len() - rest.len()], sign[1..].trim_ascii_start());
-            // A comma between two words belongs to a string.
-            let is_prose =
-                before.ends_with(char::is_alphabetic) && after.starts_with(char::is_alphabetic);
+            // A comma between two words belongs to a string, unless the indent of a next line follows it.
+            let is_prose = !sign[1..].starts_with("  ")
+                && before.ends_with(char::is_alphabetic)
+                && after.starts_with(char::is_alphabetic);
             if !is_prose {
                 let spaces = |beside: &str| if beside.is_empty() { "" } else { ANY_SPACE };
                 pattern.extend([spaces(before), &regex::escape(&sign[..1]), spaces(after)]);
