@@ -17,8 +17,6 @@ pub mod payload;
 
 pub mod command;
 
-pub mod csv;
-
 pub mod table;
 
 pub mod plot;
