@@ -1,4 +1,4 @@
-//! A leader's wish that another in-sync replica leads. It travels in a tagged field of a partition in AlterPartition, beside the
+//! A leader's wish that another in-sync or eligible replica leads. It travels in a tagged field of a partition in AlterPartition, beside the
 //! unchanged ISR. So a controller of Apache Kafka changes nothing.
 
 use ottla_protocol::RawTaggedField;

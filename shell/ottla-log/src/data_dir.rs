@@ -123,7 +123,7 @@ impl<E: Env> DataDir<E> {
                 "the write-ahead log has a hole, as after a power cut; the entries behind it are dropped"
             );
         }
-        survey.forget_notes(env.disk(), &root)?;
+        crate::wal::NewestNote::remove_all(env.disk(), &survey.notes)?;
         let known_epoch = survey.checkpoint.as_ref().map_or(0, |c| c.header.epoch);
         let old_epoch = survey.epoch.map_or(known_epoch, |file| file.epoch.max(known_epoch));
         // Files are named by position. A position above all existing names keeps new names unique.

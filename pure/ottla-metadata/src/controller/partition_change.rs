@@ -35,7 +35,7 @@ pub(super) struct PartitionChange<'a> {
     id: PartitionId,
     rules: TopicRules,
     election: ElectionKind,
-    /// The in-sync replica to which the leader hands over.
+    /// The replica to which the leader hands over.
     successor: Option<i32>,
     isr: Vec<i32>,
     replicas: Vec<i32>,
@@ -128,12 +128,20 @@ impl<'a> PartitionChange<'a> {
         self.unclean_shutdown(Some(broker)).without(Some(broker))
     }
 
-    /// Elects the successor if it is in sync and available. Otherwise nothing changes.
+    /// Elects the successor if it is in sync or eligible, and available. Otherwise nothing changes.
     pub(super) fn hand_over(mut self, offer: LeadershipOffer, leaders: &Leaders<'_>) -> Self {
         let (leader, successor) = (self.partition.leader, offer.successor);
         let is_in_sync = self.partition.isr.contains(&successor) && self.isr.contains(&successor);
-        if successor == leader || !is_in_sync || !leaders.may_lead(self.partition, successor) {
+        let is_eligible = self.eligible.contains(&successor) && self.isr == self.partition.isr;
+        if successor == leader
+            || !(is_in_sync || is_eligible)
+            || !leaders.may_lead(self.partition, successor)
+        {
             return self;
+        }
+        if !is_in_sync {
+            // The others may have more uncommitted records, so they catch up with it first.
+            self.isr = vec![successor];
         }
         self.successor = Some(successor);
         let lacking = offer.lacks_records.then_some(leader);

@@ -174,6 +174,9 @@ impl<E: Env> DirRepairs<E> {
                 Err(error) => failure = error,
             }
         }
+        if damage.offsets.start >= log.offsets().high_watermark {
+            self.give_up_uncommitted(log).await;
+        }
         if !damage.is_accepted {
             return Err(failure);
         }

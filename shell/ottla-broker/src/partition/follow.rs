@@ -42,11 +42,18 @@ pub(crate) enum PartitionFetchResponse {
 
 impl PartitionFetchResponse {
     /// Drops the batches from the first gap on that a follower at `offset` must not pass. Returns that gap if nothing is left.
+    /// With `stops_at_front`, the follower does not begin anew behind a gap either.
     pub(crate) fn stop_at_gap<'a>(
         &mut self,
         gaps: &'a [LogGap],
         offset: i64,
+        stops_at_front: bool,
     ) -> Option<&'a LogGap> {
+        if stops_at_front && matches!(self, PartitionFetchResponse::OutOfRange) {
+            let gap = LogGap::barrier(gaps, 0, offset)?;
+            *self = PartitionFetchResponse::Refused;
+            return Some(gap);
+        }
         let PartitionFetchResponse::Records { records, log_start, .. } = self else { return None };
         let gap = LogGap::barrier(gaps, *log_start, offset)?;
         let before = batches(records).map_while(Result::ok);

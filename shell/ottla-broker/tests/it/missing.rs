@@ -145,7 +145,9 @@ fn a_follower_does_not_go_on_from_within_a_gap() {
             cluster.partition(|now| now.leader_id == 1).await;
             cluster.restart(1).await;
             cluster.partition(|now| now.isr_nodes.len() == 2).await;
-            assert_eq!(served(&sim, &cluster, 1).await, left, "without {removed:?}");
+            // A follower serves consumers only behind its last gap.
+            let behind = &left[usize::from(left[0] == 0)..];
+            assert_eq!(served(&sim, &cluster, 1).await, behind, "without {removed:?}");
             assert_eq!(until_aside(&sim, 1).await, aside, "without {removed:?}");
         });
     }
@@ -196,6 +198,11 @@ fn a_new_replica_copies_no_gap_until_it_is_accepted_or_filled() {
             }
             cluster.partition(|now| now.isr_nodes.len() == 2).await;
             assert_eq!(served(&sim, &cluster, 1).await.contains(&1), is_put_back);
+            stop(&mut cluster, 1).await;
+            assert_eq!(
+                on_record(&sim, 1),
+                Vec::from_iter((!is_put_back).then_some("1 2 accepted"))
+            );
         });
     }
 }

@@ -90,6 +90,23 @@ impl<E: Env> PartitionLog<E> {
         });
     }
 
+    /// Notes the leader's accepted gaps that this log has passed since it ended at `before`, or begins behind. A coordinator
+    /// must know where its records have a hole.
+    pub fn note_accepted(&self, leaders: &[LogGap], before: i64) {
+        let state = self.state.lock();
+        let (own, known) = (state.offsets, self.gap_ranges());
+        for LogGap { offsets, .. } in leaders.iter().filter(|gap| gap.is_accepted && !state.deleted)
+        {
+            let passed = offsets.start..offsets.end.min(own.log_end);
+            let is_passed = before < passed.end || offsets.end <= own.log_start;
+            if is_passed && !without(std::slice::from_ref(&passed), &known).is_empty() {
+                self.volume.losses.put(self.loss(passed, true), state.wal.applied_lsn);
+                // A start takes the gaps of a log from its checkpoint on.
+                self.volume.awaits_checkpoint.store(true, std::sync::atomic::Ordering::Release);
+            }
+        }
+    }
+
     /// Takes the offsets below `deleted_to` out of the losses, because the leader has deleted their records.
     pub fn forget_deleted(&self, deleted_to: i64) {
         if self.volume.losses.of(&self.id).iter().any(|loss| loss.offsets.start < deleted_to) {

@@ -19,13 +19,13 @@ pub(crate) enum RecoveryCase {
     /// All groups of the last session are there, without a gap.
     Replay,
     /// There is a gap between the groups, and no group after it was acknowledged. This happens after a power cut in
-    /// `flush=none`. Or the newest file is gone, and other replicas have its records.
+    /// `flush=none`.
     ReplayToHole,
     /// There was a session, but the checkpoint is missing.
     CheckpointLost,
     /// The epoch file is missing, or does not match the checkpoint.
     EpochContradicts,
-    /// A group is missing or damaged, and a later group says that it was durable.
+    /// A group is missing or damaged, and a later group says that it was durable. Or the newest file is gone.
     GroupLost,
 }
 
@@ -92,12 +92,8 @@ fn chain(survey: &Survey, start_lsn: u64) -> RecoveryPlan {
         taken = taken.saturating_sub(1);
     }
     if let Some(note) = survey.lost_file() {
-        // The node then says that it may have lost records, and fetches them from the other replicas.
-        if survey.is_all_replicated() && beyond.is_empty() {
-            return go(RecoveryCase::ReplayToHole, taken, end_lsn, 0);
-        }
         let why = format!(
-            "the newest file of the write-ahead log is gone, which began at position {}. Put it back. Without the note {}, \
+            "the newest file of the write-ahead log is gone, which began at position {}. Put it back, or replace the disk if other nodes have the records. Without the note {}, \
              the node would start without the records in it, and give their offsets again",
             note.start_lsn,
             note.path.display()

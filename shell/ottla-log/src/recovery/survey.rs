@@ -144,28 +144,6 @@ impl Survey {
         self.files.iter().all(|file| file.start_lsn < newest.start_lsn).then_some(newest)
     }
 
-    /// Removes the notes of the newest write-ahead file, because the start may remove that file. If it is gone already, the node
-    /// first notes that it may have lost records.
-    pub(crate) fn forget_notes<D: Disk>(&self, disk: &D, root: &Path) -> Result<(), DiskError> {
-        if self.lost_file().is_some() && !self.has_stopped_in_order() {
-            crate::loss::confess(disk, root)?;
-            tracing::error!(
-                path = %root.display(),
-                "the newest file of the write-ahead log is gone; the node fetches its records from the other replicas"
-            );
-        }
-        NewestNote::remove_all(disk, &self.notes)
-    }
-
-    /// Whether the directory has logs of topics, and each is known to have other replicas.
-    pub(super) fn is_all_replicated(&self) -> bool {
-        let records = self.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions);
-        let mut logs = records.filter(|record| record.id.topic_id != Uuid::ONE).peekable();
-        logs.peek().is_some()
-            && logs.all(|record| record.replicated)
-            && self.changes.values().all(|changes| changes.created.is_none())
-    }
-
     /// Numbers of the logs whose records in the checkpoint a later entry cuts off. Their files may be shorter or gone
     /// already, so a replay cannot append to them on its way to that entry.
     pub(super) fn cut_logs(&self) -> BTreeSet<u64> {

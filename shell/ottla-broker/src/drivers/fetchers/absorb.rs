@@ -68,6 +68,10 @@ pub(super) async fn absorb<E: Env>(
                 mark.raise(place, position);
                 appended.push(due);
             }
+            if !gaps.is_empty() && matches!(found, PartitionFetchResponse::Records { .. }) {
+                let before = if taken.lsn.is_some() { due.point.offset } else { i64::MAX };
+                due.partition.log.note_accepted(&gaps, before);
+            }
             let cut = truncate_if_asked(fetchers, leader, line, due, (&taken, &gaps)).await;
             if let Some((done, lsn)) = cut {
                 mark.raise(place, lsn);
@@ -134,7 +138,9 @@ async fn face_gaps<E: Env>(
 ) {
     let (log, end, now_ms) = (&due.partition.log, due.point.offset, fetchers.node_wide.now_ms());
     log.compare_gaps(due.point.leader_epoch, gaps);
-    if let Some(LogGap { offsets, .. }) = found.stop_at_gap(gaps, end) {
+    // A coordinator must not take a gap at the front of its log for a deletion.
+    let is_coordinated = log.id().topic.starts_with("__") && log.missing().is_none();
+    if let Some(LogGap { offsets, .. }) = found.stop_at_gap(gaps, end, is_coordinated) {
         let why = format!(
             "it lacks the offsets {} to {}; put its files back, or run `ottla cluster accept-loss`",
             offsets.start,

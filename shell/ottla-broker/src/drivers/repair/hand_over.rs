@@ -1,4 +1,4 @@
-//! Gives the leadership of a damaged or incomplete log to an in-sync replica that has shown those records and knows of no
+//! Gives the leadership of a damaged or incomplete log to a replica that has shown those records and knows of no
 //! fault of its own. So the leadership never goes back and forth.
 
 use std::ops::Range;
@@ -57,10 +57,7 @@ impl<E: Env> DirRepairs<E> {
         }) {
             return false;
         }
-        let response = self.channel.call(request, ANSWER_MAX).await;
-        let mut answers =
-            response.iter().flat_map(|one| &one.topics).flat_map(|one| &one.partitions);
-        let is_done = answers.any(|one| one.error_code == ErrorCode::NewLeaderElected.code());
+        let is_done = self.send(request).await;
         if is_done {
             tracing::info!(
                 "broker {successor} leads {} in place of this node: it has the offsets {} to {}",
@@ -72,11 +69,35 @@ impl<E: Env> DirRepairs<E> {
         is_done
     }
 
-    /// `None` unless this node leads, and the successor is in sync. The request fails if the partition changes meanwhile.
+    /// For damaged records that are not committed and that no replica supplies. No follower could ever pass them, so nothing
+    /// would be committed again. Any replica that may lead has all committed records, and this one cuts off the others.
+    pub(super) async fn give_up_uncommitted(&self, log: &RepairedLog<E>) {
+        for successor in self.sources(log) {
+            if let Some(request) =
+                self.offer(log, LeadershipOffer { successor, lacks_records: false })
+                && self.send(request).await
+            {
+                return tracing::info!(
+                    "broker {successor} leads {} in place of this node, whose uncommitted records are damaged",
+                    log.id()
+                );
+            }
+        }
+    }
+
+    /// Returns whether the controller has elected the successor.
+    async fn send(&self, request: AlterPartitionRequest) -> bool {
+        let response = self.channel.call(request, ANSWER_MAX).await;
+        let mut answers =
+            response.iter().flat_map(|one| &one.topics).flat_map(|one| &one.partitions);
+        answers.any(|one| one.error_code == ErrorCode::NewLeaderElected.code())
+    }
+
+    /// `None` unless this node leads, and the successor is in sync or eligible. The request fails if the partition changes meanwhile.
     fn offer(&self, log: &RepairedLog<E>, offer: LeadershipOffer) -> Option<AlterPartitionRequest> {
         let (image, id, me) = (self.metadata.image(), log.id(), self.replicas.me());
         let state = image.topics.partition(id.topic_id, id.partition)?;
-        if state.leader != me.id || !state.isr.contains(&offer.successor) {
+        if state.leader != me.id || !state.may_lead(offer.successor) {
             return None;
         }
         let member = |id: &i32| BrokerState {

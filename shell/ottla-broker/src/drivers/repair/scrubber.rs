@@ -13,6 +13,8 @@ use crate::log::{RepairError, ScrubPlace, WorkPiece};
 
 /// Longest pause between two looks at the clock and the setting. The place is stored at most so often too.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
+/// Pause before each segment. The pacer counts bytes, and many small segments would keep a thread busy.
+const SEGMENT_PAUSE: Duration = Duration::from_millis(6);
 /// Pause before a segment is tried again, and the number of attempts. A round that skips a segment does not count as whole.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: u32 = 20;
@@ -71,6 +73,7 @@ impl<E: Env> DirRepairs<E> {
                     self.save_marks().await;
                     saved = env.now();
                 }
+                env.sleep(SEGMENT_PAUSE).await;
                 match scrub_patiently(env, &log, offset).await {
                     Ok(next) => offset = next.unwrap_or(end),
                     Err(error) => {

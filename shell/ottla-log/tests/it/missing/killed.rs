@@ -241,23 +241,15 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
 }
 
 #[test]
-fn the_loss_of_the_newest_write_ahead_file_is_noticed() {
-    for is_replicated in [false, true] {
-        let node = Node::filled();
-        node.log().set_replicated(is_replicated).unwrap();
-        let node = Node::start(&node.stop(Stop::InOrder));
-        node.write(12..14);
-        let (disk, wal) = (node.stop(Stop::Killed), Path::new("/a/wal"));
-        let names = disk.read_dir(wal).unwrap().into_iter().map(|entry| entry.name);
-        let newest = names.filter(|name| name.ends_with(".wal")).max().unwrap();
-        disk.remove_file(&wal.join(&newest)).unwrap();
-        if !is_replicated {
-            let refusal = inspect::check(&disk, Path::new("/a")).unwrap_err().to_string();
-            let note =
-                refusal.split_once("Without the note ").unwrap().1.split_once(',').unwrap().0;
-            disk.remove_file(Path::new(note)).unwrap();
-        }
-        let node = Node::start(&disk);
-        assert_eq!((numbers(&node.log()), node.has_confessed()), (all_but(12, &[]), is_replicated));
-    }
+fn the_loss_of_the_newest_write_ahead_file_is_refused_with_a_cure() {
+    let node = Node::filled();
+    node.write(12..14);
+    let (disk, wal) = (node.stop(Stop::Killed), Path::new("/a/wal"));
+    let names = disk.read_dir(wal).unwrap().into_iter().map(|entry| entry.name);
+    let newest = names.filter(|name| name.ends_with(".wal")).max().unwrap();
+    disk.remove_file(&wal.join(&newest)).unwrap();
+    let refusal = inspect::check(&disk, Path::new("/a")).unwrap_err().to_string();
+    let note = refusal.split_once("Without the note ").unwrap().1.split_once(',').unwrap().0;
+    disk.remove_file(Path::new(note)).unwrap();
+    assert_eq!(numbers(&Node::start(&disk).log()), all_but(12, &[]));
 }
