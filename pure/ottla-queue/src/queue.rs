@@ -17,6 +17,7 @@ use crate::spans::{SpanMap, SpanState};
 
 mod acknowledge;
 mod acquire;
+mod ahead;
 mod archive;
 mod limits;
 mod restore;
@@ -26,6 +27,7 @@ mod write;
 
 pub use acknowledge::AckRange;
 pub use acquire::{AcquireTerms, QueueStep};
+use ahead::DueExcerpts;
 pub use restore::RetryPause;
 use write::SpanChange;
 
@@ -46,6 +48,7 @@ pub struct SharedQueue {
     /// The wall time at which the last record with a shortened delay is due.
     shortened_until_ms: i64,
     order: KeyOrder,
+    ahead: DueExcerpts,
     /// Changes for the next write, and those of the write under way.
     unwritten: Vec<SpanChange>,
     writing: Option<Vec<SpanChange>>,

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
@@ -41,6 +42,8 @@ pub struct LogReading {
     /// The sums of `batches`.
     bytes: usize,
     offsets: usize,
+    /// Excerpts from memory that spare a read of the log, in order.
+    excerpts: VecDeque<ReadBatch>,
     /// In order.
     pub(crate) batches: Vec<ReadBatch>,
     /// Offsets without a record for workers: compaction has removed them, or their transaction was aborted.
@@ -51,10 +54,12 @@ pub struct LogReading {
     pub(crate) facts: Vec<RecordFacts>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ReadBatch {
     pub(crate) header: BatchHeader,
     pub(crate) bytes: Bytes,
+    /// Set in an excerpt: it has only these offsets. A worker would take any other for a gap, and finish it.
+    pub(crate) kept: Option<Arc<[Range<i64>]>>,
 }
 
 impl ReadBatch {
@@ -62,11 +67,25 @@ impl ReadBatch {
         self.header.base_offset..self.header.next_offset()
     }
 
+    /// The ranges of the batch that may be delivered, in order.
+    fn parts(&self) -> Vec<Range<i64>> {
+        self.kept.as_deref().map_or_else(|| Vec::from([self.offsets()]), <[_]>::to_vec)
+    }
+
+    /// Whether the batch has all of its offsets that are in `ranges`, which are in order.
+    pub(crate) fn has_all_of(&self, ranges: &[Range<i64>]) -> bool {
+        let (own, Some(kept)) = (self.offsets(), &self.kept) else { return true };
+        overlapping(ranges, &own).iter().all(|one| {
+            let part = one.start.max(own.start)..one.end.min(own.end);
+            matches!(overlapping(kept, &part), [only] if only.start <= part.start && part.end <= only.end)
+        })
+    }
+
     /// The batch without most of the records outside `ranges`, if that pays. The ranges are in order.
     fn reduced_to(&self, ranges: &[Range<i64>]) -> Bytes {
         let (own, ranges) = (self.offsets(), overlapping(ranges, &self.offsets()));
         let needed = ranges.iter().map(|one| one.end.min(own.end) - one.start.max(own.start));
-        let pays = self.bytes.len() >= EXCERPT_BYTES_MIN
+        let pays = (self.kept.is_some() || self.bytes.len() >= EXCERPT_BYTES_MIN)
             && needed.sum::<i64>() < i64::from(self.header.records_count) / 2;
         let reduced = pays.then(|| excerpt(&self.header, &self.bytes, ranges)).flatten();
         reduced.unwrap_or_else(|| self.bytes.clone())
@@ -96,10 +115,36 @@ impl LogReading {
             keeps_first,
             bytes: 0,
             offsets: 0,
+            excerpts: VecDeque::new(),
             batches: Vec::new(),
             voids: Vec::new(),
             end: 0,
             facts: Vec::new(),
+        }
+    }
+
+    /// Uses these excerpts instead of their batches. They are in order, and each has all wanted offsets of its batch.
+    pub(crate) fn with_excerpts(mut self, excerpts: VecDeque<ReadBatch>) -> LogReading {
+        self.excerpts = excerpts;
+        self.take_excerpts();
+        self
+    }
+
+    /// Goes on until an offset is wanted that only the log has.
+    fn take_excerpts(&mut self) {
+        while let Some(next) = self.wanted.front().map(|range| range.start)
+            && let Some(batch) = self.excerpts.pop_front_if(|one| one.offsets().start <= next)
+        {
+            // A read of the log may have brought the batch already.
+            let end = batch.offsets().end;
+            if end <= next {
+                continue;
+            }
+            if !self.keep(batch) {
+                return self.wanted.clear();
+            }
+            self.take_wanted_below(end);
+            self.end = end;
         }
     }
 
@@ -130,7 +175,7 @@ impl LogReading {
         }
         for batch in chunks.iter().flat_map(batches) {
             let (header, bytes) = batch?;
-            let batch = ReadBatch { header, bytes };
+            let batch = ReadBatch { header, bytes, kept: None };
             let offsets = batch.offsets();
             let removed = self.take_wanted_below(offsets.start);
             self.voids.extend(removed.map(|first| first.max(self.end)..offsets.start));
@@ -157,6 +202,7 @@ impl LogReading {
                 break;
             }
         }
+        self.take_excerpts();
         Ok(())
     }
 
@@ -175,7 +221,10 @@ impl LogReading {
             || self.keeps_first && self.batches.is_empty();
         if fits {
             self.bytes += batch.bytes.len();
-            self.offsets += batch.offsets().count();
+            self.offsets += match batch.kept {
+                Some(_) => batch.header.records_count.unsigned_abs() as usize,
+                None => batch.offsets().count(),
+            };
             self.batches.push(batch);
         }
         fits
@@ -228,7 +277,7 @@ impl LogReading {
     /// The offsets that may be delivered from this reading, with neighbours joined.
     pub(crate) fn covered(&self) -> Vec<Range<i64>> {
         let mut covered: Vec<Range<i64>> = Vec::new();
-        for own in self.batches.iter().map(ReadBatch::offsets) {
+        for own in self.batches.iter().flat_map(ReadBatch::parts) {
             let whole = std::slice::from_ref(&own);
             for part in if self.is_narrowed { overlapping(&self.asked, &own) } else { whole } {
                 let part = part.start.max(own.start)..part.end.min(own.end);

@@ -164,12 +164,31 @@ impl SpanMap {
         if first >= end {
             return;
         }
-        self.extend_to(first);
-        self.clear(first..end);
-        self.end = self.end.max(end);
         // All finished offsets are alike, so that they take one range.
         let count = if state == SpanState::Finished { 0 } else { count };
-        self.join(first, StoredSpan { end, count, state });
+        let span = StoredSpan { end, count, state };
+        if !self.replace_whole(first, span) {
+            self.extend_to(first);
+            self.clear(first..end);
+            self.end = self.end.max(end);
+            self.join(first, span);
+        }
+    }
+
+    /// Changes a range in one search, if its borders stay. A scattered job goes this way at each of its steps.
+    fn replace_whole(&mut self, first: i64, span: StoredSpan) -> bool {
+        let mut near = self.spans.range_mut(..=span.end).rev().peekable();
+        let next = near.next_if(|(at, _)| **at == span.end);
+        let own = near.next().filter(|(at, own)| (**at, own.end) == (first, span.end));
+        let Some((_, own)) = own else { return false };
+        let mut neighbours = next.into_iter().chain(near.next());
+        if neighbours.any(|(_, other)| (other.count, other.state) == (span.count, span.state)) {
+            return false;
+        }
+        let old = std::mem::replace(own, span);
+        self.unindex(first, old);
+        self.index(first, span);
+        true
     }
 
     /// Moves the start up to `start`. It never falls.
@@ -213,6 +232,10 @@ impl SpanMap {
 
     fn insert(&mut self, first: i64, span: StoredSpan) {
         self.spans.insert(first, span);
+        self.index(first, span);
+    }
+
+    fn index(&mut self, first: i64, span: StoredSpan) {
         if let Some((timer, at)) = span.timer() {
             self.timers[timer as usize].insert((at, first));
         } else if span.state == SpanState::Available {
@@ -223,6 +246,10 @@ impl SpanMap {
 
     fn remove(&mut self, first: i64, span: StoredSpan) {
         self.spans.remove(&first);
+        self.unindex(first, span);
+    }
+
+    fn unindex(&mut self, first: i64, span: StoredSpan) {
         if let Some((timer, at)) = span.timer() {
             self.timers[timer as usize].remove(&(at, first));
         } else if span.state == SpanState::Available {

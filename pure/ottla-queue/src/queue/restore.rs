@@ -6,6 +6,7 @@ use std::ops::Range;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::read_share_group_state_response::StateBatch;
 
+use super::ahead::DueExcerpts;
 use super::limits::RANGES_ASSURED;
 use super::write::{ACKNOWLEDGED, ARCHIVED, ARCHIVING};
 use super::{QueueTime, SharedQueue};
@@ -37,6 +38,7 @@ impl SharedQueue {
             ranges_max: RANGES_ASSURED,
             shortened_until_ms: i64::MIN,
             order: KeyOrder::default(),
+            ahead: DueExcerpts::default(),
             unwritten: Vec::new(),
             writing: None,
             dead: BTreeMap::new(),
@@ -129,6 +131,8 @@ impl SharedQueue {
     /// Applies new settings. Locks keep their time. Waits that the settings have caused are worked out again.
     pub fn configure(&mut self, rules: &QueueRules) {
         let old = std::mem::replace(&mut self.rules, rules.clone());
+        // The group may have begun to hide aborted records.
+        self.ahead = DueExcerpts::default();
         if rules.reorders() {
             self.lots.clear();
         }

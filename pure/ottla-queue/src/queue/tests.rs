@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::read_share_group_state_response::StateBatch;
-use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions};
+use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
+use ottla_protocol::records::{BatchBuilder, BatchHeader, BatchOptions, batches, records};
 
 use super::*;
 use crate::reading::LogReading;
@@ -35,6 +36,8 @@ struct QueueBench {
     max_bytes: usize,
     /// The batches of the last fetch.
     sent: Bytes,
+    /// Reads of the log for fetches.
+    reads: usize,
 }
 
 impl QueueBench {
@@ -48,6 +51,7 @@ impl QueueBench {
             now_ms: 0,
             max_bytes: usize::MAX,
             sent: Bytes::new(),
+            reads: 0,
         }
     }
 
@@ -99,15 +103,21 @@ impl QueueBench {
     }
 
     fn read(&self, wanted: Vec<Range<i64>>, max_bytes: usize) -> LogReading {
-        let mut reading = LogReading::new(wanted, max_bytes, true);
+        self.complete(LogReading::new(wanted, max_bytes, true)).0
+    }
+
+    /// Also returns the number of reads.
+    fn complete(&self, mut reading: LogReading) -> (LogReading, usize) {
+        let mut reads = 0;
         while let Some((offsets, _)) = reading.next_read() {
+            reads += 1;
             let first =
                 self.log.partition_point(|(header, _)| header.next_offset() <= offsets.start);
             let chunks: Vec<_> =
                 self.log[first..].iter().take(2).map(|one| one.1.clone()).collect();
             reading.absorb(&chunks, &self.aborted).unwrap();
         }
-        reading
+        (reading, reads)
     }
 
     fn fetch_with(
@@ -127,13 +137,17 @@ impl QueueBench {
                     self.queue.scan(offsets.start, &reading, &rules);
                 }
                 QueueStep::Acquire { wanted, examines } => {
-                    let mut reading = self.read(wanted, self.max_bytes);
+                    let (mut reading, reads) =
+                        self.complete(self.queue.begin_reading(wanted, self.max_bytes, true));
+                    self.reads += reads;
                     if examines {
                         reading.examine_wanted(&rules);
                     }
                     let got = self.queue.acquire(holder, &terms, &reading);
+                    self.queue.read_ahead(&reading, usize::MAX);
                     if !got.is_empty() {
                         self.sent = reading.records_of(&got, rules.reorders());
+                        self.check_sent(&got);
                         return got
                             .iter()
                             .map(|one| (one.first_offset, one.last_offset, one.delivery_count))
@@ -143,6 +157,23 @@ impl QueueBench {
             }
         }
         Vec::new()
+    }
+
+    /// A worker finishes an acquired offset whose record is missing.
+    fn check_sent(&self, got: &[AcquiredRecords]) {
+        for (header, batch) in batches(&self.sent).map(Result::unwrap) {
+            let first = self.log.partition_point(|(own, _)| own.base_offset < header.base_offset);
+            let acquired = |header: &BatchHeader, batch: &Bytes| {
+                let all = records(header, batch, usize::MAX).unwrap().map(Result::unwrap);
+                let has =
+                    |at| got.iter().any(|one| (one.first_offset..=one.last_offset).contains(&at));
+                Vec::from_iter(all.filter(|record| has(record.offset)))
+            };
+            let (whole_header, whole) = &self.log[first];
+            if batch != *whole {
+                assert_eq!(acquired(&header, &batch), acquired(whole_header, whole));
+            }
+        }
     }
 
     fn fetch(&mut self, holder: LockHolder, max_records: i64) -> Vec<Got> {

@@ -2,6 +2,7 @@
 
 use ottla_plant::{Plant, planted};
 
+use super::ahead::DueExcerpts;
 use super::write::{AVAILABLE, IfUnwritten};
 use super::{QueueTime, SharedQueue, length};
 use crate::dead_letters::DeathCause;
@@ -15,6 +16,9 @@ impl SharedQueue {
     /// Ends the locks and waits that are over, and forgets the records below `log_start`.
     pub fn advance(&mut self, now: QueueTime, log_start: i64) {
         self.now = now;
+        if self.ahead.until_ms.is_some_and(|until_ms| until_ms <= now.monotonic_ms) {
+            self.ahead = DueExcerpts::default();
+        }
         if log_start > self.spans.start() {
             let passed = self.spans.start()..log_start;
             let spans = self.spans.within(passed.clone());
@@ -47,7 +51,11 @@ impl SharedQueue {
             self.now.monotonic_ms + due_ms.saturating_sub(self.now.wall_ms).min(WALL_CHECK_MS)
         });
         let others = [SpanTimer::Lock, SpanTimer::Rest].map(|timer| self.spans.next_time(timer));
-        others.into_iter().chain([delay, self.notices.due_ms()]).flatten().min()
+        others
+            .into_iter()
+            .chain([delay, self.notices.due_ms(), self.ahead.until_ms])
+            .flatten()
+            .min()
     }
 
     /// Takes back the records of a session that has ended. Their delivery counts, so that a record that kills its

@@ -59,6 +59,8 @@ pub(crate) struct QueueDriver<E: Env> {
     last_number: AtomicU64,
     /// Ranges and keyed records that all queues have in memory.
     tracked: Arc<AtomicUsize>,
+    /// The bytes that all queues have read ahead.
+    ahead_bytes: Arc<AtomicUsize>,
     has_stopped: watch::Sender<bool>,
     warnings: WarningPause,
     level_warning: WarningPause,
@@ -111,6 +113,7 @@ impl<E: Env> QueueDriver<E> {
             }),
             last_number: AtomicU64::new(0),
             tracked: Arc::default(),
+            ahead_bytes: Arc::default(),
             has_stopped: watch::Sender::new(false),
             warnings: WarningPause::new(),
             level_warning: WarningPause::new(),
@@ -226,7 +229,7 @@ impl<E: Env> QueueDriver<E> {
             partition,
             epoch,
             settings,
-            Arc::clone(&self.tracked),
+            (Arc::clone(&self.tracked), Arc::clone(&self.ahead_bytes)),
         );
         let queues = table.by_group.entry(queue.key.group.clone()).or_default();
         queues.insert((topic_id, index), Arc::clone(&queue));

@@ -56,6 +56,36 @@ fn a_million_waiting_records_hold_up_no_other() {
 }
 
 #[test]
+fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
+    const JOBS: i64 = 2000;
+    let due_ms = |offset: i64| 10 + offset * 739 % JOBS * 10;
+    // A time to live makes a fetch look behind the records that it wants.
+    for after_ms in [None, Some(1_000_000)] {
+        let time_to_live = TimeRule { header: None, after_ms };
+        let rules = QueueRules { delay: by_header(), time_to_live, ..Default::default() };
+        let mut bench = QueueBench::new(rules);
+        for first in (0..JOBS).step_by(200) {
+            bench.produce(&Vec::from_iter((first..first + 200).map(|offset| at(due_ms(offset)))));
+        }
+        assert_eq!(bench.fetch(ANN, 9), []);
+        for _ in 0..JOBS {
+            bench.pass(10);
+            let [(offset, last, 1)] = bench.fetch(ANN, 9)[..] else { panic!("one job is due") };
+            assert_eq!((due_ms(offset), last), (bench.now_ms, offset));
+            // No excerpt that is made meanwhile has a job that a worker holds.
+            if offset % 500 == 0 {
+                bench.ack(ANN, offset, offset, RELEASE);
+                assert_eq!(bench.fetch(ANN, 9), [(offset, offset, 2)]);
+            }
+            bench.ack(ANN, offset, offset, ACCEPT);
+        }
+        assert!(bench.reads <= 2 * 10 + 4, "{}", bench.reads);
+        bench.pass(10_000);
+        assert_eq!((bench.start(), bench.queue.ahead_bytes()), (JOBS, 0));
+    }
+}
+
+#[test]
 fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
     let delay = TimeRule { after_ms: Some(200), ..by_header() };
     let mut bench =

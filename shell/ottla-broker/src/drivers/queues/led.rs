@@ -61,6 +61,7 @@ pub(super) struct LedState {
     /// The cause, while dead letters cannot be written.
     pub(super) letter_fault: Option<String>,
     tracked: TrackedShare,
+    ahead_bytes: TrackedShare,
 }
 
 /// Whether the stored state may have changed since the queue was loaded. Only a trusted queue delivers.
@@ -73,7 +74,7 @@ pub(super) enum QueueTrust {
     Tested,
 }
 
-/// One queue's part in the node's sum of tracked ranges and records.
+/// One queue's part in a sum of the node.
 struct TrackedShare {
     own: usize,
     node: Arc<AtomicUsize>,
@@ -81,15 +82,17 @@ struct TrackedShare {
 
 /// Queues take in no further records while those of a node track so many ranges and records. Each takes about 100 bytes.
 const NODE_TRACKED_MAX: usize = 4_000_000;
+/// Limit for the records that the queues of a node keep in memory before they are due.
+const NODE_AHEAD_BYTES_MAX: usize = 32 << 20;
 
 impl TrackedShare {
-    /// Returns whether the node is at its limit.
-    fn set(&mut self, own: usize) -> bool {
+    /// Returns the node's sum.
+    fn set(&mut self, own: usize) -> usize {
         if own != self.own {
             self.node.fetch_add(own.wrapping_sub(self.own), Ordering::Relaxed);
             self.own = own;
         }
-        self.node.load(Ordering::Relaxed) >= NODE_TRACKED_MAX
+        self.node.load(Ordering::Relaxed)
     }
 }
 
@@ -135,7 +138,7 @@ impl<E: Env> LedQueue<E> {
         partition: &Arc<HostedPartition<E>>,
         leader_epoch: i32,
         settings: Arc<QueueSettings>,
-        tracked: Arc<AtomicUsize>,
+        (tracked, ahead_bytes): (Arc<AtomicUsize>, Arc<AtomicUsize>),
     ) -> (Arc<Self>, watch::Sender<()>) {
         let state = Mutex::new(LedState {
             machine: None,
@@ -151,6 +154,7 @@ impl<E: Env> LedQueue<E> {
             keeper: KeeperWaits::default(),
             letter_fault: None,
             tracked: TrackedShare { own: 0, node: tracked },
+            ahead_bytes: TrackedShare { own: 0, node: ahead_bytes },
         });
         let (sender, alive) = watch::channel(());
         let (partition, keeper, reader) = (Arc::clone(partition), Notify::new(), 256.into());
@@ -334,7 +338,8 @@ impl<E: Env> LedQueue<E> {
                 machine.configure(&self.rules(&state.settings));
             }
             machine.advance(self.time(), offsets.log_start);
-            machine.set_node_full(state.tracked.set(machine.tracked()));
+            machine.set_node_full(state.tracked.set(machine.tracked()) >= NODE_TRACKED_MAX);
+            state.ahead_bytes.set(machine.ahead_bytes());
         }
     }
 }
@@ -344,6 +349,11 @@ impl LedState {
     pub(super) fn serving(&mut self) -> Result<Option<&mut SharedQueue>, QueueRefusal> {
         let is_open = self.is_open();
         self.ended.map_or(Ok(self.machine.as_mut().filter(|_| is_open)), Err)
+    }
+
+    /// The bytes that this queue may still read ahead, as far as the node is concerned.
+    pub(super) fn ahead_room(&self) -> usize {
+        NODE_AHEAD_BYTES_MAX.saturating_sub(self.ahead_bytes.node.load(Ordering::Relaxed))
     }
 
     fn is_open(&self) -> bool {

@@ -11,7 +11,7 @@ use ottla_queue::{AcquireTerms, LockHolder, LogReading, QueueRefusal, QueueRules
 
 use super::led::LedQueue;
 use super::settings::QueueSettings;
-use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
+use crate::log::{PartitionLog, ReadError, ReadOptions, ReadOutcome, Slices};
 
 /// Size of one step of a scan.
 const SCAN_BYTES: usize = 256 << 10;
@@ -44,7 +44,7 @@ impl<E: Env> LedQueue<E> {
         holder: LockHolder,
         limits: TakeLimits,
     ) -> Result<TakeOutcome, QueueRefusal> {
-        if self.next_step(limits.terms, false)?.is_none() {
+        if self.next_step(AcquireTerms { max_records: 1, ..limits.terms }, false)?.is_none() {
             return Ok(TakeOutcome::Nothing);
         }
         let mut offset_bytes = self.reader.lock().await;
@@ -58,7 +58,16 @@ impl<E: Env> LedQueue<E> {
                     (LogReading::new(vec![offsets.clone()], SCAN_BYTES, true), true)
                 }
                 QueueStep::Acquire { wanted, examines } => {
-                    (LogReading::new(wanted.clone(), limits.max_bytes, limits.is_first), *examines)
+                    let begun = self.look(|state| {
+                        let machine = state.machine.as_ref()?;
+                        Some(machine.begin_reading(
+                            wanted.clone(),
+                            limits.max_bytes,
+                            limits.is_first,
+                        ))
+                    });
+                    let Some(reading) = begun else { break };
+                    (reading, *examines)
                 }
             };
             let read = self.read(reading, terms.upper, settings.reads_committed, &mut offset_bytes);
@@ -71,9 +80,14 @@ impl<E: Env> LedQueue<E> {
                 reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
             }
             let acquired = self.step(|state| {
+                // A reading under other settings may have aborted records.
+                let room =
+                    if Arc::ptr_eq(&state.settings, &settings) { state.ahead_room() } else { 0 };
                 let Some(machine) = state.serving()? else { return Ok(Vec::new()) };
                 let (QueueStep::Scan(offsets), Some(rules)) = (step, &rules) else {
-                    return Ok::<_, QueueRefusal>(machine.acquire(holder, &terms, &reading));
+                    let acquired = machine.acquire(holder, &terms, &reading);
+                    machine.read_ahead(&reading, room);
+                    return Ok::<_, QueueRefusal>(acquired);
                 };
                 machine.scan(offsets.start, &reading, rules);
                 Ok(Vec::new())
@@ -123,36 +137,22 @@ impl<E: Env> LedQueue<E> {
     /// size of a record: a read from the disk costs by its bytes, so it asks for little more than it needs.
     pub(super) async fn read(
         &self,
-        mut reading: LogReading,
+        reading: LogReading,
         upper: i64,
         hides_aborted: bool,
         offset_bytes: &mut usize,
     ) -> Result<Option<LogReading>, ErrorCode> {
-        let log = &self.partition.log;
-        while let Some((Range { start, end }, bytes_left)) = reading.next_read() {
-            let expected = usize::try_from(end - start).unwrap_or(0).saturating_mul(*offset_bytes);
-            let max_bytes = expected.saturating_add(expected / 8 + SPARE_BYTES).min(bytes_left);
-            let view = log.begin_read();
-            let options = ReadOptions { max_bytes, min_one_batch: true, upper };
-            let confirmed = self.read_once(start, &options).await.and_then(|slices| {
-                let aborted = log.confirm(&view, start..slices.next_offset, hides_aborted)?;
-                Ok(aborted.map(|aborted| (slices, aborted)))
-            });
-            let (slices, aborted) = match confirmed {
-                Ok(Some(read)) => read,
-                Ok(None) => return Ok(None),
-                Err(ReadError::OffsetOutOfRange { log_start, .. }) if start < log_start => {
-                    return Ok(None);
-                }
-                Err(error) => return Err(error.kafka_code()),
-            };
-            let aborted =
-                aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));
-            let absorbed = reading.absorb(&slices.chunks, &aborted.collect::<Vec<_>>());
-            absorbed.map_err(|_| ErrorCode::CorruptMessage)?;
-            *offset_bytes = reading.offset_bytes().unwrap_or(*offset_bytes);
+        let log = Arc::clone(&self.partition.log);
+        let mut reads =
+            QueueReads { log, reading, upper, hides_aborted, offset_bytes: *offset_bytes };
+        let mut end = reads.run(false)?;
+        if end == ReadsEnd::NeedsDisk {
+            // Scattered records need many reads, and a change of thread may take longer than each.
+            let rest = self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
+            (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
         }
-        Ok(Some(reading))
+        *offset_bytes = reads.offset_bytes;
+        Ok((end == ReadsEnd::Complete).then_some(reads.reading))
     }
 
     async fn read_once(&self, from: i64, options: &ReadOptions) -> Result<Slices, ReadError> {
@@ -183,6 +183,58 @@ impl<E: Env> LedQueue<E> {
             true => self.env.run_blocking(examine).await.map_err(|_| ErrorCode::KafkaStorageError),
             false => Ok(examine()),
         }
+    }
+}
+
+/// The reads of the log that one reading needs.
+struct QueueReads<E: Env> {
+    log: Arc<PartitionLog<E>>,
+    reading: LogReading,
+    upper: i64,
+    hides_aborted: bool,
+    offset_bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadsEnd {
+    Complete,
+    NeedsDisk,
+    LogChanged,
+}
+
+impl<E: Env> QueueReads<E> {
+    fn run(&mut self, may_block: bool) -> Result<ReadsEnd, ErrorCode> {
+        let Self { log, reading, upper, hides_aborted, offset_bytes } = self;
+        while let Some((Range { start, end }, bytes_left)) = reading.next_read() {
+            let expected = usize::try_from(end - start).unwrap_or(0).saturating_mul(*offset_bytes);
+            let max_bytes = expected.saturating_add(expected / 8 + SPARE_BYTES).min(bytes_left);
+            let view = log.begin_read();
+            let options = ReadOptions { max_bytes, min_one_batch: true, upper: *upper };
+            let read = match log.read(start, &options) {
+                Ok(ReadOutcome::Hot(slices)) => Ok(slices),
+                Ok(ReadOutcome::Cold(cold)) if may_block => cold.run(),
+                Ok(ReadOutcome::Cold(_)) => return Ok(ReadsEnd::NeedsDisk),
+                Err(error) => Err(error),
+            };
+            let confirmed = read.and_then(|slices| {
+                let aborted = log.confirm(&view, start..slices.next_offset, *hides_aborted)?;
+                Ok(aborted.map(|aborted| (slices, aborted)))
+            });
+            let (slices, aborted) = match confirmed {
+                Ok(Some(read)) => read,
+                Ok(None) => return Ok(ReadsEnd::LogChanged),
+                Err(ReadError::OffsetOutOfRange { log_start, .. }) if start < log_start => {
+                    return Ok(ReadsEnd::LogChanged);
+                }
+                Err(error) => return Err(error.kafka_code()),
+            };
+            let aborted =
+                aborted.iter().map(|one| (one.producer_id, one.first_offset..one.last_offset));
+            let absorbed = reading.absorb(&slices.chunks, &aborted.collect::<Vec<_>>());
+            absorbed.map_err(|_| ErrorCode::CorruptMessage)?;
+            *offset_bytes = reading.offset_bytes().unwrap_or(*offset_bytes);
+        }
+        Ok(ReadsEnd::Complete)
     }
 }
 

@@ -1,0 +1,109 @@
+//! Keeps waiting records in memory shortly before they are due.
+//!
+//! Jobs with scattered times are due one by one, and the log gives only whole batches. So a batch that was read leaves
+//! an excerpt with all its records of the next seconds, and is read once in that time instead of once for each record.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use ottla_protocol::records::{BatchHeader, excerpt};
+
+use super::SharedQueue;
+use crate::reading::{LogReading, ReadBatch};
+use crate::spans::{SpanState, SpanTimer};
+
+/// The excerpts reach so far into the future, and are dropped together at its end.
+const AHEAD_MS: i64 = 10_000;
+/// Limit for the excerpts of one queue.
+const EXCERPTS_BYTES_MAX: usize = 16 << 20;
+/// The memory of an excerpt beside its records and ranges.
+const EXCERPT_OVERHEAD_BYTES: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct DueExcerpts {
+    /// By first offset.
+    batches: BTreeMap<i64, ReadBatch>,
+    /// Also counts those that were replaced, so it bounds the work of making them.
+    bytes: usize,
+    /// Monotonic. `None` without excerpts.
+    pub(super) until_ms: Option<i64>,
+}
+
+impl SharedQueue {
+    /// Begins the reading for a [`super::QueueStep::Acquire`]. It needs the log only for records that are not in memory.
+    pub fn begin_reading(
+        &self,
+        wanted: Vec<Range<i64>>,
+        max_bytes: usize,
+        keeps_first: bool,
+    ) -> LogReading {
+        let (mut excerpts, mut end) = (VecDeque::new(), i64::MIN);
+        for range in &wanted {
+            if range.start >= end
+                && let Some((_, batch)) = self.ahead.batches.range(..=range.start).next_back()
+                && range.start < batch.offsets().end
+            {
+                end = batch.offsets().end;
+                excerpts.extend(batch.has_all_of(&wanted).then(|| batch.clone()));
+            }
+        }
+        LogReading::new(wanted, max_bytes, keeps_first).with_excerpts(excerpts)
+    }
+
+    /// Keeps the records of `reading` that are due soon, in at most `room_bytes` more. Call it after
+    /// [`SharedQueue::acquire`].
+    pub fn read_ahead(&mut self, reading: &LogReading, room_bytes: usize) {
+        let until_ms = self.ahead.until_ms.unwrap_or(self.now.monotonic_ms + AHEAD_MS);
+        let wall_until_ms = self.now.wall_ms.saturating_add(until_ms - self.now.monotonic_ms);
+        let rings = |timer, end_ms| self.spans.next_time(timer).is_some_and(|at| at <= end_ms);
+        if !rings(SpanTimer::Rest, until_ms) && !rings(SpanTimer::Delay, wall_until_ms) {
+            return;
+        }
+        let bytes_max = self.ahead.bytes.saturating_add(room_bytes).min(EXCERPTS_BYTES_MAX);
+        for batch in reading.batches.iter().filter(|batch| batch.kept.is_none()) {
+            if self.ahead.bytes + batch.bytes.len() > bytes_max {
+                continue;
+            }
+            let kept = self.due_within(batch.offsets(), (until_ms, wall_until_ms));
+            if !kept.is_empty()
+                && let Some(bytes) = excerpt(&batch.header, &batch.bytes, &kept)
+                && let Ok(header) = BatchHeader::parse(&bytes)
+            {
+                // The buffer of an excerpt has spare room.
+                let bytes = bytes::Bytes::copy_from_slice(&bytes);
+                self.ahead.bytes += bytes.len() + size_of_val(&kept[..]) + EXCERPT_OVERHEAD_BYTES;
+                self.ahead.until_ms = Some(until_ms);
+                let batch = ReadBatch { header, bytes, kept: Some(kept.into()) };
+                self.ahead.batches.insert(header.base_offset, batch);
+            }
+        }
+    }
+
+    /// The memory of the records that [`SharedQueue::read_ahead`] has kept.
+    pub fn ahead_bytes(&self) -> usize {
+        self.ahead.bytes
+    }
+
+    /// The offsets that a worker may get by these times, with neighbours joined. None if no timer rings for one of them:
+    /// ready records alone are read in order.
+    fn due_within(
+        &self,
+        offsets: Range<i64>,
+        (monotonic_ms, wall_ms): (i64, i64),
+    ) -> Vec<Range<i64>> {
+        let (mut due, mut has_timer) = (Vec::<Range<i64>>::new(), false);
+        for span in self.spans.within(offsets) {
+            match span.state {
+                SpanState::Available => {}
+                SpanState::Resting { until_ms } if until_ms <= monotonic_ms => has_timer = true,
+                SpanState::Delayed { due_ms } if due_ms <= wall_ms => has_timer = true,
+                _ => continue,
+            }
+            match due.last_mut().filter(|last| last.end == span.offsets.start) {
+                Some(last) => last.end = span.offsets.end,
+                None => due.push(span.offsets),
+            }
+        }
+        if has_timer { due } else { Vec::new() }
+    }
+}
