@@ -308,6 +308,15 @@ def rights(folder: Path) -> None:
             assert "AUTHORIZATION_FAILED" in ottla(f"{words} t --exit", code=code), denial
             assert "FAULT" in ottla(f"{words} t --dry-run", code=1), denial
             ottla(f"acl delete ANONYMOUS {at}")
+        ottla(f"produce new {at}", "1\n")
+        ottla(f"consume t -g readers -n 1 {at}")
+        dry_run, there = f"{words} t new -g readers --name m --dry-run", f"-b {target.address}"
+        ottla(dry_run)
+        for operation, resource in [("write", "--topic new"), ("write", "--topic __ottla_mirror_m"), ("write", "--transactional-id ottla-mirror-m"), ("read", "--group readers")]:
+            ottla(f"acl allow ANONYMOUS --operation all {resource} {there}")
+            ottla(f"acl deny ANONYMOUS --operation {operation} {resource} {there}")
+            assert "the mirror may not" in ottla(dry_run, code=1), resource
+            ottla(f"acl delete ANONYMOUS {there}")
     print("rights: ACLs and quotas arrive, and each denial fails the copy and the dry run")
 
 

@@ -167,8 +167,7 @@ impl SourceGroup {
             return Ok((missing, Some(warning)));
         }
         missing.splice(..0, additions);
-        let warning = "has dead letters that name their records by the source's offsets; redrive them in the source, because \
-                       the target would send other records";
+        let warning = "has dead letters that name their records by the source's offsets; only the source can redrive them";
         Ok((missing, has_bare_letters.then(|| warning.to_owned())))
     }
 

@@ -15,7 +15,7 @@ use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::context::{MirrorContext, offset, pause_after};
-use crate::error::MirrorError::{Source, Target};
+use crate::error::MirrorError::{Incomplete, Source, Target};
 use crate::error::MirrorResult;
 use crate::foreign::ForeignOffsets;
 use crate::group_offsets::{OffsetsOfGroup, SourceGroup};
@@ -136,6 +136,9 @@ impl GroupTranslator {
                 translated => translated.err(),
             };
             match fault {
+                Some(Incomplete(reason)) => {
+                    context.progress.lock().block(obstacle, reason, context.now())
+                }
                 Some(fault) => {
                     context.progress.lock().block(obstacle, fault.to_string(), context.now())
                 }
@@ -185,6 +188,10 @@ impl GroupTranslator {
             group.set_offsets(&context.target, &moves.offsets).await.map_err(Target)?;
             let entries = self.entries(&group.name, &moves);
             self.notes.put(&context.target, &entries).await.map_err(Target)?;
+        }
+        // Only a person knows whether the group has read those records in the target.
+        if let Some(ahead) = moves.warnings.iter().find(|one| is_last && one.starts_with(AHEAD)) {
+            return Err(Incomplete(format!("group \"{}\" {ahead}", group.name)));
         }
         let is_first = !self.settled.contains_key(&group.name);
         for warning in moves.warnings.iter().filter(|_| is_first || !moves.offsets.is_empty()) {
@@ -253,7 +260,7 @@ impl GroupTranslator {
             if origin.is_none() && wanted < existing.offset {
                 let skipped = first_record(&context.target, at, wanted..existing.offset);
                 warnings.extend(skipped.await.map_err(Target)?.map(|first| {
-                    format!("{AHEAD}: it skips the records of {at} from offset {first} on. Unless it has read them, reset it there")
+                    format!("{AHEAD}: it skips the records of {at} from offset {first} on. Reset it there, or leave it out of --group if it has read them")
                 }));
             }
             let is_due = origin.is_some_and(|origin| match wanted < existing.offset {

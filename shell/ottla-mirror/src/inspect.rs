@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use ottla_client::Client;
-use ottla_client::admin::AclBinding;
+use ottla_client::admin::{AclBinding, AclOperation};
 use ottla_env::Env;
 use ottla_protocol::Str;
 
@@ -23,6 +23,7 @@ use crate::settings;
 use crate::state_topic::{NOTES, StateTable, state_topic};
 
 mod records;
+mod rights;
 mod topics;
 
 /// Lists what a mirror with these options would copy and leave out, and why it would fail.
@@ -150,6 +151,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         if !plan.records.is_empty() && !self.verifies {
             let writable = schemas::check_writable(&context.target).await;
             self.checked(all, writable.map_err(Target))?;
+            self.require_in_target(vec![SCHEMAS.into()], &[AclOperation::Write]).await?;
         }
         Ok(())
     }
@@ -214,12 +216,10 @@ impl<E: Env> MirrorInspection<'_, E> {
         let (missing, warning) = group.missing_settings(context).await?;
         warning.into_iter().for_each(|warning| self.add(LeftOut, thing, format!("it {warning}")));
         if !self.verifies {
-            // The look finds a missing right.
-            group.offsets(&context.target).await.map_err(Target)?;
-            if !missing.is_empty() {
-                detail = format!("{detail}; sets {}", settings::listed(&missing));
+            if self.may_write_group(group, thing, &missing).await? {
+                let sets = if missing.is_empty() { "" } else { "; sets " };
+                self.add(Copy, thing, format!("{detail}{sets}{}", settings::listed(&missing)));
             }
-            self.add(Copy, thing, detail);
             return Ok(());
         }
         let places = groups::places(context, &offsets);

@@ -214,13 +214,36 @@ impl PositionBook {
         self.has_key_with(&format!("{target}/"))
     }
 
+    /// Why records may be missing, if the target has copies from a deleted topic of this name, and none from this one. The
+    /// end of the deleted topic is not known.
+    pub(crate) fn replaced_source(&self, route: &CopyRoute) -> Option<String> {
+        if self.copies.contains_key(&route.key()) {
+            return None;
+        }
+        let (start, target_id) = (key_start(route), route.target_id.to_string());
+        let mut earlier =
+            self.copies.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start));
+        earlier.any(|(_, copy)| copy.saved.target_id == target_id).then(|| {
+            format!(
+                "topic \"{}\" was deleted and created again in the source, so the target lacks any record that the old one got \
+                 after the mirror's last copy; the new one is appended, and the next run does not report this",
+                route.source.topic
+            )
+        })
+    }
+
     fn has_predecessor(&self, route: &CopyRoute) -> bool {
-        self.has_key_with(&format!("{}/{}/", route.target.topic, route.target.partition))
+        self.has_key_with(&key_start(route))
     }
 
     fn has_key_with(&self, start: &str) -> bool {
         self.copies.range(start.to_owned()..).next().is_some_and(|(key, _)| key.starts_with(start))
     }
+}
+
+/// The part of [`CopyRoute::key`] before the id of the source's topic.
+fn key_start(route: &CopyRoute) -> String {
+    format!("{}/{}/", route.target.topic, route.target.partition)
 }
 
 fn json(value: &impl Serialize) -> String {

@@ -93,6 +93,8 @@ pub(crate) enum Obstacle {
     Settings(Str),
     /// A topic or a pattern that the mirror cannot find in the source, or that it leaves out although it was named.
     Named(Str),
+    /// A topic that was created again. Only a mirror with an end has this one, and keeps it to its end.
+    Replaced(Str),
     Group(Str),
     /// All groups at once.
     Groups,

@@ -25,7 +25,7 @@ use crate::positions::PositionBook;
 use crate::progress::{MirrorSide, Obstacle};
 use crate::reader::{LeaderReader, SourceCursor, next_size};
 use crate::route::{CopyRoute, Parcel, take_slice};
-use crate::state_topic::{NOTES, POSITIONS, StateTable, pack, state_topic};
+use crate::state_topic::{NOTES, POSITIONS, StateTable, pack, state_topic, transactional_id};
 use crate::survey::SourceView;
 use crate::topics;
 use crate::walk::first_record;
@@ -87,7 +87,7 @@ impl<E: Env> MirrorInstance<E> {
         }
         self.check_owner(&notes)?;
         context.progress.lock().is_owner = true;
-        let id = format!("ottla-mirror-{}", self.name).into();
+        let id = transactional_id(&self.name);
         let limit = TRANSACTION_MAX + self.patience;
         let relay = BatchRelay::open(target.clone(), id, limit).await.map_err(Target)?;
         let mut positions = StateTable::new(&topic, POSITIONS);
@@ -183,6 +183,14 @@ impl<E: Env> MirrorSession<'_, E> {
         let view = Arc::clone(&self.instance.views.borrow_and_update());
         let planner = &mut self.instance.planner;
         let mut routes = planner.plan(&context, &view, (&mut self.notes, &self.book)).await?;
+        if context.options.until_caught_up {
+            for route in &routes {
+                if let Some(reason) = self.book.replaced_source(route) {
+                    let obstacle = Obstacle::Replaced(route.source.topic.clone());
+                    context.progress.lock().block(obstacle, reason, context.now());
+                }
+            }
+        }
         let opened: Vec<_> = routes.iter().map(|route| (route, self.book.open(route))).collect();
         let mut cursors = BTreeMap::<i32, Vec<SourceCursor>>::new();
         let is_held = |route: &CopyRoute| planner.is_held(&Obstacle::Writing(route.source.clone()));

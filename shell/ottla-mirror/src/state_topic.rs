@@ -29,6 +29,10 @@ pub(crate) fn state_topic(name: &str) -> Str {
     format!("{STATE_PREFIX}{name}").into()
 }
 
+pub(crate) fn transactional_id(name: &str) -> Str {
+    format!("ottla-mirror-{name}").into()
+}
+
 /// A key with its JSON, or without it to delete the key.
 pub(crate) type StateEntry = (String, Option<String>);
 

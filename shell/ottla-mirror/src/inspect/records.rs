@@ -21,6 +21,7 @@ use crate::retention::POLICY;
 use crate::route::CopyRoute;
 use crate::settings::{self, TOPICS};
 use crate::state_topic::{NOTES, StateTable};
+use crate::walk::first_record;
 
 type PartitionLogs = BTreeMap<TopicPartition, Range<i64>>;
 
@@ -41,9 +42,9 @@ impl<E: Env> MirrorInspection<'_, E> {
         context.progress.lock().follow(shown.collect(), Vec::new(), context.now());
         let names = Vec::from_iter(sources.iter().map(|one| one.name.clone()));
         let described = settings::describe(&context.source, TOPICS, &names, Some(&[POLICY])).await;
-        for ((name, routes), settings) in names.iter().zip(&routes).zip(described.map_err(Source)?)
-        {
-            let thing = ("topic", name.as_str());
+        let topics = pairs.iter().zip(&routes).zip(described.map_err(Source)?);
+        for (((original, copy), routes), settings) in topics {
+            let thing = ("topic", original.name.as_str());
             let Some(settings) = self.checked(thing, settings.map_err(Source))? else { continue };
             let does =
                 |what| settings.values.get(POLICY).is_some_and(|policy| policy.contains(what));
@@ -69,6 +70,20 @@ impl<E: Env> MirrorInspection<'_, E> {
                     one.map_err(|fault| self.add(MirrorVerdict::Fault, thing, fault)).ok()
                 });
                 total = total.zip(count).map(|(total, count)| total + count);
+            }
+            for added in
+                copy.partitions.iter().filter(|one| original.partition(one.index).is_none())
+            {
+                let at = TopicPartition::new(&copy.name, added.index);
+                let first = first_record(&context.target, &at, in_target[&at].clone()).await;
+                let first = self.checked(thing, first.map_err(Target))?;
+                total = total.filter(|_| first == Some(None));
+                if let Some(Some(offset)) = first {
+                    let fault = format!(
+                        "the source lacks partition {at}, which has a record at offset {offset} in the target"
+                    );
+                    self.add(MirrorVerdict::Fault, thing, fault);
+                }
             }
             if let Some(total) = total {
                 let unit = if does("compact") { "key" } else { "record" };

@@ -6,9 +6,6 @@ use ottla_client::admin::AclOperation;
 use ottla_client::cluster::Topic;
 use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::Str;
-use ottla_protocol::messages::MetadataRequest;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::{MirrorInspection, counted};
 use crate::context::offsets;
@@ -54,14 +51,16 @@ impl<E: Env> MirrorInspection<'_, E> {
         } else {
             self.new_topics(&missing).await?;
             self.existing_topics(&pairs, &book).await?;
-            self.rights(&sources, &pairs).await?;
+            self.copy_rights(&missing, &pairs).await?;
         }
-        let reviews = settings::review(context, &pairs, (notes, &book)).await?;
+        let (reviews, mut changed) =
+            (settings::review(context, &pairs, (notes, &book)).await?, Vec::new());
         for ((source, copy), review) in pairs.iter().zip(reviews) {
             let thing = ("topic", source.name.as_str());
             let Some(review) = self.checked(thing, review)? else { continue };
             let (changes, losses) = (review.verdict.changes, review.verdict.losses);
             if !changes.is_empty() {
+                changed.push(copy.name.clone());
                 let verb = if self.verifies { "its copy lacks" } else { "sets" };
                 self.add(Copy, thing, format!("{verb} {}", settings::listed(&changes)));
             }
@@ -73,7 +72,7 @@ impl<E: Env> MirrorInspection<'_, E> {
                 (false, false) => self.add(Fault, thing, settings::loss_text(&copy.name, &losses)),
             }
         }
-        Ok(())
+        self.require_in_target(changed, &[AclOperation::AlterConfigs]).await
     }
 
     /// Lists the topics that are not copied, and returns the others.
@@ -175,7 +174,11 @@ impl<E: Env> MirrorInspection<'_, E> {
             let (thing, mut count) = (("topic", source.name.as_str()), 0);
             let has_others = !book.has_topic(&copy.name)
                 && partitions(copy).any(|one| !in_target[&one].is_empty());
-            for route in CopyRoute::all(source, copy, usize::MAX) {
+            let routes = CopyRoute::all(source, copy, usize::MAX);
+            if let Some(reason) = routes.iter().find_map(|route| book.replaced_source(route)) {
+                self.add(Fault, thing, reason.split(';').next().unwrap_or_default());
+            }
+            for route in routes {
                 let (log, position) = (&originals[&route.source], book.position(&route));
                 count += log.end.saturating_sub(position.max(log.start)).max(0).unsigned_abs();
                 if (0..log.start).contains(&position) {
@@ -203,50 +206,6 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         Ok(())
     }
-
-    /// The other requests of a dry run prove the other rights.
-    async fn rights(&mut self, sources: &[&Topic], pairs: &[(&Topic, Topic)]) -> MirrorResult {
-        let originals = sources.iter().map(|one| one.name.clone()).collect();
-        let copies = pairs.iter().map(|(_, copy)| copy.name.clone()).collect();
-        let unread =
-            denied(&self.context.source, originals, AclOperation::Read).await.map_err(Source)?;
-        let unwritten =
-            denied(&self.context.target, copies, AclOperation::Write).await.map_err(Target)?;
-        for (names, right) in
-            [(unread, "read it in the source"), (unwritten, "write it in the target")]
-        {
-            names.iter().for_each(|name| {
-                self.add(Fault, ("topic", name), format!("the mirror may not {right}"))
-            });
-        }
-        Ok(())
-    }
-}
-
-/// The topics on which the client lacks this right.
-async fn denied<E: Env>(
-    client: &Client<E>,
-    names: Vec<Str>,
-    right: AclOperation,
-) -> Result<Vec<Str>> {
-    let topic = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(names.into_iter().map(topic).collect()),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: client
-            .version::<MetadataRequest>(ottla_client::Target::Any)
-            .await?
-            >= 8,
-        ..Default::default()
-    };
-    let topics =
-        client.retry(ottla_client::Target::Any, &request, |_| Ok(())).await?.topics.into_iter();
-    // A negative value means that the broker does not tell.
-    let lacking = topics.filter(|one| {
-        one.topic_authorized_operations >= 0
-            && one.topic_authorized_operations & (1 << right.code()) == 0
-    });
-    Ok(lacking.filter_map(|one| one.name).collect())
 }
 
 /// The offsets that each partition has, from its log start to its high watermark.

@@ -3,9 +3,9 @@
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::{NewTopic, ProducerRecord};
 use ottla_env::sim::LossPlan;
-use ottla_mirror::MirrorOptions;
+use ottla_mirror::{MirrorOptions, dry_run};
 
-use crate::site::{Site, all_topics, catch_up, mirror, record, run, until};
+use crate::site::{Site, all_topics, catch_up, mirror, record, refusal, run, until};
 
 #[test]
 fn new_topics_and_partitions_are_copied_with_their_settings() {
@@ -65,6 +65,29 @@ fn a_topic_that_is_created_again_is_copied_from_its_beginning() {
         target.restart(0).await;
         until(&source.env, &running, |all| all.lost == 5 && all.lag == Some(0)).await;
     });
+}
+
+#[test]
+fn a_copy_to_the_end_fails_once_if_its_topic_was_created_again() {
+    for new_end in [15, 20] {
+        run(7, 1, async |_, source, target| {
+            source.create("t", 2, &[]).await;
+            source.write("t", 0..10).await;
+            catch_up((source, target), all_topics()).await;
+            source.write("t", 10..15).await;
+            source.admin().delete_topic(&"t".into()).await.unwrap();
+            source.create("t", 2, &[]).await;
+            source.write("t", 15..new_end).await;
+            let report = dry_run(source.client(), target.client(), all_topics()).await.unwrap();
+            assert_eq!(report.faults(), 1);
+            let refusal = refusal((source, target), all_topics()).await;
+            assert!(refusal.contains("topic \"t\" was deleted and created again"), "{refusal}");
+            assert_eq!(catch_up((source, target), all_topics()).await.records, 0);
+            let mut numbers = target.numbers("t").await;
+            numbers.sort_unstable();
+            assert_eq!(numbers, Vec::from_iter((0..10).chain(15..new_end)));
+        });
+    }
 }
 
 #[test]

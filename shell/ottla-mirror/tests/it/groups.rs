@@ -36,7 +36,8 @@ fn a_group_goes_on_in_the_target_at_the_record_where_it_stands_in_the_source() {
         set(target, "billing", 44).await;
         let reached = next_number(target).await;
         set(source, "billing", 25).await;
-        catch_up((source, target), options()).await;
+        let refusal = refusal((source, target), options()).await;
+        assert!(refusal.contains("group \"billing\" is ahead in the target"), "{refusal}");
         assert_eq!(next_number(target).await, reached);
     });
 }

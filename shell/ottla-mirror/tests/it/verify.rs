@@ -88,6 +88,26 @@ fn removed_records_are_no_difference_but_a_changed_key_and_a_late_group_are() {
     });
 }
 
+#[test]
+fn a_record_in_an_added_partition_and_a_group_that_is_ahead_are_differences() {
+    run(4, 1, async |_, source, target| {
+        let (name, first) = ("g".into(), TopicPartition::new("t", 0));
+        source.write("t", 0..10).await;
+        source.admin().set_group_offsets(&name, &[(first.clone(), 3)].into()).await.unwrap();
+        target.create("t", 3, &[]).await;
+        catch_up((source, target), all_groups()).await;
+        assert_eq!(faults((source, target)).await, [""; 0]);
+        target.send(vec![ProducerRecord { partition: Some(2), ..record("t", 99) }]).await;
+        target.admin().set_group_offsets(&name, &[(first, 7)].into()).await.unwrap();
+        let expected = [
+            "the source lacks partition t-2, which has a record at offset 0 in the target",
+            "it is ahead in the target: it skips the records of t-0 from offset 3 on. Reset it there, or leave it out of \
+             --group if it has read them",
+        ];
+        assert_eq!(faults((source, target)).await, expected);
+    });
+}
+
 fn all_groups() -> MirrorOptions {
     MirrorOptions { groups: choice(".*"), ..all_topics() }
 }

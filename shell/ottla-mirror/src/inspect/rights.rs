@@ -1,0 +1,140 @@
+//! The rights that only a write would prove. A dry run asks for them without a change; its other requests prove the rest.
+
+use ottla_client::admin::{AclOperation, ConfigChange, Resource};
+use ottla_client::cluster::Topic;
+use ottla_client::{Admin, Client, Result};
+use ottla_env::Env;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{EndTxnRequest, HeartbeatRequest, MetadataRequest};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::MirrorInspection;
+use crate::error::MirrorError::{Source, Target};
+use crate::error::MirrorResult;
+use crate::group_offsets::SourceGroup;
+use crate::report::MirrorVerdict::Fault;
+use crate::state_topic::{state_topic, transactional_id};
+
+impl<E: Env> MirrorInspection<'_, E> {
+    /// `missing` are the topics that the target lacks.
+    pub(super) async fn copy_rights(
+        &mut self,
+        missing: &[&Topic],
+        pairs: &[(&Topic, Topic)],
+    ) -> MirrorResult {
+        use AclOperation::{Alter, Read, Write};
+        let (context, name) = (self.context, self.context.name());
+        let sources = missing.iter().chain(pairs.iter().map(|(source, _)| source));
+        let originals = Vec::from_iter(sources.map(|one| one.name.clone()));
+        let copies = originals.iter().map(|name| context.options.target_name(name)).collect();
+        for (name, _) in denied(&context.source, originals, &[Read]).await.map_err(Source)? {
+            self.add(Fault, ("topic", &name), "the mirror may not read it in the source");
+        }
+        let reads_copies = !context.options.groups.is_empty();
+        self.require_in_target(copies, if reads_copies { &[Write, Read] } else { &[Write] })
+            .await?;
+        let growing =
+            pairs.iter().filter(|(source, copy)| copy.partitions.len() < source.partitions.len());
+        self.require_in_target(growing.map(|(_, copy)| copy.name.clone()).collect(), &[Alter])
+            .await?;
+        self.require_in_target(vec![state_topic(&name)], &[Read, Write]).await?;
+        // A broker checks the right first. No producer has this id, so the request ends no transaction.
+        let id = transactional_id(&name);
+        let request = EndTxnRequest {
+            transactional_id: id.clone(),
+            producer_id: -1,
+            producer_epoch: -1,
+            ..Default::default()
+        };
+        let answer = context.target.retry(ottla_client::Target::Any, &request, |_| Ok(())).await;
+        if answer.map_err(Target)?.error_code
+            == ErrorCode::TransactionalIdAuthorizationFailed.code()
+        {
+            let fault =
+                format!("the mirror may not write with the transactional id {id} in the target");
+            self.add(Fault, ("topic", "*"), fault);
+        }
+        Ok(())
+    }
+
+    /// The topics need not exist.
+    pub(super) async fn require_in_target(
+        &mut self,
+        topics: Vec<Str>,
+        rights: &[AclOperation],
+    ) -> MirrorResult {
+        if self.verifies {
+            return Ok(());
+        }
+        for (name, right) in denied(&self.context.target, topics, rights).await.map_err(Target)? {
+            let verb = match right {
+                AclOperation::Read => "read it",
+                AclOperation::Write => "write it",
+                AclOperation::Alter => "add partitions to it",
+                _ => "change its settings",
+            };
+            self.add(Fault, ("topic", &name), format!("the mirror may not {verb} in the target"));
+        }
+        Ok(())
+    }
+
+    /// Whether the mirror may give a group its offsets and these settings.
+    pub(super) async fn may_write_group(
+        &mut self,
+        group: &SourceGroup,
+        thing: (&'static str, &str),
+        settings: &[(String, String)],
+    ) -> MirrorResult<bool> {
+        let target = &self.context.target;
+        group.offsets(target).await.map_err(Target)?;
+        // Brokers list the rights only on a group that exists. The heartbeat of no member needs the same right as a commit.
+        let group_id = group.name.clone();
+        let request = HeartbeatRequest { group_id, generation_id: -1, ..Default::default() };
+        let answer = target.retry(ottla_client::Target::Any, &request, |_| Ok(())).await;
+        if answer.map_err(Target)?.error_code == ErrorCode::GroupAuthorizationFailed.code() {
+            self.add(
+                Fault,
+                thing,
+                "the mirror may not set its offsets in the target: it needs Read",
+            );
+            return Ok(false);
+        }
+        if !settings.is_empty() {
+            let set = |(key, value): &(String, String)| ConfigChange::Set(key.into(), value.into());
+            let (changes, resource) =
+                (Vec::from_iter(settings.iter().map(set)), Resource::Group(group.name.clone()));
+            Admin::new(target.clone())
+                .alter_configs(&resource, &changes, true)
+                .await
+                .map_err(Target)?;
+        }
+        Ok(true)
+    }
+}
+
+/// Each topic with the first of these rights that the client lacks on it.
+async fn denied<E: Env>(
+    client: &Client<E>,
+    names: Vec<Str>,
+    rights: &[AclOperation],
+) -> Result<Vec<(Str, AclOperation)>> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let any = ottla_client::Target::Any;
+    let topic = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(names.into_iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: client.version::<MetadataRequest>(any).await? >= 8,
+        ..Default::default()
+    };
+    let topics = client.retry(any, &request, |_| Ok(())).await?.topics.into_iter();
+    let lacking = topics.filter_map(|one| {
+        // A negative value means that the broker does not tell.
+        let allowed = one.topic_authorized_operations;
+        let right = rights.iter().find(|right| allowed >= 0 && allowed & (1 << right.code()) == 0);
+        one.name.zip(right.copied())
+    });
+    Ok(lacking.collect())
+}
