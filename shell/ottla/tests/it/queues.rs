@@ -208,3 +208,52 @@ fn a_draining_worker_leaves_its_group_and_a_new_topic_of_the_same_name_is_read_w
         "old\nnew\n\"unfinished\":0\n",
     );
 }
+
+#[test]
+fn a_run_to_the_end_fails_if_its_topic_is_deleted() {
+    prints(
+        r#"for again in true "ottla topic create jobs"; do
+            printf 'a\nb\n' | ottla produce jobs
+            job="ottla topic delete jobs; $again; true"
+            ottla queue work jobs --exit -- sh -c "$job" 2>&1 > /dev/null | grep '^error: topic jobs was'
+            ottla topic create jobs > /dev/null 2>&1 || true
+        done"#,
+        &"error: topic jobs was deleted, with all jobs that were not finished\n".repeat(2),
+    );
+}
+
+#[test]
+fn a_mirrored_letter_without_a_copy_brings_back_no_other_record() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.jobs
+        echo a | ottla produce jobs
+        ottla queue work jobs --exit -- sh -c 'exit 65' 2> /dev/null
+        ottla consume dlq.jobs --from beginning -n 1 > /dev/null
+        ottla mirror --from $B --to $B dlq.jobs --prefix dlq. --exit > /dev/null 2>&1
+        setting errors.deadletterqueue.topic.name=dlq.dlq.jobs
+        ottla queue redrive jobs-workers 2>&1 || echo $?
+        ottla consume jobs --from beginning --exit"#,
+        "dead letters sent back: 0
+error: 1 dead letters have no copy of their record, and come from another cluster; redrive them there
+1
+a
+",
+    );
+}
+
+#[test]
+fn the_flag_for_dead_letters_creates_a_topic_that_is_missing_and_needs_the_feature() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.left
+        echo a | ottla produce jobs
+        ottla queue work jobs --exit --dead-letters -- sh -c 'exit 65' 2> /dev/null
+        ottla consume dlq.left --from beginning -n 1
+        ottla scripts link . > /dev/null
+        ./kafka-features.sh --bootstrap-server $B downgrade --feature share.version=1 > /dev/null
+        ottla queue work jobs --exit --dead-letters -- true 2>&1 || echo $?"#,
+        "a
+error: this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`
+2
+",
+    );
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::{
     Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, OffsetSpec,
     TopicPartition,
@@ -9,6 +10,7 @@ use ottla_client::{
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::records::{BatchHeader, RecordIter};
 
 use super::super::CommandResult;
 
@@ -17,6 +19,8 @@ pub(super) struct OriginalRecords {
     consumer: Consumer<OsEnv>,
     /// The records of the last poll, in order. Dead letters often point to neighbours.
     recent: Vec<ConsumedRecord>,
+    /// The headers of the last fetch of dead letters.
+    letter_batches: Vec<(TopicPartition, BatchHeader)>,
 }
 
 impl OriginalRecords {
@@ -29,7 +33,12 @@ impl OriginalRecords {
             ..ConsumerOptions::default()
         };
         let consumer = Consumer::new(client.clone(), options);
-        OriginalRecords { client: client.clone(), consumer, recent: Vec::new() }
+        OriginalRecords {
+            client: client.clone(),
+            consumer,
+            recent: Vec::new(),
+            letter_batches: Vec::new(),
+        }
     }
 
     /// `None` if the record was deleted or compacted away.
@@ -51,6 +60,35 @@ impl OriginalRecords {
             }
             polled => Ok(polled.map(|()| self.among_recent(partition, offset))?),
         }
+    }
+
+    /// Whether a mirror has copied this letter, so that its offset is one of another cluster. A mirror writes in
+    /// transactions, and a broker never does.
+    pub(super) async fn is_mirrored(&mut self, letter: &ConsumedRecord) -> Result<bool, Error> {
+        let partition = TopicPartition::new(&letter.topic, letter.partition);
+        let has_it = |(of, header): &&(TopicPartition, BatchHeader)| {
+            *of == partition && (header.base_offset..header.next_offset()).contains(&letter.offset)
+        };
+        if let Some((_, header)) = self.letter_batches.iter().find(has_it) {
+            return Ok(header.is_transactional());
+        }
+        self.consumer.assign([partition.clone()]);
+        self.consumer.seek(&partition, letter.offset)?;
+        let after = self.client.options().api_timeout;
+        self.letter_batches.clear();
+        if self.consumer.wait_for_batches(self.client.env().now() + after).await? {
+            self.consumer.take_fetched(&mut |header, _| {
+                self.letter_batches.push((partition.clone(), *header));
+                Ok(Some(RecordIter::new(
+                    &BatchHeader { records_count: 0, ..*header },
+                    Bytes::new(),
+                )))
+            })?;
+        }
+        let found =
+            self.letter_batches.iter().find(has_it).map(|(_, header)| header.is_transactional());
+        let doing = || format!("reading offset {} of {partition}", letter.offset);
+        found.ok_or_else(|| Error::Timeout { doing: doing(), after })
     }
 
     fn among_recent(&self, partition: &TopicPartition, offset: i64) -> Option<ConsumedRecord> {

@@ -80,11 +80,16 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
         begun: BTreeSet::new(),
         sent: 0,
         gone: 0,
+        mirrored: 0,
     };
     let ended = redrive.run(&mut letters).await;
     let verb = if flags.dry_run { "to send" } else { "sent" };
     output::print(&format!("dead letters {verb} back: {}\n", redrive.sent));
     match (ended?, redrive.gone) {
+        _ if redrive.mirrored > 0 => Err(Failure::Other(format!(
+            "{} dead letters have no copy of their record, and come from another cluster; redrive them there",
+            redrive.mirrored
+        ))),
         (exit, 0) => Ok(exit),
         (_, gone) => Err(Failure::Other(format!(
             "{gone} dead letters have no copy of their record, and the record is gone; set the group's \
@@ -107,6 +112,8 @@ struct Redriving<'a> {
     begun: BTreeSet<i32>,
     sent: u64,
     gone: u64,
+    /// Letters without a copy that name offsets of another cluster.
+    mirrored: u64,
 }
 
 impl Redriving<'_> {
@@ -186,7 +193,7 @@ impl Redriving<'_> {
         Ok(None)
     }
 
-    /// The record to send for a dead letter. `None` for one of another group, a double, or one whose record is gone.
+    /// The record to send for a dead letter. `None` for one of another group, a double, or one whose record is not here.
     async fn revive(&mut self, letter: &ConsumedRecord) -> CommandResult<Option<ProducerRecord>> {
         let Some((partition, offset)) = origin(letter, &self.flags.group) else { return Ok(None) };
         if self.origins.len() >= ORIGINS_MAX {
@@ -198,6 +205,10 @@ impl Redriving<'_> {
             return Ok(None);
         }
         let has_copy = letter.key.is_some() || letter.value.is_some();
+        if !has_copy && self.originals.is_mirrored(letter).await? {
+            self.mirrored += 1;
+            return Ok(None);
+        }
         let has_headers =
             letter.headers.iter().any(|(key, _)| !key.starts_with(DEAD_LETTER_HEADER));
         // Kafka copies no headers. An original that differs from the copy is from a new topic of the same name.

@@ -1,14 +1,15 @@
 //! Sets the first offsets of a worker's group, and checks whether the group has finished.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::super::position::{self, Position};
-use super::super::{CommandResult, consume};
+use super::super::{CommandResult, Failure, consume};
 use super::setup::WorkerSettings;
 use crate::output::{self, shown};
 
@@ -101,6 +102,31 @@ pub(super) async fn is_finished(
     let asked = Vec::from_iter(doubtful.keys().cloned());
     let ends = position::find(admin, &asked, Position::End, Isolation::ReadUncommitted, 0).await?;
     Ok(doubtful.iter().all(|(one, start)| *start >= ends[one]))
+}
+
+/// Fails if the topic that had this id is deleted. A broker that lags may not know a new topic, so it asks twice.
+pub(super) async fn require_topic(
+    admin: &Admin<OsEnv>,
+    topic: &Str,
+    id: Uuid,
+) -> CommandResult<()> {
+    let client = admin.client();
+    let is_gone = async || {
+        let cluster = client.metadata(Some(std::slice::from_ref(topic))).await?;
+        CommandResult::Ok(cluster.topics.get(topic).is_none_or(|one| match one.error_code {
+            0 => one.id != id,
+            code => code == ErrorCode::UnknownTopicOrPartition.code(),
+        }))
+    };
+    if is_gone().await? {
+        client.env().sleep(Duration::from_secs(1)).await;
+        if is_gone().await? {
+            let text =
+                format!("topic {} was deleted, with all jobs that were not finished", shown(topic));
+            return Err(Failure::NotFound(text));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn partitions(

@@ -12,7 +12,7 @@ use clap::{Args, ValueEnum};
 use ottla_client::{Admin, LockedRecord, ShareAcquireMode, ShareConsumer, ShareConsumerOptions};
 use ottla_env::os::{JobRunner, JobTimeLimit, OsEnv, ShutdownSignals, Signal, shutdown_signal};
 use ottla_env::{Env, MonoTime, Task};
-use ottla_protocol::Str;
+use ottla_protocol::{Str, Uuid};
 use tokio::sync::mpsc;
 
 use super::super::position::Position;
@@ -57,7 +57,7 @@ pub struct WorkFlags {
     #[arg(long, value_name = "TOPIC", require_equals = true)]
     dead_letters: Option<Option<String>>,
     /// Stop when the group has finished all records instead of waiting for more. The exit code is 1 if a record failed at
-    /// its last delivery, and the group keeps no dead letters.
+    /// its last delivery, and the group keeps no dead letters. It also fails if the topic is deleted.
     #[arg(short, long)]
     exit: bool,
     /// Stop after running the command this many times.
@@ -94,6 +94,8 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-workers")));
     let settings = prepare(&admin, (&group, &topic), flags).await?;
+    let cluster = admin.client().topics(std::slice::from_ref(&topic), false).await?;
+    let topic_id = cluster.topic(&topic).map(|found| found.id).unwrap_or_default();
     let mut options = ShareConsumerOptions::new(&group);
     options.acquire_mode = ShareAcquireMode::RecordLimit;
     options.starts_at_beginning =
@@ -112,6 +114,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
         admin,
         group,
         topic,
+        topic_id,
         settings,
         consumer,
         runner: Arc::new(JobRunner::start()),
@@ -180,6 +183,8 @@ struct CommandWorker<'a> {
     admin: Admin<OsEnv>,
     group: Str,
     topic: Str,
+    /// At the worker's start.
+    topic_id: Uuid,
     /// `None` if the worker may not read them.
     settings: Option<WorkerSettings>,
     settings_at: MonoTime,
@@ -245,12 +250,14 @@ impl CommandWorker<'_> {
         }
         // The poll sends the acknowledgements. A commit would wait for a leader that hangs.
         let wait = if is_idle && !self.flags.exit { IDLE_POLL } else { BUSY_POLL };
-        let records = self.consumer.poll_up_to(free, wait).await?;
-        if is_idle
-            && records.is_empty()
-            && self.flags.exit
-            && start::is_finished(&self.admin, &self.group, &self.topic).await?
-        {
+        let polled = self.consumer.poll_up_to(free, wait).await;
+        let may_end =
+            is_idle && self.flags.exit && !polled.as_ref().is_ok_and(|all| !all.is_empty());
+        if may_end {
+            start::require_topic(&self.admin, &self.topic, self.topic_id).await?;
+        }
+        let records = polled?;
+        if may_end && start::is_finished(&self.admin, &self.group, &self.topic).await? {
             self.ending = Some(Ok(Exit::Done));
         }
         if is_idle {
