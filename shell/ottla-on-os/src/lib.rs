@@ -31,7 +31,10 @@ pub fn start_as(claim: Claim, env: OsEnv, layers: Layers) -> StartingOsNode {
     Box::pin(async move {
         let mut broker = Broker::start_as(claim, env, layers).await?;
         let client = client_of(&broker.callers(), &HttpCaller::node());
-        broker.attach_schemas(schemas_of(client, RegistryOptions::default()));
+        // A quarter of the budget, as for HTTP.
+        let memory_bytes = broker.callers().memory_bytes();
+        let options = RegistryOptions { memory_bytes, ..RegistryOptions::default() };
+        broker.attach_schemas(schemas_of(client, options));
         Ok(broker)
     })
 }

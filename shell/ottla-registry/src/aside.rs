@@ -30,6 +30,8 @@ fn workers() -> Option<usize> {
 /// Limits the work that runs [`aside`] at a time, and so its memory.
 #[derive(Default)]
 pub(crate) struct WorkTurns {
+    /// Turns beyond the usual number.
+    extra: usize,
     /// The owner of each turn that is taken, if it has one.
     running: Mutex<Vec<Option<String>>>,
     ended: Condvar,
@@ -38,6 +40,11 @@ pub(crate) struct WorkTurns {
 struct WorkTurn<'a>(&'a WorkTurns, Option<&'a str>);
 
 impl WorkTurns {
+    /// For work whose memory is counted elsewhere. Several callers with long work then leave turns for the others.
+    pub(crate) fn wide() -> WorkTurns {
+        WorkTurns { extra: 2 * TURNS_MIN, ..WorkTurns::default() }
+    }
+
     /// `None` if no turn came in time, or if `work` panicked. `work` must only read.
     pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         self.run_for(None, work)
@@ -45,7 +52,7 @@ impl WorkTurns {
 
     /// The same, but one owner never has all turns.
     pub(crate) fn run_for<T>(&self, owner: Option<&str>, work: impl FnOnce() -> T) -> Option<T> {
-        let most = workers().unwrap_or(0).max(TURNS_MIN);
+        let most = workers().unwrap_or(0).max(TURNS_MIN) + self.extra;
         aside(|| {
             self.take(most, owner, TURN_PATIENCE).and_then(|_turn| ottla_env::contained(work).ok())
         })

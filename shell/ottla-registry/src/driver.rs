@@ -1,5 +1,6 @@
 //! The registry of a process: answers from memory, after it has read what the answer needs.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
@@ -7,10 +8,11 @@ use ottla_client::{Client, Error};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::{Str, Uuid};
 use ottla_schema::registry::{Registry, RegistryCode, RegistryError};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::aside::{CallerPlaces, WorkTurns, aside};
+use crate::budget::ParseBudget;
 use crate::options::RegistryOptions;
 use crate::topic::{SchemaTopic, TopicByClient};
 
@@ -28,7 +30,7 @@ pub use parsed::ParsedVersion;
 pub struct SchemaRegistry {
     topic: Box<dyn SchemaTopic>,
     options: RegistryOptions,
-    /// `None` before the topic was first read to its end.
+    /// `None` before the topic was first read to its end. Readers take a snapshot, so none holds the lock for long.
     replayed: RwLock<Option<Replayed>>,
     reader: tokio::sync::Mutex<read::SchemaReader>,
     /// The number of rounds of reading that have begun.
@@ -42,11 +44,13 @@ pub struct SchemaRegistry {
     /// For questions and changes, which may parse and compare schemas.
     questions: WorkTurns,
     callers: CallerPlaces,
+    budget: Arc<ParseBudget>,
     /// For the checks of payloads.
     pub(crate) checks: WorkTurns,
 }
 
 /// The machine, and the part of the topic that it has replayed.
+#[derive(Clone)]
 struct Replayed {
     registry: Registry,
     /// `None` if the topic does not exist.
@@ -65,13 +69,14 @@ impl SchemaRegistry {
         SchemaRegistry {
             trusted_until: Mutex::new(client.env().now()),
             topic: Box::new(TopicByClient { client, options: options.clone() }),
+            budget: ParseBudget::new(options.memory_bytes),
             options,
             replayed: RwLock::new(None),
             reader: tokio::sync::Mutex::default(),
             rounds: AtomicU64::new(0),
             writer: tokio::sync::Mutex::new(()),
             has_seen_others: AtomicBool::new(false),
-            questions: WorkTurns::default(),
+            questions: WorkTurns::wide(),
             callers: CallerPlaces::default(),
             checks: WorkTurns::default(),
         }
@@ -96,7 +101,7 @@ impl SchemaRegistry {
         question: impl Fn(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         let caught_up = self.catch_up().await;
-        match self.questions.run(|| self.peek(question)).ok_or_else(busy)? {
+        match self.questions.run(|| self.parsing(question)).flatten().ok_or_else(busy)? {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(error)) => Err(caught_up.err().unwrap_or(error)),
             None => Err(caught_up.err().unwrap_or_else(|| unavailable(&Error::Closed))),
@@ -129,7 +134,7 @@ impl SchemaRegistry {
         &self,
         question: impl FnOnce(&Registry) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
-        let answer = self.questions.run(|| self.peek(question)).ok_or_else(busy)?;
+        let answer = self.questions.run(|| self.parsing(question)).flatten().ok_or_else(busy)?;
         answer.unwrap_or_else(|| Err(unavailable(&Error::Closed)))
     }
 
@@ -152,9 +157,17 @@ impl SchemaRegistry {
         self.state().as_ref().map(|replayed| question(&replayed.registry))
     }
 
-    /// Readers wait behind a replay, and that may wait for a long check.
-    fn state(&self) -> RwLockReadGuard<'_, Option<Replayed>> {
-        self.replayed.try_read().unwrap_or_else(|| aside(|| self.replayed.read()))
+    /// Like [`Self::peek`], for a question that may parse schemas. Call it in a turn. `None` if no memory came in time.
+    pub(crate) fn parsing<T>(&self, question: impl FnOnce(&Registry) -> T) -> Option<Option<T>> {
+        match self.state() {
+            Some(replayed) => self.budget.run(replayed.registry, question).map(Some),
+            None => Some(None),
+        }
+    }
+
+    /// A snapshot. It may have to wait for a replay.
+    fn state(&self) -> Option<Replayed> {
+        self.replayed.try_read().unwrap_or_else(|| aside(|| self.replayed.read())).clone()
     }
 
     /// Whether the state is too old to be used without [`Self::refresh`].

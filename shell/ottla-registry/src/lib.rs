@@ -9,6 +9,8 @@ mod options;
 
 mod aside;
 
+mod budget;
+
 mod fence;
 
 mod topic;

@@ -13,6 +13,8 @@ pub struct RegistryOptions {
     pub replication_factor: Option<i16>,
     /// The level where no record sets one.
     pub default_level: CompatibilityLevel,
+    /// The registry's part of the memory budget, in bytes: for parsed schemas, and for parsing.
+    pub memory_bytes: usize,
 }
 
 impl Default for RegistryOptions {
@@ -22,6 +24,7 @@ impl Default for RegistryOptions {
             group: Str::from_static("schema-registry"),
             replication_factor: None,
             default_level: CompatibilityLevel::Backward,
+            memory_bytes: 256 << 20,
         }
     }
 }

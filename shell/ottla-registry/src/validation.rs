@@ -44,10 +44,11 @@ impl SchemaRegistry {
             return BatchVerdict::NeedsRefresh;
         }
         let checking =
-            || self.peek(|registry| check(registry, topic, validation, batch, is_caught_up));
-        let parses = validation.rules.iter().any(SubjectRule::parses);
-        let checked =
-            if parses { self.checks.run_for(Some(topic), checking).flatten() } else { checking() };
+            |registry: &Registry| check(registry, topic, validation, batch, is_caught_up);
+        let checked = match validation.rules.iter().any(SubjectRule::parses) {
+            true => self.checks.run_for(Some(topic), || self.parsing(checking)).flatten().flatten(),
+            false => self.peek(checking),
+        };
         checked.unwrap_or(Ok(BatchVerdict::NeedsCatchUp)).unwrap_or_else(BatchVerdict::Unreadable)
     }
 }

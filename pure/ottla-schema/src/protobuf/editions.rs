@@ -10,7 +10,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::bounds::each_option_list;
-use super::print::{ProtoSyntax, last_name, option_name, option_text};
+use super::print::{ProtoSyntax, VISIBILITY, last_name, option_name, option_text, visibility};
 use super::spelling::camel_case;
 use crate::error::SchemaError;
 use crate::json_text::{comment_length, string_length};
@@ -32,6 +32,7 @@ pub(super) fn as_proto3(text: &str) -> Result<Option<(String, String)>, SchemaEr
     }
     let mut rewritten = "\n".repeat(text[..at].matches('\n').count()) + "syntax = \"proto3\"";
     let (mut copied, mut before, mut is_reserving) = (at + quoted.len(), "", false);
+    let (is_2024, mut keyword) = (edition == "2024", None);
     while let Some((at, token)) = tokens.next() {
         let after = tokens.peek().map_or("", |(_, next)| next);
         let replacement = match (before, token, after) {
@@ -39,6 +40,16 @@ pub(super) fn as_proto3(text: &str) -> Result<Option<(String, String)>, SchemaEr
             ("reserved" | ",", name, "," | ";") if is_reserving && is_word(name) => {
                 Some(format!("\"{name}\""))
             }
+            // The parser knows weak imports, which this edition has dropped.
+            ("import", "option", _) if is_2024 => Some("weak  ".to_owned()),
+            ("import", "weak", _) if is_2024 => Some("    ".to_owned()),
+            (";" | "{" | "}", "export" | "local", "message" | "enum")
+                if is_2024 && tokens.clone().nth(2).is_some_and(|(_, sign)| sign == "{") =>
+            {
+                keyword = Some(token);
+                Some(" ".repeat(token.len()))
+            }
+            (_, "{", _) => keyword.take().map(|word| format!("{{option {VISIBILITY} = {word};")),
             _ => None,
         };
         if let Some(replacement) = replacement {
@@ -78,7 +89,9 @@ pub(super) fn lower(file: &mut FileDescriptorProto, implicit: &mut BTreeSet<Stri
         lower_message(message, &package, features, implicit);
     }
     file.extension.iter_mut().for_each(|field| _ = lower_field(field, features, false));
+    let is_2024 = file.syntax() == "2024";
     each_option_list(file, &mut |options| {
+        options.retain(|option| !is_2024 || visibility(&option_text(option)).is_none());
         options.retain(|option| {
             let first = option.name.first().filter(|part| !part.is_extension);
             !first.is_some_and(|part| matches!(&*part.name_part, "features" | "default"))
@@ -186,7 +199,7 @@ fn part_json_names(message: &mut DescriptorProto) {
 }
 
 /// Words, strings and single signs, each with its place.
-fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
+fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> + Clone {
     let (bytes, mut at) = (text.as_bytes(), 0);
     std::iter::from_fn(move || {
         while let Some(skipped) = comment_length(&bytes[at..])

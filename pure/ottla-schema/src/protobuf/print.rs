@@ -31,15 +31,19 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
         text += &format!("package {};\n", file.package());
     }
     let public: BTreeSet<_> = file.public_dependency.iter().collect();
-    let mut imports: Vec<_> = file
-        .dependency
-        .iter()
-        .zip(0..)
-        .map(|(name, index)| (public.contains(&index), name))
-        .collect();
-    imports.sort_by_key(|(public, name)| (*public, sort_imports.then_some(*name)));
-    let import = |(public, name): (bool, &String)| {
-        format!("import {}{};\n", if public { "public " } else { "" }, quoted(name.as_bytes()))
+    let for_options: BTreeSet<_> =
+        file.weak_dependency.iter().filter(|_| file.syntax() == "2024").collect();
+    // protoc wants the imports of options behind the others.
+    let kind = |index| match index {
+        _ if for_options.contains(&index) => (2, "option "),
+        _ if public.contains(&index) => (1, "public "),
+        _ => (0, ""),
+    };
+    let mut imports: Vec<_> =
+        file.dependency.iter().zip(0..).map(|(name, index)| (kind(index), name)).collect();
+    imports.sort_by_key(|(kind, name)| (*kind, sort_imports.then_some(*name)));
+    let import = |((_, kind), name): ((u8, &str), &String)| {
+        format!("import {kind}{};\n", quoted(name.as_bytes()))
     };
     let mut scope = ProtoScope::new(syntax, &file.message_type);
     let extensions = scope.extensions(&file.extension);
@@ -88,7 +92,8 @@ impl<'a> ProtoScope<'a> {
     fn types(&self, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> String {
         let left = messages.iter().filter(|message| self.unprinted.contains_key(message.name()));
         let printed = left.map(|message| {
-            block(&format!("message {}", message.name()), &message_body(message, self.syntax))
+            let head = format!("{}message {}", keyword(&options!(message)), message.name());
+            block(&head, &message_body(message, self.syntax))
         });
         printed.chain(enums.iter().map(|one| enumeration(one, self.syntax))).collect()
     }
@@ -192,7 +197,7 @@ fn enumeration(one: &EnumDescriptorProto, syntax: ProtoSyntax) -> String {
     let body = reservations(reserved, &one.reserved_name, syntax)
         + &statements(&options!(one))
         + &values.collect::<String>();
-    block(&format!("enum {}", one.name()), &sections([body]))
+    block(&format!("{}enum {}", keyword(&options!(one)), one.name()), &sections([body]))
 }
 
 fn service(service: &ServiceDescriptorProto) -> String {
@@ -286,8 +291,27 @@ fn reservations(
         .collect()
 }
 
+/// The parser gets `export` and `local` of edition 2024 as the value of an option with this name.
+pub(super) const VISIBILITY: &str = "VISIBILITY";
+
+/// The keyword that an option stands for.
+pub(super) fn visibility(option: &str) -> Option<&str> {
+    let word = option.strip_prefix(VISIBILITY)?.strip_prefix(" = ")?;
+    matches!(word, "export" | "local").then_some(word)
+}
+
+/// The text before `message` or `enum`.
+fn keyword(options: &[String]) -> String {
+    options
+        .iter()
+        .find_map(|one| visibility(one))
+        .map(|word| format!("{word} "))
+        .unwrap_or_default()
+}
+
 fn statements(options: &[String]) -> String {
-    options.iter().map(|option| format!("option {option};\n")).collect()
+    let spelled = options.iter().filter(|option| visibility(option).is_none());
+    spelled.map(|option| format!("option {option};\n")).collect()
 }
 
 fn bracketed(options: &[String]) -> String {

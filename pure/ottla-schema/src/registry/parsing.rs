@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use super::error::{RegistryCode, RegistryError};
+use super::memory::{ParseDemand, bytes_to_parse};
 use super::state::{ParsedCache, Registry, VersionKey};
 use super::stored::{SchemaReference, StoredSchema};
 use super::subject::Subject;
-use crate::limits::{MAX_CACHED_SCHEMA_BYTES, MAX_REFERENCES};
+use crate::limits::MAX_REFERENCES;
 use crate::{ParsedSchema, SchemaFormat};
 
 impl Registry {
@@ -22,12 +23,13 @@ impl Registry {
         if let Some(parsed) = self.cache().schemas.get(&key) {
             return Ok(Arc::clone(parsed));
         }
-        let parsed = self.parse(subject, &schema.schema_type, &schema.text, &schema.references);
+        let parsed =
+            self.parse(subject, (&schema.schema_type, &schema.text), &schema.references, true);
         let parsed = Arc::new(parsed.map_err(|error| {
             error.code.because(format!("Version {version} of subject '{subject}': {error}"))
         })?);
         // Their memory is freed outside the lock.
-        let _evicted = self.cache().keep(key, &parsed);
+        let _evicted = self.cache().keep(key, &parsed, self.cache_bytes_max);
         Ok(parsed)
     }
 
@@ -35,18 +37,35 @@ impl Registry {
         self.parsed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Parses a text without references that is not to be stored.
+    ///
+    /// # Errors
+    /// If it is invalid, or the gate refuses it.
+    pub fn parse_alone(
+        &self,
+        format: SchemaFormat,
+        text: &str,
+    ) -> Result<ParsedSchema, RegistryError> {
+        self.parse(&Subject::default(), (format.name(), text), &[], false)
+    }
+
     /// Parses a schema of `subject`.
     pub(super) fn parse(
         &self,
         subject: &Subject,
-        schema_type: &str,
-        text: &str,
+        (schema_type, text): (&str, &str),
         references: &[SchemaReference],
+        is_stored: bool,
     ) -> Result<ParsedSchema, RegistryError> {
         let format = SchemaFormat::from_name(schema_type).ok_or_else(|| {
             invalid(format!("the schemaType '{schema_type}' is not AVRO, PROTOBUF or JSON"))
         })?;
         let imports = self.imports(subject, references)?;
+        if let Some(gate) = &self.gate {
+            let texts = imports.iter().map(|(_, text)| *text).chain([text]);
+            let bytes = texts.map(|text| bytes_to_parse(format, text)).sum();
+            gate.enter(ParseDemand { bytes, is_stored })?;
+        }
         ParsedSchema::parse(format, text, &imports).map_err(invalid)
     }
 
@@ -81,13 +100,18 @@ impl Registry {
 
 impl ParsedCache {
     /// Returns the oldest schemas that had to make room.
-    fn keep(&mut self, key: VersionKey, parsed: &Arc<ParsedSchema>) -> Vec<Arc<ParsedSchema>> {
+    fn keep(
+        &mut self,
+        key: VersionKey,
+        parsed: &Arc<ParsedSchema>,
+        bytes_max: usize,
+    ) -> Vec<Arc<ParsedSchema>> {
         let mut evicted = Vec::new();
         if self.schemas.contains_key(&key) {
             return evicted;
         }
         self.memory_bytes += parsed.memory_bytes();
-        while self.memory_bytes > MAX_CACHED_SCHEMA_BYTES
+        while self.memory_bytes > bytes_max
             && let Some(oldest) = self.order.pop_front().and_then(|key| self.schemas.remove(&key))
         {
             self.memory_bytes -= oldest.memory_bytes();

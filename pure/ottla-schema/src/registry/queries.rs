@@ -137,6 +137,13 @@ impl Registry {
         others.next().filter(|_| others.next().is_none()).unwrap_or_else(|| subject.clone())
     }
 
+    /// The subjects of other contexts that have this name, and a version that is not deleted.
+    pub fn namesakes(&self, subject: &Subject) -> Vec<Subject> {
+        let all = self.contexts.keys().map(|context| Subject::in_context(context, subject.name()));
+        let is_live = |one: &Subject| self.each_version(one, SoftDeleted::Hidden).next().is_some();
+        all.filter(|one| one != subject && is_live(one)).collect()
+    }
+
     /// The highest id that the context of a subject has given.
     pub fn highest_id(&self, subject: &Subject) -> i32 {
         self.contexts.get(subject.context()).map_or(0, |ids| ids.highest)
@@ -183,7 +190,8 @@ impl Registry {
     /// # Errors
     /// See [`Registry::parsed`].
     pub fn parsed_anew(&self, of: &SubjectVersion) -> Result<ParsedSchema, RegistryError> {
-        self.parse(&of.subject, &of.schema.schema_type, &of.schema.text, &of.schema.references)
+        let StoredSchema { schema_type, text, references, .. } = &*of.schema;
+        self.parse(&of.subject, (schema_type, text), references, true)
     }
 
     pub(super) fn each_version<'a>(

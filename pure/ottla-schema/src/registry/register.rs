@@ -175,14 +175,18 @@ impl Registry {
             }
             _ => return Err(invalid("the field \"schema\" is missing or empty")),
         };
-        let parsed = self.parse(subject, kind, text, &references).map_err(|error| {
-            match type_advice(text).filter(|_| draft.named_type().is_none()) {
-                Some(advice) => error.code.because(format!(
-                    "{error}. Without a schemaType it is read as Avro; {advice}."
-                )),
-                None => error,
-            }
-        })?;
+        // Serializers send their schema again at each start, also to a node with less memory.
+        let mut versions = self.each_version(subject, SoftDeleted::Hidden);
+        let is_stored = versions.any(|one| &*one.schema.text == text);
+        let parsed =
+            self.parse(subject, (kind, text), &references, is_stored).map_err(|error| {
+                match type_advice(text).filter(|_| draft.named_type().is_none()) {
+                    Some(advice) => error.code.because(format!(
+                        "{error}. Without a schemaType it is read as Avro; {advice}."
+                    )),
+                    None => error,
+                }
+            })?;
         let is_normalized = normalize || settings.normalize == Some(true);
         let text = if is_normalized { parsed.normalized() } else { parsed.canonical().to_owned() };
         if is_normalized {

@@ -1,16 +1,30 @@
 //! The state of the registry, and the replay of its records.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
+use super::memory::ParseGate;
 use super::record::{EntryKey, HighestIdsJson, IdJson, RegistryRecord, SchemaJson, SubjectJson};
 use super::settings::{RegistryMode, SubjectSettings};
 use super::stored::{SchemaGuid, StoredSchema};
 use super::subject::{DEFAULT_CONTEXT, Subject};
+use crate::limits::MAX_CACHED_SCHEMA_BYTES;
 use crate::{CompatibilityLevel, ParsedSchema};
 
 /// Subjects, their versions and their settings.
+///
+/// A clone is a snapshot, and costs nothing until a record is replayed while it lives. So long work needs no lock.
+#[derive(Clone)]
 pub struct Registry {
+    entries: Arc<RegistryEntries>,
+    pub(super) gate: Option<Arc<dyn ParseGate>>,
+    pub(super) cache_bytes_max: usize,
+}
+
+/// The part of a [`Registry`] that its snapshots share.
+#[derive(Clone)]
+pub struct RegistryEntries {
     /// The level where no record sets one.
     pub(super) default_level: CompatibilityLevel,
     /// No subject is without versions.
@@ -28,7 +42,16 @@ pub struct Registry {
     pub(super) retired_ids: BTreeMap<String, i32>,
     /// Keys that another writer has spelled differently. Their records outlive a tombstone with our spelling.
     spellings: BTreeMap<EntryKey, BTreeSet<Vec<u8>>>,
-    pub(super) parsed: Mutex<ParsedCache>,
+    /// Snapshots share it until a version is removed: only then can a version's schema change.
+    pub(super) parsed: Arc<Mutex<ParsedCache>>,
+}
+
+impl Deref for Registry {
+    type Target = RegistryEntries;
+
+    fn deref(&self) -> &RegistryEntries {
+        &self.entries
+    }
 }
 
 pub(super) type VersionKey = (Subject, i32);
@@ -42,7 +65,7 @@ pub(super) struct VersionEntry {
 }
 
 /// The ids of one context.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ContextIds {
     pub(super) highest: i32,
     /// Each id with each version that has it.
@@ -62,7 +85,7 @@ pub(super) struct ParsedCache {
 impl Registry {
     /// A registry without records.
     pub fn new(default_level: CompatibilityLevel) -> Registry {
-        Registry {
+        let entries = RegistryEntries {
             default_level,
             subjects: BTreeMap::new(),
             contexts: BTreeMap::from([(DEFAULT_CONTEXT.to_owned(), ContextIds::default())]),
@@ -73,8 +96,25 @@ impl Registry {
             delete_marks: BTreeSet::new(),
             retired_ids: BTreeMap::new(),
             spellings: BTreeMap::new(),
-            parsed: Mutex::default(),
+            parsed: Arc::default(),
+        };
+        Registry {
+            entries: Arc::new(entries),
+            gate: None,
+            cache_bytes_max: MAX_CACHED_SCHEMA_BYTES,
         }
+    }
+
+    /// The same registry, which keeps at most so many bytes of parsed schemas.
+    #[must_use]
+    pub fn with_cache(self, cache_bytes_max: usize) -> Registry {
+        Registry { cache_bytes_max, ..self }
+    }
+
+    /// The same registry, which asks `gate` before it parses a schema.
+    #[must_use]
+    pub fn with_gate(self, gate: Arc<dyn ParseGate>) -> Registry {
+        Registry { gate: Some(gate), ..self }
     }
 
     /// Applies the next record of the topic.
@@ -90,6 +130,17 @@ impl Registry {
     /// # Errors
     /// See [`Registry::replay`].
     pub fn replay_at(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        written_ms: Option<i64>,
+    ) -> Result<(), String> {
+        Arc::make_mut(&mut self.entries).apply(key, value, written_ms)
+    }
+}
+
+impl RegistryEntries {
+    fn apply(
         &mut self,
         key: &[u8],
         value: Option<&[u8]>,
@@ -250,7 +301,7 @@ impl Registry {
             }
         }
         // The version may come back with another schema.
-        self.parsed = Mutex::default();
+        self.parsed = Arc::default();
     }
 
     pub(super) fn entry(&self, (subject, version): &VersionKey) -> Option<&VersionEntry> {

@@ -405,3 +405,22 @@ fn the_payloads_of_a_batch_share_their_steps() {
         );
     }
 }
+
+#[test]
+fn a_snapshot_keeps_its_schema_when_the_version_comes_back_with_another() {
+    let key = br#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+    let replay = |registry: &mut Registry, id: i32, text: &str| {
+        let value = serde_json::json!({"subject": "s", "version": 1, "id": id, "schema": text, "deleted": false});
+        registry.replay(key, Some(value.to_string().as_bytes())).unwrap();
+    };
+    let text_in = |registry: &Registry| {
+        let latest =
+            registry.version(&Subject::new("s"), VersionChoice::Latest, SoftDeleted::Hidden);
+        registry.parsed(&latest.unwrap()).unwrap().canonical().to_owned()
+    };
+    let mut registry = Registry::new(CompatibilityLevel::Backward);
+    replay(&mut registry, 1, r#""int""#);
+    let snapshot = registry.clone();
+    replay(&mut registry, 2, r#""long""#);
+    assert_eq!([text_in(&snapshot), text_in(&registry)], [r#""int""#, r#""long""#]);
+}

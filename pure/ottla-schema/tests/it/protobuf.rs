@@ -348,6 +348,21 @@ fn an_edition_keeps_its_text_and_its_features() {
 }
 
 #[test]
+fn edition_2024_keeps_its_keywords() {
+    let text = "edition = \"2024\";\n\nimport \"google/protobuf/any.proto\";\n\
+        import option \"rules.proto\";\n\nexport message M {\n  local message = 1 [(rule) = 1];\n  E e = 2;\n\n  \
+        local message local {}\n  export enum E {\n    A = 0;\n  }\n}\nlocal enum F {\n  B = 0;\n}\n";
+    let schema = proto(text);
+    assert_eq!(schema.canonical(), text);
+    assert_eq!(schema.to_json(&[], &[10, 0, 16, 0]).unwrap(), r#"{"message":{},"e":"A"}"#);
+    assert!(proto(&schema.normalized()).cannot_read(&schema).is_empty());
+    for older in ["export message M {}", "import option \"a.proto\";"] {
+        let text = format!("edition = \"2023\"; {older}");
+        assert!(ParsedSchema::parse(SchemaFormat::Protobuf, &text, &[]).is_err(), "{text}");
+    }
+}
+
+#[test]
 fn an_import_needs_no_reference_of_its_name() {
     let text = "syntax = \"proto3\"; import \"validate/validate.proto\"; import \"d.proto\"; \
         message M { D d = 1 [(validate.rules).message.required = true]; }";

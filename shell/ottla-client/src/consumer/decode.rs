@@ -15,10 +15,10 @@ use super::ConsumedRecord;
 const UNPACKED_BYTES_MAX: usize = 512 << 20;
 
 /// Unpacks a whole batch. `None` leaves it for a later call.
-pub(super) type BatchOpener<'a> =
+pub(crate) type BatchOpener<'a> =
     &'a mut dyn FnMut(&BatchHeader, &Bytes) -> Result<Option<RecordIter>, BatchError>;
 
-pub(super) fn open_batch(
+pub(crate) fn open_batch(
     header: &BatchHeader,
     batch: &Bytes,
 ) -> Result<Option<RecordIter>, BatchError> {
@@ -72,17 +72,18 @@ impl FetchedRecords {
     }
 
     /// Returns the next record; `None` at the end of the bytes.
+    #[cfg(test)]
     pub(crate) fn next_record(&mut self) -> Result<Option<ConsumedRecord>, BatchError> {
         self.next_record_by(&mut open_batch)
     }
 
     /// Whether the last call ended at a batch that its opener left for later.
-    pub(super) fn is_postponed(&self) -> bool {
+    pub(crate) fn is_postponed(&self) -> bool {
         self.postponed.is_some()
     }
 
     /// `None` also if `open` leaves the next batch for later.
-    pub(super) fn next_record_by(
+    pub(crate) fn next_record_by(
         &mut self,
         open: BatchOpener<'_>,
     ) -> Result<Option<ConsumedRecord>, BatchError> {

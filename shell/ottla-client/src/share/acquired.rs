@@ -6,7 +6,7 @@ use ottla_protocol::records::BatchError;
 
 use super::acks::{GAP, QueuedAck};
 use super::record::{LockOrigin, LockedRecord, ShareAck};
-use crate::consumer::decode::FetchedRecords;
+use crate::consumer::decode::{BatchOpener, FetchedRecords};
 
 /// The acquired offsets of one partition: each has a record or an acknowledgement.
 #[derive(Debug, Default)]
@@ -17,12 +17,12 @@ pub(super) struct AcquiredOffsets {
     pub(super) fault: Option<BatchError>,
 }
 
-/// Unpacks records while there are `bytes_left`, and releases the others.
+/// Unpacks records while there are `bytes_left` and `open` goes on, and releases the others.
 pub(super) fn pick(
     topic: &Str,
     answer: &PartitionData,
     origin: LockOrigin,
-    bytes_left: &mut usize,
+    (bytes_left, open): (&mut usize, BatchOpener<'_>),
 ) -> AcquiredOffsets {
     let mut picked = AcquiredOffsets::default();
     let mut ranges = Vec::from_iter(&answer.acquired_records);
@@ -42,11 +42,14 @@ pub(super) fn pick(
         while next <= range.last_offset {
             if ahead.is_none() && picked.fault.is_none() && *bytes_left > 0 {
                 ahead = fetched
-                    .next_record()
+                    .next_record_by(open)
                     .map_err(|error| picked.fault = Some(error))
                     .ok()
                     .flatten();
                 *bytes_left = bytes_left.saturating_sub(ahead.as_ref().map_or(0, unpacked_bytes));
+                if fetched.is_postponed() {
+                    *bytes_left = 0;
+                }
             }
             let Some(record) = ahead.take_if(|record| record.offset <= range.last_offset) else {
                 break;

@@ -12,6 +12,7 @@ use super::record::{LockOrigin, ShareAck};
 use super::session::{LeaderSession, SessionTrouble};
 use super::{ShareConsumer, acquired};
 use crate::connection::Connection;
+use crate::consumer::decode::open_batch;
 use crate::error::{Error, Result};
 
 /// Most outcomes that polls keep for the next commit.
@@ -109,7 +110,8 @@ impl<E: Env> ShareConsumer<E> {
                     lock: self.serial,
                     until,
                 };
-                let picked = acquired::pick(name, one, origin, &mut { usize::MAX });
+                let picked =
+                    acquired::pick(name, one, origin, (&mut { usize::MAX }, &mut open_batch));
                 if let Some(fault) = picked.fault {
                     let code = ErrorCode::CorruptMessage;
                     self.failure = Some(Error::Answer {

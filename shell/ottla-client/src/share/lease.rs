@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use ottla_protocol::{ErrorCode, Request, Str, Uuid};
 
 use super::acks::{AckQueue, QueuedAck, results_of};
 use super::acquired;
 use super::additions::LeaseField;
-use super::record::{AckOutcome, LockOrigin, LockedRecord, ShareAck};
+use super::record::{AckOutcome, LockOrigin, LockedRecord, ShareAck, SharePartitionId};
 use crate::client::{Client, Lane, Target};
+use crate::consumer::decode::BatchOpener;
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
 
@@ -42,15 +43,26 @@ pub struct LeaseTerms {
     pub confirms: bool,
 }
 
-/// The answer to a take.
+/// The answer to a take. Its batches are not unpacked, so that the caller chooses the thread and counts the memory.
+#[derive(Debug)]
+pub struct LeasedBatches {
+    lease: ShareLease,
+    answer: ShareFetchResponse,
+    unpacked_bytes_max: usize,
+    came_at: MonoTime,
+}
+
+/// The records of a take.
 #[derive(Debug, Default)]
 pub struct LeasedRecords {
     pub records: Vec<LockedRecord>,
     pub lock_ms: i32,
     /// The error of one partition. Others may have given records.
     pub trouble: Option<Error>,
-    /// The records have filled the limit for unpacked bytes. Further ones were released.
+    /// The records have filled the limit for unpacked bytes, or a batch was not opened. Further ones are to be released.
     pub is_cut: bool,
+    /// For the locked offsets that are not among `records`.
+    rest: Vec<(SharePartitionId, QueuedAck)>,
 }
 
 /// The unpacked records of a take have at most so many times its `bytes_max`, and one record more.
@@ -74,7 +86,7 @@ impl<E: Env> LeaseLine<E> {
         lease: &ShareLease,
         partitions: &[i32],
         terms: LeaseTerms,
-    ) -> Result<LeasedRecords> {
+    ) -> Result<LeasedBatches> {
         let partition = |&partition_index| FetchPartition { partition_index, ..Default::default() };
         let partitions = partitions.iter().map(partition).collect();
         let request = ShareFetchRequest {
@@ -93,28 +105,17 @@ impl<E: Env> LeaseLine<E> {
         };
         let answer = self.call(lease, &request, terms.wait).await?;
         lease.check(answer.error_code, answer.error_message.as_deref())?;
-        let mut taken =
-            LeasedRecords { lock_ms: answer.acquisition_lock_timeout_ms, ..Default::default() };
-        let mut gaps = AckQueue::default();
-        let mut bytes_left = UNPACKED_TIMES * terms.bytes_max.unsigned_abs() as usize;
-        for one in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-            let (partition, until) =
-                ((lease.topic_id, one.partition_index), self.client.env().now());
-            let origin = LockOrigin { broker: lease.broker, session: 0, partition, lock: 0, until };
-            let picked = acquired::pick(&lease.topic, one, origin, &mut bytes_left);
-            let doing = || format!("fetch from {}-{}", lease.topic, one.partition_index);
-            let fault = picked.fault.map(|fault| {
-                Error::answer(ErrorCode::CorruptMessage.code(), doing(), Some(&fault.to_string()))
-            });
-            let refusal = Error::check(one.error_code, doing, one.error_message.as_deref()).err();
-            taken.trouble = fault.or(refusal).or(taken.trouble);
-            taken.records.extend(picked.records);
-            picked.acks.into_iter().for_each(|ack| gaps.push(partition, ack));
-        }
-        taken.is_cut = bytes_left == 0;
+        let unpacked_bytes_max = UNPACKED_TIMES * terms.bytes_max.unsigned_abs() as usize;
+        let (lease, came_at) = (lease.clone(), self.client.env().now());
+        Ok(LeasedBatches { lease, answer, unpacked_bytes_max, came_at })
+    }
+
+    /// Finishes the locked offsets that have no record, and releases those that were not read.
+    pub async fn settle_rest(&self, lease: &ShareLease, taken: &mut LeasedRecords) {
+        let mut rest = AckQueue::default();
+        taken.rest.drain(..).for_each(|(partition, ack)| rest.push(partition, ack));
         // After a failure their locks expire, and the next take finds the gaps again.
-        self.send(lease, gaps).await;
-        Ok(taken)
+        self.send(lease, rest).await;
     }
 
     /// Returns one outcome for each partition, offset and acknowledgement. One expired lock does not spoil the others.
@@ -180,6 +181,32 @@ impl<E: Env> LeaseLine<E> {
 impl<E: Env> Drop for LeaseLine<E> {
     fn drop(&mut self) {
         self.client.close_lane(self.lane);
+    }
+}
+
+impl LeasedBatches {
+    /// Reads the records until `open` leaves a batch closed. It may be called again, and [`LeaseLine::settle_rest`] must
+    /// follow the last call.
+    pub fn unpack(&self, open: BatchOpener<'_>) -> LeasedRecords {
+        let LeasedBatches { lease, answer, .. } = self;
+        let mut taken =
+            LeasedRecords { lock_ms: answer.acquisition_lock_timeout_ms, ..Default::default() };
+        let mut bytes_left = self.unpacked_bytes_max;
+        for one in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+            let (partition, until) = ((lease.topic_id, one.partition_index), self.came_at);
+            let origin = LockOrigin { broker: lease.broker, session: 0, partition, lock: 0, until };
+            let picked = acquired::pick(&lease.topic, one, origin, (&mut bytes_left, &mut *open));
+            let doing = || format!("fetch from {}-{}", lease.topic, one.partition_index);
+            let fault = picked.fault.map(|fault| {
+                Error::answer(ErrorCode::CorruptMessage.code(), doing(), Some(&fault.to_string()))
+            });
+            let refusal = Error::check(one.error_code, doing, one.error_message.as_deref()).err();
+            taken.trouble = fault.or(refusal).or(taken.trouble);
+            taken.records.extend(picked.records);
+            taken.rest.extend(picked.acks.into_iter().map(|ack| (partition, ack)));
+        }
+        taken.is_cut = bytes_left == 0;
+        taken
     }
 }
 

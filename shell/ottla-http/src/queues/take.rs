@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ottla_client::share::lease::{LeaseLine, LeaseTerms, LeasedRecords, ShareLease};
+use ottla_client::share::lease::{LeaseLine, LeaseTerms, LeasedBatches, LeasedRecords, ShareLease};
 use ottla_client::{Error, ShareAck};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
@@ -22,9 +22,10 @@ use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::records::finder::SchemaAudience;
 use crate::records::payload::{self, PayloadFormat};
+use crate::records::reading;
 use crate::records::schemas::RecordSchemas;
 use crate::records::topics::{self, FoundTopic};
-use crate::work::HttpWork;
+use crate::work::{HttpWork, WorkOwner};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -169,10 +170,14 @@ impl JobTake<'_> {
                 .timeout(wait + PATIENCE, self.line.take(&lease, &partitions, terms))
                 .await
             {
-                Ok(Ok(taken)) if !taken.records.is_empty() => {
-                    return Ok(TakeRound::Jobs(Box::new((lease, taken))));
+                Ok(Ok(batches)) => {
+                    let taken = self.unpack(&lease, &batches).await?;
+                    if !taken.records.is_empty() {
+                        return Ok(TakeRound::Jobs(Box::new((lease, taken))));
+                    }
+                    taken.trouble
                 }
-                Ok(taken) => taken.map_or_else(Some, |taken| taken.trouble),
+                Ok(Err(error)) => Some(error),
                 Err(_) => {
                     self.callers.avoid(broker, env.now());
                     self.line = LeaseLine::new(self.call.client()?);
@@ -183,6 +188,19 @@ impl JobTake<'_> {
             trouble = trouble.filter(|known| !known.is_retriable() || error.is_none()).or(error);
         }
         Ok(TakeRound::Empty(trouble))
+    }
+
+    /// Fails if the first batch does not fit into the node's memory.
+    async fn unpack(
+        &self,
+        lease: &ShareLease,
+        batches: &LeasedBatches,
+    ) -> HttpResult<LeasedRecords> {
+        let owner = WorkOwner::Caller(self.call.caller.clone());
+        let (mut taken, refusal) = reading::unpack_jobs(batches, (self.call.node()?, &owner)).await;
+        let settling = self.line.settle_rest(lease, &mut taken);
+        let _or_their_locks_expire = self.call.env.timeout(PATIENCE, settling).await;
+        refusal.filter(|_| taken.records.is_empty()).map_or(Ok(taken), Err)
     }
 
     /// The leaders to ask, each with its partitions, in an order that lets none starve. The error is of one that is left

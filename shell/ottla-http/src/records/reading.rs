@@ -1,9 +1,10 @@
-//! Polls a consumer inside the node. Unpacked batches count as memory, and large ones are unpacked in a turn.
+//! Polls a consumer inside the node, and reads the jobs of a take. Unpacked batches count as memory, and large ones are unpacked in a turn.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::share::lease::{LeasedBatches, LeasedRecords};
 use ottla_client::{ConsumedRecord, Consumer};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -22,6 +23,10 @@ use crate::work::WorkOwner;
 const INLINE_BYTES_MAX: usize = 1 << 20;
 /// A header has two bytes in a batch, and this many in a record.
 const HEADER_BYTES: usize = size_of::<(Str, Option<Bytes>)>();
+
+/// Locked jobs wait so long for memory, because a release costs them a delivery.
+const JOBS_PATIENCE: Duration = Duration::from_secs(5);
+const JOBS_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) enum PollFault {
     Client(ottla_client::Error),
@@ -64,12 +69,38 @@ pub(crate) async fn poll(
     Ok(Vec::new())
 }
 
+/// Reads the jobs of a take. Also returns the reason if a batch stays closed.
+pub(crate) async fn unpack_jobs(
+    batches: &LeasedBatches,
+    (node, owner): (&StartedNode, &WorkOwner),
+) -> (LeasedRecords, Option<HttpError>) {
+    let (deadline, mut is_long) = (node.env.now() + JOBS_PATIENCE, false);
+    loop {
+        let mut opener = CountingOpener::new(&node.memory, is_long);
+        opener.later_bytes_max = usize::MAX;
+        let unpacking = async { batches.unpack(&mut |head, all| opener.open(head, all)) };
+        let taken = node.workers.work(owner, is_long).run(unpacking).await;
+        let may_pass =
+            |error: &HttpError| error.status.is_server_error() && node.env.now() < deadline;
+        match opener.refusal {
+            Some(_) if !is_long => is_long = true,
+            Some(error) if may_pass(&error) => {
+                drop(taken);
+                node.env.sleep(JOBS_PAUSE).await;
+            }
+            refusal => return (taken, refusal),
+        }
+    }
+}
+
 /// Unpacks the batches of one poll. After the first that it leaves for later it opens no other, so the consumer
 /// finishes its open batches and frees their memory.
 struct CountingOpener<'a> {
     memory: &'a Arc<HttpMemory>,
     /// The bytes that the next batch may have.
     bytes_max: usize,
+    /// The same for all batches behind the first. A poll can leave them for the next one.
+    later_bytes_max: usize,
     refusal: Option<HttpError>,
 }
 
@@ -77,7 +108,7 @@ impl<'a> CountingOpener<'a> {
     fn new(memory: &'a Arc<HttpMemory>, is_long: bool) -> CountingOpener<'a> {
         let most = memory.limit_bytes / 2;
         let bytes_max = if is_long { most } else { most.min(INLINE_BYTES_MAX) };
-        CountingOpener { memory, bytes_max, refusal: None }
+        CountingOpener { memory, bytes_max, later_bytes_max: INLINE_BYTES_MAX, refusal: None }
     }
 
     fn open(
@@ -112,7 +143,7 @@ impl<'a> CountingOpener<'a> {
         let records = RecordRefs::new(header, &body).map_while(Result::ok);
         let bytes = body.len() + records.map(|one| one.headers_count).sum::<usize>() * HEADER_BYTES;
         let left = self.bytes_max.checked_sub(bytes).ok_or(OpenFault::TooLarge)?;
-        self.bytes_max = left.min(INLINE_BYTES_MAX);
+        self.bytes_max = left.min(self.later_bytes_max);
         if codec == Compression::None && bytes <= INLINE_BYTES_MAX {
             return Ok(body);
         }

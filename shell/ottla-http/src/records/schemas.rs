@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::acl::{AclOperation, AclResourceType};
-use ottla_schema::registry::{SchemaDraft, Subject, VersionChoice};
+use ottla_schema::registry::{
+    Registry, RegistryCode, RegistryError, SchemaDraft, SoftDeleted, Subject, SubjectVersion,
+    VersionChoice,
+};
 use ottla_schema::{ParsedSchema, SchemaFormat};
 use serde_json::json;
 
@@ -117,8 +120,11 @@ impl<'a> WriterSchemas<'a> {
                 (subject, VersionChoice::Number(number))
             }
         };
-        let (version, parsed) = registry.version(&subject, version).await?;
-        Ok(WriterSchema::new(version, parsed))
+        let reading = registry.read(|known| {
+            let version = version_in_any_context(known, &subject, version)?;
+            known.parsed(&version).map(|parsed| WriterSchema::new(version, parsed))
+        });
+        Ok(reading.await?)
     }
 
     /// The subject itself, or the one that it is an alias of. An alias gives no rights.
@@ -139,6 +145,7 @@ impl<'a> WriterSchemas<'a> {
         let (call, node) = (self.call, self.call.node()?);
         let draft = serde_json::from_value(json!({"schema": text, "schemaType": format.name()}));
         let draft: SchemaDraft = draft.map_err(|error| HttpError::new(422, error.to_string()))?;
+        let _place = node.schemas()?.place_of(format!("{:?}", call.caller)).await?;
         let (found, has_written) =
             node.schemas()?.write(|registry| registry.register(subject, &draft, false)).await?;
         if has_written {
@@ -150,10 +157,35 @@ impl<'a> WriterSchemas<'a> {
     }
 }
 
-/// A schema of a request, which has no references. Call it inside a turn.
-pub(crate) fn parse(format: SchemaFormat, text: &str) -> HttpResult<ParsedSchema> {
-    let wrong = |fault: String| HttpError::new(42205, format!("the schema is wrong: {fault}"));
-    ottla_env::contained(|| ParsedSchema::parse(format, text, &[]))
-        .map_err(|panicked| wrong(panicked.to_string()))?
-        .map_err(|error| wrong(error.to_string()))
+/// As the registry's route, it finds a subject that only one other context has. A subject that is elsewhere is never called
+/// missing, because its records would then be stored as plain JSON.
+fn version_in_any_context(
+    known: &Registry,
+    subject: &Subject,
+    choice: VersionChoice,
+) -> Result<SubjectVersion, RegistryError> {
+    let found = known.version(&known.in_any_context(subject), choice, SoftDeleted::Hidden);
+    found.map_err(|error| match known.namesakes(subject).first() {
+        Some(other) if error.code == RegistryCode::NoSubject => {
+            RegistryCode::Malformed.because(format!(
+                "the subject {subject} does not exist, but {other} does; send the subject that you mean, or the type JSON"
+            ))
+        }
+        _ => error,
+    })
+}
+
+/// A schema of a request, which has no references.
+pub(crate) async fn parse(
+    call: &HttpCall,
+    format: SchemaFormat,
+    text: &str,
+) -> HttpResult<ParsedSchema> {
+    let registry = call.node()?.schemas()?;
+    let _place = registry.place_of(format!("{:?}", call.caller)).await?;
+    let parsed = registry.read(|known| known.parse_alone(format, text)).await;
+    parsed.map_err(|error| match error.code {
+        RegistryCode::InvalidSchema => HttpError::new(42205, error.message),
+        _ => error.into(),
+    })
 }

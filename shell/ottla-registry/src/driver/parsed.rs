@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use ottla_schema::ParsedSchema;
 use ottla_schema::registry::{
-    Registry, RegistryCode, RegistryError, SchemaGuid, SoftDeleted, Subject, SubjectVersion,
-    VersionChoice,
+    Registry, RegistryCode, RegistryError, SchemaGuid, Subject, SubjectVersion,
 };
 
 use super::SchemaRegistry;
@@ -64,22 +63,6 @@ impl SchemaRegistry {
             let (version, more) = choose(registry)?;
             registry.parsed(&version).map(|parsed| ((version, parsed), more))
         })
-    }
-
-    /// A version of a subject, such as the latest.
-    ///
-    /// # Errors
-    /// If the subject or the version does not exist.
-    pub async fn version(
-        &self,
-        subject: &Subject,
-        choice: VersionChoice,
-    ) -> Result<ParsedVersion, RegistryError> {
-        self.read(|registry| {
-            let version = registry.version(subject, choice, SoftDeleted::Hidden)?;
-            registry.parsed(&version).map(|parsed| (version, parsed))
-        })
-        .await
     }
 }
 

@@ -8,7 +8,6 @@ use ottla_client::Error;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, Record, batches, records, verify_crc};
 use ottla_schema::registry::{Registry, RegistryError};
-use parking_lot::RwLockWriteGuard;
 
 use super::{Replayed, SchemaRegistry};
 use crate::aside::aside;
@@ -38,8 +37,6 @@ const TRUSTED_FOR: Duration = Duration::from_secs(1);
 const TRUSTED_AFTER_FAILURE: Duration = Duration::from_secs(15);
 /// Time limit for a look that the answer can do without.
 const REFRESH_MAX: Duration = Duration::from_secs(1);
-/// Time limit for one wait until nobody reads the state.
-const STATE_PATIENCE: Duration = Duration::from_millis(500);
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// Most skipped records of one fetch that are logged.
 const WARNINGS_MAX: usize = 5;
@@ -77,13 +74,9 @@ impl SchemaRegistry {
         }
     }
 
-    /// Fails with a retriable error while a long check holds the state, so that other readers get their turn.
-    fn state_to_change(&self) -> Result<RwLockWriteGuard<'_, Option<Replayed>>, Error> {
-        let waiting = || aside(|| self.replayed.try_write_for(STATE_PATIENCE));
-        self.replayed.try_write().or_else(waiting).ok_or_else(|| Error::Timeout {
-            doing: "the wait for a long check of a schema or a record".to_owned(),
-            after: STATE_PATIENCE,
-        })
+    /// A replay copies the state if a snapshot of it lives.
+    fn change_state<T>(&self, change: impl FnOnce(&mut Option<Replayed>) -> T) -> T {
+        aside(|| change(&mut self.replayed.write()))
     }
 
     fn trust_for(&self, time: Duration) {
@@ -101,18 +94,16 @@ impl SchemaRegistry {
     async fn read_to_end(&self, reader: &mut SchemaReader) -> Result<(), Error> {
         let Some((id, end)) = self.topic.end().await? else {
             reader.loading = None;
-            *self.state_to_change()? = Some(self.empty(None, 0));
+            if self.state().is_none_or(|known| known.topic_id.is_some()) {
+                let _old = self.change_state(|state| state.replace(self.empty(None, 0)));
+            }
             return Ok(());
         };
         // The topic may have been created anew, or have lost records in an unclean election.
         let continues = |known: &Replayed| known.topic_id == Some(id) && known.next_offset <= end;
         reader.loading.take_if(|loading| !continues(loading));
         if reader.loading.is_none() {
-            let known = self
-                .state()
-                .as_ref()
-                .filter(|known| continues(known))
-                .map(|known| known.next_offset);
+            let known = self.state().filter(continues).map(|known| known.next_offset);
             if let Some(from) = known
                 && self.follow(from, end).await?
             {
@@ -129,7 +120,7 @@ impl SchemaRegistry {
                 None => return Err(self.behind()),
             }
         }
-        let _old = std::mem::replace(&mut *self.state_to_change()?, reader.loading.take());
+        let _old = self.change_state(|state| std::mem::replace(state, reader.loading.take()));
         Ok(())
     }
 
@@ -146,7 +137,7 @@ impl SchemaRegistry {
             let Some(fetched) = fetched.filter(|one| one.present == one.next_offset - from) else {
                 return Ok(false);
             };
-            self.state_to_change()?.iter_mut().for_each(|replayed| replayed.replay(&fetched));
+            self.change_state(|state| state.iter_mut().for_each(|known| known.replay(&fetched)));
             from = fetched.next_offset;
         }
         Ok(true)
@@ -168,7 +159,9 @@ impl SchemaRegistry {
     }
 
     fn empty(&self, topic_id: Option<Uuid>, next_offset: i64) -> Replayed {
-        Replayed { registry: Registry::new(self.options.default_level), topic_id, next_offset }
+        let registry =
+            Registry::new(self.options.default_level).with_cache(self.budget.cache_bytes);
+        Replayed { registry, topic_id, next_offset }
     }
 }
 

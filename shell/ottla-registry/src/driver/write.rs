@@ -17,6 +17,8 @@ use crate::topic::Asking;
 
 /// A change retries for this long. Clients of the registry wait for 30 s or more.
 const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+/// A writer whose decision takes longer lets the others write while it decides again.
+const SLOW_DECISION: Duration = Duration::from_millis(250);
 
 /// The batch that the log has at the offset for which ours was made.
 enum OffsetHolder {
@@ -36,16 +38,18 @@ impl SchemaRegistry {
         decide: impl Fn(&Registry) -> Result<RegistryChange<T>, RegistryError>,
     ) -> Result<(T, bool), RegistryError> {
         let deadline = self.topic.now() + WRITE_PATIENCE;
-        let (mut turn, mut is_checked) = (None, false);
+        let (mut turn, mut is_checked, mut is_slow) = (None, false, false);
         loop {
             self.catch_up().await?;
+            let known = self.state().ok_or_else(|| super::unavailable(&Error::Closed))?;
+            let end = known.topic_id.map(|_| known.next_offset);
             let deciding = || {
-                self.state().as_ref().map(|known| {
-                    (decide(&known.registry), known.topic_id.map(|_| known.next_offset))
-                })
+                let began = self.topic.now();
+                let change = self.budget.run(known.registry, &decide)?;
+                Some((change, self.topic.now().since(began)))
             };
-            let decided = self.questions.run(deciding).ok_or_else(super::busy)?;
-            let (change, end) = decided.ok_or_else(|| super::unavailable(&Error::Closed))?;
+            let (change, took) = self.questions.run(deciding).flatten().ok_or_else(super::busy)?;
+            is_slow |= took > SLOW_DECISION;
             let RegistryChange { records, reply } = change?;
             if records.is_empty() {
                 return Ok((reply, false));
@@ -57,11 +61,18 @@ impl SchemaRegistry {
             if turn.is_none() {
                 turn = self.writer.try_lock().ok();
             }
-            if turn.is_none() {
-                // The writer before us outdates this decision.
+            let has_waited = turn.is_none();
+            if has_waited {
                 turn = Some(self.writer.lock().await);
-            } else if self.commit(end, &records, &mut is_checked, deadline).await? {
+            }
+            // The writer before us has probably outdated this decision.
+            let is_outdated =
+                has_waited && self.state().is_none_or(|now| Some(now.next_offset) != end);
+            if !is_outdated && self.commit(end, &records, &mut is_checked, deadline).await? {
                 return Ok((reply, true));
+            }
+            if is_slow {
+                turn = None;
             }
         }
     }

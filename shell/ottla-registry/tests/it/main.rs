@@ -194,6 +194,19 @@ fn a_registry_that_cannot_read_does_not_guess() {
     });
 }
 
+/// Goal: a change is carried out while another caller's long question runs, and that question keeps its state.
+#[test]
+fn a_long_question_holds_up_no_change() {
+    World::run(1, async |world| {
+        let registry = world.registry();
+        assert_eq!(register(&registry, "a").await, Ok(1));
+        let held = registry.work(|known| Ok(known.clone())).expect("it is loaded");
+        assert_eq!(register(&registry, "b").await, Ok(2));
+        let counts = [ids(&held), registry.read(ids).await].map(|all| all.map(|all| all.len()));
+        assert_eq!(counts, [Ok(1), Ok(2)]);
+    });
+}
+
 /// A batch with an empty string of this schema.
 fn batch(id: u8) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions::default());

@@ -140,6 +140,7 @@ impl LoneSettings {
             default_level: CompatibilityLevel::from_name(&level.to_ascii_uppercase()).ok_or_else(|| {
                 format!("schema.compatibility.level is {level:?}; it takes a level such as BACKWARD or NONE")
             })?,
+            memory_bytes: usual.memory_bytes,
         })
     }
 

@@ -178,11 +178,16 @@ async fn schema_of(
     let schema = WriterSchemas::new(call).find(&subject, Some(format), choice).await?;
     if let (Some(id), Some(text)) = (id, text)
         && text != schema.parsed.canonical()
-        // A text with references does not parse alone.
-        && schemas::parse(format, text).is_ok_and(|own| own.normalized() != schema.parsed.normalized())
     {
-        let text = format!("{name}_schema is not schema {id}; send only one of them");
-        return Err(HttpError::new(42205, text));
+        match Box::pin(schemas::parse(call, format, text)).await {
+            Ok(own) if own.normalized() != schema.parsed.normalized() => {
+                let text = format!("{name}_schema is not schema {id}; send only one of them");
+                return Err(HttpError::new(42205, text));
+            }
+            Err(error) if error.status.is_server_error() => return Err(error),
+            // A text with references does not parse alone.
+            _ => {}
+        }
     }
     Ok(Some(schema))
 }

@@ -27,7 +27,9 @@ impl WriterSchemas<'_> {
         }
         let parsed = match (choice, format) {
             (SchemaChoice::Id(id), _) => self.any_with_id(*id, &Subject::new(named)).await?.parsed,
-            (SchemaChoice::Text(text), Some(format)) => Arc::new(parse(format, text)?),
+            (SchemaChoice::Text(text), Some(format)) => {
+                Arc::new(parse(self.call, format, text).await?)
+            }
             _ => {
                 let text = "this subject_name_strategy needs schema_id, or schema with its type";
                 return Err(HttpError::new(400, text));

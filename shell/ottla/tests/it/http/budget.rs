@@ -106,3 +106,40 @@ fn a_client_may_send_its_whole_stream_before_it_reads() {
     let offset = |line: &str| serde_json::from_str::<Value>(line).unwrap()["offset"].as_u64();
     assert!(text.lines().map(offset).eq((0..COUNT as u64).map(Some)), "{:?}", text.lines().last());
 }
+
+#[test]
+fn a_take_unpacks_only_the_batches_that_fit_and_names_one_that_is_too_large() {
+    let node = WebNode::start(&[BUDGET]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    node.run("config set ottla.share.retry.backoff.ms=0 --group g");
+    write_packed(&node, &[(0, 80), (0, 80), (0, 200)]);
+    let take = || client.send("POST", "/queues/g/take", r#"{"topic": "t", "max": 1000}"#);
+    let mut next = 0;
+    while next < 160 {
+        let answer = take().expect(200);
+        let jobs = answer["jobs"].as_array().unwrap();
+        assert!((1..=80).contains(&jobs.len()), "{}", jobs.len());
+        for job in jobs {
+            assert_eq!(job["offset"], next);
+            next += 1;
+        }
+        let accept = json!({"accept": Vec::from_iter(jobs.iter().map(|job| &job["id"]))});
+        client.send("POST", "/queues/g/acknowledge", &accept.to_string()).expect(200);
+    }
+    let refusal = take().expect(422).to_string();
+    assert!(refusal.contains("the batch at offset 160 needs more than 8 MiB"), "{refusal}");
+}
+
+#[test]
+fn a_new_schema_must_fit_into_half_of_the_budget() {
+    let node = WebNode::start(&[BUDGET]);
+    let register = |subschemas: usize| {
+        let schema = json!({"anyOf": vec![json!({}); subschemas]}).to_string();
+        let body = json!({"schemaType": "JSON", "schema": schema}).to_string();
+        node.client().send("POST", "/subjects/s/versions", &body)
+    };
+    let refusal = register(50_000).expect(422).to_string();
+    assert!(refusal.contains("raise ottla.memory.budget"), "{refusal}");
+    register(2000).expect(200);
+}

@@ -152,6 +152,36 @@ fn a_record_gets_the_schema_of_its_subject() {
 }
 
 #[test]
+fn a_record_is_never_plain_json_if_its_subject_is_in_another_context() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "t", 1);
+    let register = |subject: &str| {
+        let body = json!({"schema": r#""long""#}).to_string();
+        client.send("POST", &format!("/subjects/{subject}/versions"), &body).expect(200);
+    };
+    let write = |value: Value| {
+        let body = json!({"entries": [{"id": "a", "value": value}]}).to_string();
+        let answer = client.send("POST", &node.v3("/topics/t/records:batch"), &body).expect(207);
+        let value = &answer["successes"][0]["value"];
+        json!([value["type"], value["subject"], answer["failures"][0]["error_code"]])
+    };
+    let plain = || json!({"data": 1});
+    assert_eq!(write(plain()), json!(["JSON", null, null]));
+    register(":.eu:t-value");
+    assert_eq!(write(plain()), json!(["AVRO", ":.eu:t-value", null]));
+    register(":.us:t-value");
+    assert_eq!(write(plain()), json!([null, null, 400]));
+    assert_eq!(
+        write(json!({"subject": ":.us:t-value", "data": 1})),
+        json!(["AVRO", ":.us:t-value", null])
+    );
+    assert_eq!(write(json!({"type": "JSON", "data": 1})), json!(["JSON", null, null]));
+    node.run("config set confluent.schema.validation.context.name=asia --topic t");
+    assert_eq!(write(plain()), json!([null, null, 400]));
+}
+
+#[test]
 fn single_records_without_a_key_take_turns_among_the_partitions() {
     let node = WebNode::start(&[]);
     let client = node.client().with(JSON_RECORDS);
