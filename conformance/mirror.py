@@ -315,7 +315,7 @@ def rights(folder: Path) -> None:
         for operation, resource in [("write", "--topic new"), ("write", "--topic __ottla_mirror_m"), ("write", "--transactional-id ottla-mirror-m"), ("read", "--group readers")]:
             ottla(f"acl allow ANONYMOUS --operation all {resource} {there}")
             ottla(f"acl deny ANONYMOUS --operation {operation} {resource} {there}")
-            assert "the mirror may not" in ottla(dry_run, code=1), resource
+            assert "FAULT" in ottla(dry_run, code=1), resource
             ottla(f"acl delete ANONYMOUS {there}")
     print("rights: ACLs and quotas arrive, and each denial fails the copy and the dry run")
 

@@ -250,10 +250,13 @@ fn the_flag_for_dead_letters_creates_a_topic_that_is_missing_and_needs_the_featu
         ottla consume dlq.left --from beginning -n 1
         ottla scripts link . > /dev/null
         ./kafka-features.sh --bootstrap-server $B downgrade --feature share.version=1 > /dev/null
-        ottla queue work jobs --exit --dead-letters -- true 2>&1 || echo $?"#,
+        ottla queue work jobs --exit --dead-letters -- true 2>&1 || echo $?
+        echo b | ottla produce jobs
+        ottla queue work jobs --exit -- sh -c 'exit 65' 2>&1 | grep -o 'and dropped'"#,
         "a
 error: this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`
 2
+and dropped
 ",
     );
 }

@@ -36,7 +36,12 @@ impl WorkerSettings {
             entries => entries?,
         };
         let delivery_limit = number_in(&entries, "share.delivery.count.limit");
-        Ok(Some(WorkerSettings { own: super::own_among(entries), delivery_limit }))
+        let mut own = super::own_among(entries);
+        // The worker must not call a record kept that the brokers drop.
+        if setting(&own, DEAD_LETTER_KEY).is_some() && !writes_letters(admin).await? {
+            own.retain(|(key, _)| *key != DEAD_LETTER_KEY);
+        }
+        Ok(Some(WorkerSettings { own, delivery_limit }))
     }
 
     pub(super) fn dead_letter_topic(&self) -> Option<Str> {
@@ -89,7 +94,11 @@ pub(super) async fn set_dead_letters(
     named: Option<&str>,
 ) -> CommandResult<()> {
     let known = settings.and_then(WorkerSettings::dead_letter_topic);
-    check_feature(admin).await?;
+    if !writes_letters(admin).await? {
+        return Err(Failure::Input(
+            "this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`".to_owned(),
+        ));
+    }
     if let Some(known) = known.as_ref().filter(|known| named.is_none_or(|named| named == &***known))
     {
         // A migration copies the group's setting, and may leave its topic behind.
@@ -130,8 +139,8 @@ pub(super) async fn set_dead_letters(
     }
 }
 
-/// Below this level the brokers accept the settings, and write no letter.
-async fn check_feature(admin: &Admin<OsEnv>) -> CommandResult<()> {
+/// Below `share.version` 2 the brokers accept the settings, and write no letter.
+async fn writes_letters(admin: &Admin<OsEnv>) -> CommandResult<bool> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -140,12 +149,7 @@ async fn check_feature(admin: &Admin<OsEnv>) -> CommandResult<()> {
     let answer = admin.client().retry(Target::Any, &request, |_| Ok(())).await?;
     let is_low =
         |one: &FinalizedFeatureKey| &*one.name == "share.version" && one.max_version_level < 2;
-    match answer.finalized_features.iter().any(is_low) {
-        true => Err(Failure::Input(
-            "this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`".to_owned(),
-        )),
-        false => Ok(()),
-    }
+    Ok(!answer.finalized_features.iter().any(is_low))
 }
 
 /// The brokers accept any name, and then write no letter to a topic without their prefix.
