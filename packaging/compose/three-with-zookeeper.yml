@@ -5,6 +5,7 @@ x-broker: &broker
     zookeeper: { condition: service_healthy }
   environment:
     KAFKA_ZOOKEEPER_CONNECT: zookeeper:22181/shop
+    OTTLA_BALANCE: "on"
   healthcheck:
     test: nc -z localhost 9092 && pgrep -f 'kafk[a]' && kafka-topics --list --zookeeper zookeeper:22181
     interval: 2s

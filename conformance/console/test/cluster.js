@@ -12,6 +12,16 @@ consoleTest('cluster: nodes, disks and the quorum', async ({ page, cluster, open
   await check()
 })
 
+consoleTest('cluster: the balancer', { only: 'one' }, async ({ page, cluster, open, check }) => {
+  await cluster.ottla(['config', 'set', 'ottla.balance.interval.ms=200'])
+  await open('/console/cluster')
+  await page.getByRole('link', { name: "The balancer's moves" }).click()
+  await shows(page, 'The balancer only advises.')
+  await shows(page, 'No move is planned or under way.')
+  await check()
+  await cluster.ottla(['config', 'unset', 'ottla.balance.interval.ms'])
+})
+
 // kafkajs begins no transaction while any partition lacks a leader.
 consoleTest('cluster: an open transaction', { only: 'one' }, async ({ page, cluster, open, check, t }) => {
   await cluster.ottla(['topic', 'create', 'open', '-r', 1])

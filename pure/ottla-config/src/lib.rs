@@ -89,5 +89,6 @@ pub use setting::{Setting, SettingOrigin};
 pub use share_settings::ShareOffsetReset;
 pub use snapshot::{BrokerConfig, ConfigError, Remark, data_dir, metadata_dir_choices, remarks};
 pub use value::{
-    ClassName, CleanupPolicy, CompressionType, ConfigValue, FlushMode, Password, TimestampType,
+    BalanceMode, ClassName, CleanupPolicy, CompressionType, ConfigValue, FlushMode, Password,
+    TimestampType,
 };

@@ -189,6 +189,17 @@ words! {
     }
 }
 
+words! {
+    /// The work of the active controller's balancer.
+    BalanceMode {
+        Off = "off",
+        /// It plans, and the console shows the moves.
+        Advise = "advise",
+        /// It carries the moves out.
+        On = "on",
+    }
+}
+
 /// Checks a value of a key, with Kafka's error messages. `name` is the key as the user wrote it.
 pub(crate) fn verify(def: &KeyDef, name: &str, text: Option<&str>) -> Result<(), Invalid> {
     let Some(text) = text.map(str::trim) else {

@@ -1,6 +1,7 @@
 //! The struct of each page. Its template has the same name.
 
 pub mod access;
+pub mod balance;
 pub mod cluster;
 pub mod flow;
 pub mod groups;

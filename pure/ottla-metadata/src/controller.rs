@@ -28,6 +28,7 @@ mod after_crash;
 mod alter_partition;
 mod assign_dirs;
 mod assignment;
+mod balance;
 mod bootstrap;
 mod config_changes;
 mod configs;
@@ -65,6 +66,7 @@ mod update_features;
 mod updates;
 
 pub use account::{Cause, LogLine, account};
+pub use balance::BalancerChange;
 pub use bootstrap::BOOTSTRAP_NAME;
 pub use internal_topics::NewInternalTopic;
 pub use later_logs::{EPOCHS_SKIPPED, report_later_logs};
@@ -107,6 +109,8 @@ pub enum ControllerCommand {
     ElectLeaders(ElectLeadersRequest),
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
+    /// Begins and cancels reassignments for the balancer.
+    Balance(Vec<BalancerChange>),
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
     UnregisterBroker(UnregisterBrokerRequest),
     RegisterController(ControllerRegistrationRequest),
@@ -159,6 +163,8 @@ pub enum ControllerReply {
     ElectLeaders(ElectLeadersResponse),
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
+    /// One result per change, in the order of the command.
+    Balanced(Vec<Result<(), Refusal>>),
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     UpdateFeatures(UpdateFeaturesResponse),
     Remaining(usize),
@@ -281,6 +287,7 @@ impl Controller {
                 reassign::alter(image, soft, &request)
             }
             ControllerCommand::ListPartitionReassignments(asked) => reassign::list(image, &asked),
+            ControllerCommand::Balance(changes) => balance::change(image, soft, changes),
             ControllerCommand::AssignReplicasToDirs(request) => {
                 assign_dirs::assign(image, soft, &request)
             }

@@ -8,7 +8,6 @@
 //! - [`rights::of`]: the operations that each API needs.
 //! - [`quota::of_client`]: the limit that holds for a client.
 //! - [`snapshot::records`]: converts an image into the records of a snapshot.
-//! - [`balance::propose`]: proposes moves of replicas that balance the cluster.
 //! - [`controller::Controller`]: the replicated state machine. It takes a command and returns records and
 //!   a reply. Only `replay` changes replicated state.
 //!
@@ -33,8 +32,6 @@ pub mod rights;
 pub mod quota;
 
 pub mod snapshot;
-
-pub mod balance;
 
 pub mod controller;
 

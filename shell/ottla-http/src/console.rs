@@ -36,6 +36,8 @@ mod schemas;
 
 mod cluster;
 
+mod balance;
+
 mod access;
 
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
@@ -49,6 +51,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     routes.extend(flow::routes(&watches));
     routes.extend(schemas::routes());
     routes.extend(cluster::routes(&watches));
+    routes.push(balance::route());
     routes.extend(access::routes());
     routes.extend(topic::routes());
     routes.extend(records::routes());

@@ -24,6 +24,7 @@ const USAGE: &str =
               compaction, queues: the same with transactional clients, groups of KIP-848, the log
               cleaner, or the workers of a share group;
               operator: clusters whose operator replaces, restores and mixes up disks, and moves replicas;
+              balance: clusters with the balancer on, in which a broker joins, one dies and a disk fills;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
   --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues and operator (1)
@@ -192,6 +193,7 @@ fn height(word: &str) -> Result<Height, String> {
         "quorum" => Ok(Height::Quorum),
         "partition" => Ok(Height::Partition),
         "controller" => Ok(Height::Controller),
+        "balance" => Ok(Height::Balance),
         "swarm" => Ok(Height::Swarm(1)),
         "transactions" => Ok(Height::Transactions(1)),
         "consumers" => Ok(Height::Consumers(1)),
@@ -199,7 +201,7 @@ fn height(word: &str) -> Result<Height, String> {
         "queues" => Ok(Height::Queues(1)),
         "operator" => Ok(Height::Operator(1)),
         _ => Err(format!(
-            "--height is swarm, transactions, consumers, compaction, queues, operator, quorum, \
+            "--height is swarm, transactions, consumers, compaction, queues, operator, balance, quorum, \
              partition, controller, broker, log, log-life or group-life, not {word}"
         )),
     }

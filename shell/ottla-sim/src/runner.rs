@@ -7,8 +7,8 @@ use crate::checkers::Violation;
 use crate::node::Flush;
 use crate::scenarios::swarm::Focus;
 use crate::scenarios::{
-    ScenarioReport, controller, group_life, log_life, log_power_cut, partition, power_cut, quorum,
-    swarm,
+    ScenarioReport, balance, controller, group_life, log_life, log_power_cut, partition, power_cut,
+    quorum, swarm,
 };
 
 /// The part of the system that is simulated.
@@ -40,6 +40,8 @@ pub enum Height {
     Queues(u8),
     /// A cluster whose operator replaces, restores and mixes up disks, and moves replicas.
     Operator(u8),
+    /// A cluster with the balancer on, in which a broker joins, one dies and a disk fills.
+    Balance,
 }
 
 impl Height {
@@ -52,6 +54,7 @@ impl Height {
             Height::Quorum => "quorum".to_owned(),
             Height::Partition => "partition".to_owned(),
             Height::Controller => "controller".to_owned(),
+            Height::Balance => "balance".to_owned(),
             Height::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Height::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Height::Compaction(nodes) => format!("compaction --nodes {nodes}"),
@@ -131,6 +134,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Height::Quorum => from_quorum(quorum::run(seed)),
         Height::Partition => from_partition(partition::run(seed)),
         Height::Controller => from_controller(controller::run(seed)),
+        Height::Balance => balance::run(seed, plan.flush),
         Height::Swarm(nodes) => swarm(nodes, Focus::Records),
         Height::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Height::Consumers(nodes) => swarm(nodes, Focus::Consumers),

@@ -1,6 +1,7 @@
 //! Scenarios. Each builds a simulated system from a seed, injects faults, and returns the violations that its checkers
 //! report.
 
+pub mod balance;
 pub mod controller;
 pub mod group_life;
 pub mod log_life;

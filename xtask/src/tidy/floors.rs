@@ -13,6 +13,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-sasl", 0),
     ("pure", "ottla-schema", 1),
     ("pure", "ottla-queue", 1),
+    ("pure", "ottla-balance", 1),
     ("pure", "ottla-raft", 1),
     ("pure", "ottla-metadata", 1),
     ("pure", "ottla-replica", 2),

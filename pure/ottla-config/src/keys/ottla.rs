@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::check::{Check, at_least};
 use crate::gateway::PublishedPort;
-use crate::value::FlushMode;
+use crate::value::{BalanceMode, FlushMode};
 
 /// Kafka's names of the metadata.version levels. The first one is level 7.
 pub const METADATA_VERSIONS: &[&str] = &[
@@ -65,6 +65,14 @@ keys! {
             ReadOnly, Medium;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
+        /// With `on`, the active controller moves replicas and leaders by itself: away from absent brokers and full disks,
+        /// and until brokers have equal shares. With `advise` it only plans, and the console shows the moves.
+        balance: BalanceMode = "advise", Check::OneOf(&["off", "advise", "on"]), "ottla.balance", ClusterWide, High;
+        /// Time between two plans of the balancer. Its other waits are multiples of this time.
+        balance_interval_ms: i64 = "60000", Check::Between(100, 86_400_000), "ottla.balance.interval.ms",
+            ClusterWide, Low;
+        /// Time for which a broker may be down before the balancer makes its replicas anew on other brokers.
+        balance_absent_ms: i64 = "1800000", at_least(0), "ottla.balance.absent.ms", ClusterWide, Medium;
         /// File to which this node appends its audit log: logins, denials and changes, as lines of JSON.
         audit_file: Option<String> = null, Check::NonEmpty, "ottla.audit.file", ReadOnly, Medium;
         /// Topic to which this node writes its audit log. The node creates it if needed.

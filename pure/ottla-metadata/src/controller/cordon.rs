@@ -1,6 +1,9 @@
 //! Updates a broker's registration as soon as its `cordoned.log.dirs` changes (KIP-1066). The broker's next
 //! heartbeat would do the same, but requests may arrive before that.
 
+use ottla_protocol::Str;
+use ottla_protocol::messages::ConfigRecord;
+
 use super::fencing;
 use crate::image::{ALL_LOG_DIRS, CORDONED_LOG_DIRS, MetadataImage, ResourceType};
 use crate::record::MetadataRecord;
@@ -30,4 +33,17 @@ pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     });
     let changes: Vec<MetadataRecord> = changes.collect();
     records.extend(changes);
+}
+
+/// The record that deletes the setting of a broker, if it has one.
+pub(super) fn lift(image: &MetadataImage, id: i32) -> Option<MetadataRecord> {
+    image.configs.broker(id).get(CORDONED_LOG_DIRS)?;
+    let record = ConfigRecord {
+        resource_type: ResourceType::Broker.code(),
+        resource_name: Str::from(id.to_string()),
+        name: Str::from_static(CORDONED_LOG_DIRS),
+        value: None,
+        ..Default::default()
+    };
+    Some(record.into())
 }

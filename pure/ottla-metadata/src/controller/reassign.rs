@@ -77,7 +77,7 @@ pub(super) fn alter(
     ControllerDecision { records, reply: ControllerReply::AlterPartitionReassignments(response) }
 }
 
-fn alter_one(
+pub(super) fn alter_one(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     name: &Str,

@@ -9,10 +9,10 @@ use ottla_protocol::messages::RegisterBrokerRecord;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use ottla_protocol::{ErrorCode, RawTaggedField, Str};
 
-use super::later_logs;
 use super::refusal::Refusal;
 use super::updates::{self, Movement, UpdateProgress};
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MAX, fencing};
+use super::{cordon, later_logs};
 use crate::image::{BrokerRegistration, METADATA_VERSION, MetadataImage, PartitionId, directory};
 use crate::log_report;
 use crate::record::MetadataRecord;
@@ -60,7 +60,10 @@ pub(super) fn register(
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
     let has_crashed = request.unknown_tagged_fields.contains(&crashed_field());
+    // The node that was decommissioned has left, and these disks know nothing of it.
+    let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
+    records.extend(cordon::lift(image, id).filter(|_| is_successor));
     if same.is_none() {
         soft.sessions.begin(id, broker_epoch, now_ms, unfence);
         soft.logs.begin(id, broker_epoch, sends_reports, now_ms);

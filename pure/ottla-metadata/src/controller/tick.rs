@@ -3,6 +3,7 @@
 //! writes a no-op record into an idle log. A tick does only one of these, so that the next one sees its
 //! result.
 
+use ottla_config::BalanceMode;
 use ottla_protocol::messages::NoOpRecord;
 
 use super::leaders::{Leaders, RulesByTopic};
@@ -14,6 +15,9 @@ use crate::record::MetadataRecord;
 
 /// Limit of elections in one tick, as in Kafka.
 pub(super) const ELECTIONS_MAX: usize = 1_000;
+
+/// Longest time between two elections of preferred leaders while the balancer is on.
+const BALANCED_PREFERRED_MS: i64 = 3_000;
 
 /// Times at which periodic work was done last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +38,10 @@ struct Intervals {
 impl Intervals {
     fn of(image: &MetadataImage, soft: &ControllerSoftState) -> Self {
         let config = &soft.config.replication;
-        let preferred = config.leader_imbalance_check_interval_seconds.saturating_mul(1000);
+        let mut preferred = config.leader_imbalance_check_interval_seconds.saturating_mul(1000);
+        if soft.config.ottla.balance == BalanceMode::On {
+            preferred = preferred.min(BALANCED_PREFERRED_MS);
+        }
         let balances = config.auto_leader_rebalance_enable && image.topics.has_not_preferred();
         let has_leaderless = image.topics.without_leader().next().is_some();
         let idle = i64::from(soft.config.quorum.metadata_max_idle_interval_ms);

@@ -12,6 +12,7 @@ use ottla_protocol::ErrorCode;
 use super::StartError;
 use crate::drivers::NodeHandles;
 use crate::drivers::audit;
+use crate::drivers::balancer;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::controller::ControllerDriver;
 use crate::drivers::coordinators::Coordinators;
@@ -112,6 +113,7 @@ pub(super) fn start_cluster_drivers<E: Env>(node: &Node<E>) -> Vec<Task> {
     let mut tasks = node.raft.start();
     tasks.extend(node.metadata.start());
     tasks.extend(node.controller.start());
+    tasks.push(balancer::start(&node.handles(), &node.metadata, &node.controller));
     tasks.extend(node.lifecycle.start());
     tasks.extend(audit::start(
         &node.security.audit,

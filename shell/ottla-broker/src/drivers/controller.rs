@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_balance::BalanceReport;
 use ottla_env::{Env, Task};
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_plant::{Plant, planted};
@@ -22,6 +23,8 @@ use crate::identity::{ConfigCell, NodeIdentity};
 use crate::meters::NodeMeters;
 
 mod elections;
+
+mod reassignments;
 
 mod features;
 
@@ -89,6 +92,8 @@ pub(crate) struct ControllerDriver<E: Env> {
     active: watch::Sender<Option<i32>>,
     /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
     connected: Mutex<BTreeMap<i32, i64>>,
+    /// The result of the balancer's last round.
+    pub(super) balance_report: Mutex<BalanceReport>,
 }
 
 /// A command for the machine.
@@ -128,6 +133,7 @@ impl<E: Env> ControllerDriver<E> {
             queue,
             active,
             connected,
+            balance_report: Mutex::default(),
         })
     }
 
@@ -143,6 +149,11 @@ impl<E: Env> ControllerDriver<E> {
     /// Whether this node is the active controller.
     pub(crate) fn is_active(&self) -> bool {
         self.active.borrow().is_some()
+    }
+
+    /// The epoch in which this node is the active controller, and its changes.
+    pub(super) fn watch_active(&self) -> watch::Receiver<Option<i32>> {
+        self.active.subscribe()
     }
 
     /// Decides a request here. The response is NOT_CONTROLLER if this node does not lead the quorum.

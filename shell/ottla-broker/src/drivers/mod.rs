@@ -39,6 +39,8 @@ pub(crate) mod disk;
 
 pub(crate) mod peers;
 
+pub(crate) mod balancer;
+
 pub(crate) mod repair;
 
 pub(crate) mod cleaner;

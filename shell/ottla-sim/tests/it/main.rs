@@ -1,5 +1,6 @@
 //! Short simulations for `cargo test`. `ottla-sim run` runs longer ones.
 
+mod balance;
 mod broker;
 mod client;
 mod controller;

@@ -10,8 +10,9 @@ mod accept_loss;
 mod elect;
 mod recommission;
 mod health;
-mod moves;
 mod plan;
+mod carry_out;
+mod moves;
 mod start;
 mod status;
 

@@ -280,7 +280,7 @@ fn a_node_joins_takes_its_share_and_leaves() {
     let node = Node::start(join.args(["server", "--join", member, "--data", "four"]));
     cluster.until(&["cluster", "status", "-o", "jsonl"], r#""id":4"#);
     let planned = cluster.out(&["cluster", "rebalance", "--dry-run"]);
-    assert!(planned.contains("t-"), "{planned}");
+    assert!(planned.contains("t-") && planned.contains("topic is spread unevenly"), "{planned}");
     cluster.out(&["cluster", "rebalance"]);
     assert_eq!(cluster.out(&["cluster", "rebalance", "--dry-run"]), "nothing to move\n");
     let described = cluster.out(&["topic", "describe", "t", "-o", "jsonl"]);
@@ -308,6 +308,13 @@ fn a_node_joins_takes_its_share_and_leaves() {
     cluster.until(&["cluster", "decommission", "4"], "node 4 has left");
     assert_eq!(cluster.run(&["cluster", "decommission", "4"]).code, Some(5));
     assert_eq!(cluster.run(&["cluster", "recommission", "4"]).code, Some(5));
+
+    // An empty node under that id is open, and the balancer fills it without a command.
+    let words = ["server", "--join", member, "--data", "new", "--set", "node.id=4"];
+    let _successor = Node::start(ottla(&folder).args(words));
+    cluster.out(&["config", "set", "ottla.balance.interval.ms=100"]);
+    cluster.until(&["topic", "describe", "t", "-o", "jsonl"], r#""leader":4"#);
+    cluster.wait_until_healthy();
     assert!(cluster.problems().is_empty(), "{:?}", cluster.problems());
     assert_eq!(cluster.out(&["consume", "t", "--exit"]).lines().count(), 3);
     assert_eq!(cluster.stop(), Some(0));

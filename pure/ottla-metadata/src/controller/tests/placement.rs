@@ -199,6 +199,16 @@ fn a_decommissioned_broker_takes_no_replicas() {
     assert_eq!(super::reassign::reassign(&mut world, Some(&[1, 0])), ErrorCode::None);
     world.topic("recommissioned", 12);
     assert!(holds(&world, "recommissioned"));
+    // A node that has left stays closed if it comes back with its disks. An empty one with its id is open.
+    set(&mut world, Some("*"));
+    for (previous_broker_epoch, is_closed) in [(world.epoch_of(0), true), (-1, false)] {
+        let unregister = UnregisterBrokerRequest { broker_id: 0, ..Default::default() };
+        world.run(ControllerCommand::UnregisterBroker(unregister));
+        let request = BrokerRegistrationRequest { previous_broker_epoch, ..registration(0) };
+        world.run(ControllerCommand::RegisterBroker { request, version: 4, unfence: false });
+        let image = world.image();
+        assert_eq!(image.is_closed(image.brokers.get(0).unwrap()), is_closed);
+    }
 }
 
 /// A cluster that is just starting must not store all offsets on its first node. A cluster with a single

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_balance::LoadNotes;
 use ottla_client::NodeBuild;
 use ottla_env::Env;
 use ottla_protocol::findings::NodeFinding;
@@ -22,6 +23,8 @@ use crate::api::findings::findings;
 use crate::log::{self, DataDir};
 use crate::node::Node;
 use crate::partition::registry::{HostedPartition, HostedTopic};
+
+mod load_notes;
 
 /// The file system did not report its size.
 const UNKNOWN_BYTES: i64 = -1;
@@ -62,6 +65,9 @@ pub(crate) async fn handle<E: Env>(
     }
     if NodeBuild::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.push(NodeBuild::own().field());
+    }
+    if LoadNotes::is_asked(&request.unknown_tagged_fields) {
+        unknown_tagged_fields.push(load_notes::of(node, &here).field());
     }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
 }

@@ -2,24 +2,18 @@
 //! the moving: ending this command stops only moves that have not begun. Decommissioning first closes the node to new
 //! replicas, and it stays closed.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
 use clap::Args;
-use ottla_client::admin::{Election, QuorumReplica, ThrottledMoves};
-use ottla_client::{Admin, TopicPartition};
-use ottla_env::Env;
+use ottla_client::Admin;
+use ottla_client::admin::{Election, QuorumReplica};
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
 use serde_json::Value;
 
-use super::plan::{self, MovePlan, PartitionMove};
+use super::carry_out::carry_out;
+use super::plan::{self, MovePlanner};
 use super::{ClusterFlags, CommandResult, Failure, Format};
 use crate::exit::Exit;
 use crate::output;
-
-/// Pause between two looks at the moves in progress.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct Rebalance {
@@ -41,7 +35,7 @@ pub struct Decommission {
 
 #[derive(Debug, Args)]
 struct MoveOptions {
-    /// Only show the moves.
+    /// Only show the moves, each with its reason.
     #[arg(long)]
     dry_run: bool,
     /// Limit for copying replicas, in bytes per second: each broker sends and fetches at most this much.
@@ -55,11 +49,12 @@ struct MoveOptions {
 }
 
 pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> CommandResult {
-    let nobody = BTreeSet::new();
-    if flags.options.dry_run {
-        return show(admin, &nobody, flags.options.output).await;
+    let MoveOptions { dry_run, throttle, at_once, output } = flags.options;
+    let mut planner = MovePlanner::for_balance(admin).await?;
+    if dry_run {
+        return show(&mut planner, output).await;
     }
-    let copied = carry_out(admin, &nobody, &flags.options).await?;
+    let copied = carry_out(&mut planner, throttle, at_once as usize).await?;
     admin.elect_leaders(Election::Preferred, None).await?;
     output::print(&format!("balanced: {copied} replicas copied\n"));
     Ok(Exit::Done)
@@ -74,15 +69,16 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
     if broker.is_none() && voter.is_none() {
         return Err(Failure::NotFound(format!("no node {id} is registered as a broker")));
     }
-    let leaving = BTreeSet::from([id]);
-    if flags.options.dry_run {
-        return show(admin, &leaving, flags.options.output).await;
+    let MoveOptions { dry_run, throttle, at_once, output } = flags.options;
+    let mut planner = MovePlanner::for_leaving(admin, id);
+    if dry_run {
+        return show(&mut planner, output).await;
     }
     if broker.is_some() {
-        refuse_if_too_few(admin, &leaving, id).await?;
+        refuse_if_hindered(&mut planner, id).await?;
         admin.set_broker_closed(id, true).await?;
     }
-    let copied = carry_out(admin, &leaving, &flags.options).await?;
+    let copied = carry_out(&mut planner, throttle, at_once as usize).await?;
     if holds_replicas(admin, id).await? {
         let text = format!(
             "node {id} still holds replicas, because topics were created or nodes failed meanwhile. Run \
@@ -110,28 +106,12 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
 
 /// Fails if the other nodes cannot take all replicas. The node is then not closed either: a closed node that cannot be
 /// emptied would only keep topics from being created with as many replicas as before.
-async fn refuse_if_too_few(
-    admin: &Admin<OsEnv>,
-    leaving: &BTreeSet<i32>,
-    id: i32,
-) -> CommandResult<()> {
-    let moves = plan::propose(admin, leaving, usize::MAX).await?.moves;
-    let freed: BTreeSet<&TopicPartition> =
-        moves.iter().filter(|m| !m.to.contains(&id)).map(|m| &m.partition).collect();
-    let moving = admin.list_reassignments().await?;
-    let topics = admin.list_topics().await?;
-    let stuck = topics.topics.values().flat_map(|topic| {
-        topic.partitions.iter().filter_map(|partition| {
-            let key = TopicPartition::new(topic.name.clone(), partition.index);
-            let leaves = moving.get(&key).is_some_and(|moving| moving.removing.contains(&id));
-            (partition.replicas.contains(&id) && !leaves && !freed.contains(&key)).then_some(key)
-        })
-    });
-    let stuck: Vec<TopicPartition> = stuck.collect();
+async fn refuse_if_hindered(planner: &mut MovePlanner<'_>, id: i32) -> CommandResult<()> {
+    let mut stuck = planner.propose().await?.hindrances;
+    stuck.retain(|one| one.broker == id);
     let Some(first) = stuck.first() else { return Ok(()) };
     Err(Failure::Other(format!(
-        "node {id} was not changed: there are too few other nodes for {} of its replicas, such as that \
-         of {first}. Add a node, or give these topics fewer replicas, and run this again",
+        "node {id} was not changed, because {} of its replicas cannot move. {first}, and run this again",
         stuck.len()
     )))
 }
@@ -168,9 +148,10 @@ async fn holds_replicas(admin: &Admin<OsEnv>, id: i32) -> CommandResult<bool> {
 }
 
 /// Prints all moves that are necessary, without a limit.
-async fn show(admin: &Admin<OsEnv>, leaving: &BTreeSet<i32>, format: Format) -> CommandResult {
-    let MovePlan { moves, silent } = plan::propose(admin, leaving, usize::MAX).await?;
-    name_silent(&silent, &mut BTreeSet::new());
+async fn show(planner: &mut MovePlanner<'_>, format: Format) -> CommandResult {
+    let proposal = planner.propose().await?;
+    proposal.name_hindrances();
+    let moves = proposal.moves;
     output::print(&match format {
         Format::Text if moves.is_empty() => "nothing to move\n".to_owned(),
         Format::Text => plan::text(&moves),
@@ -182,118 +163,4 @@ async fn show(admin: &Admin<OsEnv>, leaving: &BTreeSet<i32>, format: Format) -> 
         }
     });
     Ok(Exit::Done)
-}
-
-/// Names the brokers that the plan leaves out because they did not answer. Each is named once.
-fn name_silent(silent: &BTreeSet<i32>, named: &mut BTreeSet<i32>) {
-    for id in silent {
-        if named.insert(*id) {
-            output::complain(&format!(
-                "broker {id} does not answer, so it keeps its replicas and gets no others; run this again once it answers"
-            ));
-        }
-    }
-}
-
-/// Moves replicas until the plan is empty. Returns the number of copied replicas.
-///
-/// An interrupted command leaves its moves and its limit behind. The next one waits for those moves if it has a limit for
-/// them, or if they empty the `leaving` nodes.
-async fn carry_out(
-    admin: &Admin<OsEnv>,
-    leaving: &BTreeSet<i32>,
-    options: &MoveOptions,
-) -> CommandResult<usize> {
-    let moving = admin.list_reassignments().await?.into_iter().filter(|(_, moving)| {
-        options.throttle.is_some() || moving.removing.iter().any(|id| leaving.contains(id))
-    });
-    let begun: Vec<TopicPartition> = moving.map(|(partition, _)| partition).collect();
-    let MovePlan { moves: all, silent } = plan::propose(admin, leaving, usize::MAX).await?;
-    let mut named = BTreeSet::new();
-    name_silent(&silent, &mut named);
-    let total: usize = all.iter().map(|proposed| proposed.copies).sum();
-    let partitions = all.iter().map(|proposed| &proposed.partition).chain(&begun);
-    let throttled = ThrottledMoves::of_topics(partitions.map(|partition| partition.topic.clone()));
-    let has_copies = total > 0 || !begun.is_empty();
-    if let Some(rate) = options.throttle.filter(|_| has_copies) {
-        admin.throttle_moves(&throttled, Some(rate)).await?;
-    }
-    let moved = async {
-        if !begun.is_empty() {
-            until_done(admin, &begun, |left| {
-                output::complain(&format!("{left} replicas of earlier moves are left to copy"));
-            })
-            .await?;
-        }
-        move_all(admin, leaving, options.at_once as usize, total, &mut named).await
-    };
-    let moved = moved.await;
-    if options.throttle.is_some() {
-        admin.throttle_moves(&throttled, None).await?;
-    }
-    moved
-}
-
-async fn move_all(
-    admin: &Admin<OsEnv>,
-    leaving: &BTreeSet<i32>,
-    at_once: usize,
-    total: usize,
-    named: &mut BTreeSet<i32>,
-) -> CommandResult<usize> {
-    let mut copied = 0;
-    loop {
-        let MovePlan { moves: round, silent } = plan::propose(admin, leaving, at_once).await?;
-        name_silent(&silent, named);
-        if round.is_empty() {
-            return Ok(copied);
-        }
-        begin(admin, &round).await?;
-        let begun: Vec<TopicPartition> = round.iter().map(|m| m.partition.clone()).collect();
-        until_done(admin, &begun, |left| {
-            let done = copied + round.iter().map(|m| m.copies).sum::<usize>().saturating_sub(left);
-            output::complain(&format!("copied {done} of {} replicas", total.max(done)));
-        })
-        .await?;
-        copied += round.iter().map(|proposed| proposed.copies).sum::<usize>();
-    }
-}
-
-async fn begin(admin: &Admin<OsEnv>, round: &[PartitionMove]) -> CommandResult<()> {
-    let wanted = round.iter().map(|proposed| (proposed.partition.clone(), proposed.to.clone()));
-    let wanted: BTreeMap<TopicPartition, Vec<i32>> = wanted.collect();
-    for fate in admin.move_replicas(&wanted).await?.into_values() {
-        match fate {
-            // Somebody changed the number of replicas meanwhile: the next round plans with the new number.
-            Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {}
-            fate => fate?,
-        }
-    }
-    Ok(())
-}
-
-/// Waits until none of these partitions is moving. `report` gets the number of missing replicas when it changes.
-async fn until_done(
-    admin: &Admin<OsEnv>,
-    partitions: &[TopicPartition],
-    mut report: impl FnMut(usize),
-) -> CommandResult<()> {
-    let mut before = usize::MAX;
-    loop {
-        let moving = admin.list_reassignments().await?;
-        let mine = partitions.iter().filter_map(|partition| moving.get(partition));
-        let (mut under_way, mut left) = (false, 0);
-        for reassignment in mine {
-            under_way = true;
-            left += reassignment.adding.len();
-        }
-        if left != before {
-            before = left;
-            report(left);
-        }
-        if !under_way {
-            return Ok(());
-        }
-        admin.client().env().sleep(LOOK_PAUSE).await;
-    }
 }

@@ -1,216 +1,235 @@
-//! Plans which replicas to move: gives the cluster's state to the balancer (`ottla_metadata::balance`) and names its
-//! proposals. Moves nothing.
+//! Plans which replicas to move: gives the cluster's state to the planner (`ottla_balance`) and shows its moves. Moves
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use ottla_client::admin::{BrokerListing, NodeContact, Reassignment};
+use ottla_balance::{
+    BalanceView, BrokerFuture, BrokerLoad, BrokerView, Hindrance, PartitionView, PlanGoals,
+    ProposedMove, TrafficByPartition, traffic_between,
+};
+use ottla_client::admin::{NodeContact, Reassignment};
 use ottla_client::cluster::Cluster;
-use ottla_client::{Admin, TopicPartition};
+use ottla_client::{Admin, Lane, Target, TopicPartition};
+use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use ottla_metadata::balance::{self, BrokerView};
-use ottla_metadata::image::PartitionId;
+use ottla_protocol::messages::DescribeLogDirsRequest;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
+use crate::output;
 
 /// How often the cluster's state is read again because somebody else moves replicas meanwhile.
 const LOOKS_MAX: usize = 20;
+/// Time between the two readings that give the traffic.
+const TRAFFIC_TIME: Duration = Duration::from_secs(1);
+/// Hindrances that are named. The rest is counted.
+const NAMED_MAX: usize = 10;
 
-/// A partition that should have other replicas, or the same ones in another order.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PartitionMove {
-    pub(super) partition: TopicPartition,
-    pub(super) from: Vec<i32>,
-    pub(super) to: Vec<i32>,
-    /// Replicas that have to be copied.
-    pub(super) copies: usize,
+/// Makes the plans of one command.
+pub(super) struct MovePlanner<'a> {
+    pub(super) admin: &'a Admin<OsEnv>,
+    /// The node that the command empties.
+    pub(super) leaving: Option<i32>,
+    pub(super) goals: PlanGoals,
+    /// Measured once, so that all plans have the same aim.
+    traffic: TrafficByPartition,
+    /// The brokers that were named as silent.
+    named: BTreeSet<i32>,
 }
 
-/// Proposed moves.
-pub(super) struct MovePlan {
-    pub(super) moves: Vec<PartitionMove>,
-    /// Brokers that get no replicas because they did not answer.
-    pub(super) silent: BTreeSet<i32>,
+/// A plan for the cluster as it is.
+pub(super) struct MoveProposal {
+    pub(super) moves: Vec<ProposedMove>,
+    pub(super) hindrances: Vec<Hindrance>,
+    /// Moves that the plan counts as finished, and that can finish.
+    pub(super) under_way: Vec<TopicPartition>,
 }
 
-/// Proposes moves that empty the `leaving` nodes and give all others equal shares. At most `copies_max` replicas are
-/// copied per call; the next call proposes more.
-pub(super) async fn propose(
-    admin: &Admin<OsEnv>,
-    leaving: &BTreeSet<i32>,
-    copies_max: usize,
-) -> CommandResult<MovePlan> {
-    let (closed, mut silent) = closed(admin).await?;
-    silent.retain(|id| !leaving.contains(id));
-    let brokers = admin.describe_brokers().await?.brokers;
-    for _ in 0..LOOKS_MAX {
-        // Topics and moves come in two responses. If a move began or ended in between, a replica that is being removed
-        // would count as one that stays.
-        let before = admin.list_reassignments().await?;
-        let topics = admin.list_topics().await?;
-        if admin.list_reassignments().await? == before {
-            let moves = moves(&brokers, &topics, &before, leaving, &closed, copies_max);
-            return Ok(MovePlan { moves, silent });
-        }
-    }
-    let text = "somebody else keeps moving replicas; run this again when that is done";
-    Err(Failure::Other(text.to_owned()))
-}
-
-/// Nodes that keep their replicas and get no new ones: decommissioned nodes, and nodes that do not answer. Returns the
-/// latter also by themselves.
-async fn closed(admin: &Admin<OsEnv>) -> CommandResult<(BTreeSet<i32>, BTreeSet<i32>)> {
-    let (mut closed, mut silent) = (BTreeSet::new(), BTreeSet::new());
-    // A node without an address is not registered.
-    for node in admin.cluster_status().await?.nodes.iter().filter(|node| node.address.is_some()) {
-        match &node.broker {
-            Some(broker) if broker.contact != NodeContact::Answers => silent.insert(node.id),
-            Some(broker) if broker.is_closed => closed.insert(node.id),
-            _ => continue,
+impl<'a> MovePlanner<'a> {
+    /// Plans for all goals.
+    pub(super) async fn for_balance(admin: &'a Admin<OsEnv>) -> CommandResult<MovePlanner<'a>> {
+        let (goals, named) = (PlanGoals::default(), BTreeSet::new());
+        let mut planner =
+            MovePlanner { admin, leaving: None, goals, traffic: BTreeMap::new(), named };
+        let brokers = planner.brokers().await?;
+        admin.describe_cluster().await?;
+        let notes = |loads: BTreeMap<i32, BrokerLoad>| -> BTreeMap<_, _> {
+            loads.into_iter().map(|(id, load)| (id, load.notes)).collect()
         };
+        let earlier = notes(planner.loads(&brokers).await);
+        if earlier.values().flat_map(|notes| notes.led.values()).any(|topic| topic.bytes > 0) {
+            admin.client().env().sleep(TRAFFIC_TIME).await;
+            planner.traffic = traffic_between(&earlier, &notes(planner.loads(&brokers).await));
+        }
+        Ok(planner)
     }
-    closed.extend(&silent);
-    Ok((closed, silent))
-}
 
-fn moves(
-    brokers: &[BrokerListing],
-    topics: &Cluster,
-    moving: &BTreeMap<TopicPartition, Reassignment>,
-    leaving: &BTreeSet<i32>,
-    closed: &BTreeSet<i32>,
-    copies_max: usize,
-) -> Vec<PartitionMove> {
-    let mut view = balance::BalanceView::default();
-    for broker in brokers {
-        let is_leaving = leaving.contains(&broker.id);
-        let takes_replicas = !broker.fenced && !is_leaving && !closed.contains(&broker.id);
-        let rack = broker.rack.clone();
-        view.brokers.insert(broker.id, BrokerView { rack, takes_replicas, is_leaving });
+    /// Plans only the moves that empty leaving nodes.
+    pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
+        let goals = PlanGoals { relieves_disks: false, spreads: false, ..PlanGoals::default() };
+        let (traffic, named) = Default::default();
+        MovePlanner { admin, leaving: Some(id), goals, traffic, named }
     }
-    let mut names = BTreeMap::new();
-    for topic in topics.topics.values() {
-        for partition in &topic.partitions {
-            let id = PartitionId { topic_id: topic.id, partition: partition.index };
-            let named = TopicPartition::new(topic.name.clone(), partition.index);
-            // Plan with the state after the current moves.
-            let removing = moving.get(&named).map(|moving| moving.removing.as_slice());
-            let stays = |id: &&i32| !removing.is_some_and(|removing| removing.contains(id));
-            view.partitions.insert(id, partition.replicas.iter().filter(stays).copied().collect());
-            names.insert(id, named);
+
+    pub(super) async fn propose(&mut self) -> CommandResult<MoveProposal> {
+        let mut brokers = self.brokers().await?;
+        self.admin.describe_cluster().await?;
+        let loads = self.loads(&brokers).await;
+        brokers.iter_mut().for_each(|(id, broker)| broker.is_up = loads.contains_key(id));
+        let mut view = BalanceView { brokers, ..self.partitions().await? };
+        loads.iter().for_each(|(id, load)| view.add_load(*id, load));
+        view.add_traffic(&self.traffic);
+        let plan = ottla_balance::plan(&view, &self.goals);
+        self.goals.relieved.extend(plan.relieved);
+        let under_way = under_way(&view, self.leaving);
+        Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
+    }
+
+    /// The registered brokers. Those that answer and are unfenced are up.
+    async fn brokers(&mut self) -> CommandResult<BTreeMap<i32, BrokerView>> {
+        let mut brokers = BTreeMap::new();
+        // A node without an address is not registered.
+        for node in self.admin.cluster_status().await?.nodes {
+            let Some(broker) = node.broker.filter(|_| node.address.is_some()) else { continue };
+            let answers = broker.contact == NodeContact::Answers;
+            if !answers {
+                self.name_silent(node.id, "does not answer");
+            }
+            let future = if broker.is_closed { BrokerFuture::Leaves } else { BrokerFuture::Stays };
+            let (rack, is_up) = (node.rack.map(Into::into), answers && broker.is_unfenced);
+            brokers.insert(node.id, BrokerView { rack, is_up, future, disks: Vec::new() });
+        }
+        if let Some(id) = self.leaving {
+            brokers.entry(id).or_default().future = BrokerFuture::Leaves;
+        }
+        Ok(brokers)
+    }
+
+    async fn loads(&mut self, brokers: &BTreeMap<i32, BrokerView>) -> BTreeMap<i32, BrokerLoad> {
+        let mut loads = BTreeMap::new();
+        for (id, _) in brokers.iter().filter(|(_, broker)| broker.is_up) {
+            match load(self.admin, *id).await {
+                Ok(load) => drop(loads.insert(*id, load)),
+                Err(cause) => {
+                    self.name_silent(*id, &format!("does not report its disks ({cause})"))
+                }
+            }
+        }
+        loads
+    }
+
+    /// Names a broker that the plan leaves out, once.
+    fn name_silent(&mut self, id: i32, cause: &str) {
+        if self.leaving != Some(id) && self.named.insert(id) {
+            output::complain(&format!(
+                "broker {id} {cause}, so it keeps its replicas and gets no others; run this again once it answers"
+            ));
         }
     }
-    let proposed = balance::propose(&view, copies_max);
-    let moves = proposed.into_iter().map(|proposed| PartitionMove {
-        partition: names[&proposed.partition].clone(),
-        from: view.partitions[&proposed.partition].clone(),
-        to: proposed.replicas,
-        copies: proposed.copies,
-    });
-    moves.collect()
+
+    async fn partitions(&self) -> CommandResult<BalanceView> {
+        for _ in 0..LOOKS_MAX {
+            // Topics and moves come in two responses. If a move began or ended in between, a replica that is being removed
+            // would count as one that stays.
+            let before = self.admin.list_reassignments().await?;
+            let topics = self.admin.list_topics().await?;
+            if self.admin.list_reassignments().await? == before {
+                return Ok(view_of(&topics, &before));
+            }
+        }
+        let text = "somebody else keeps moving replicas; run this again when that is done";
+        Err(Failure::Other(text.to_owned()))
+    }
 }
 
-pub(super) fn text(moves: &[PartitionMove]) -> String {
-    let mut table = table::table(&["PARTITION", "FROM", "TO", "COPIES"]);
+impl MoveProposal {
+    pub(super) fn name_hindrances(&self) {
+        self.hindrances.iter().take(NAMED_MAX).for_each(|one| output::complain(&one.to_string()));
+        if self.hindrances.len() > NAMED_MAX {
+            output::complain(&format!("and {} more", self.hindrances.len() - NAMED_MAX));
+        }
+    }
+}
+
+/// The report of one broker.
+pub(super) async fn load(admin: &Admin<OsEnv>, broker: i32) -> Result<BrokerLoad, String> {
+    let (client, target) = (admin.client(), Target::Broker(broker));
+    let answer = async {
+        let request = BrokerLoad::question(client.version::<DescribeLogDirsRequest>(target).await?);
+        client.call(target, Lane::default(), &request, Duration::ZERO).await
+    };
+    BrokerLoad::of(answer.await.map_err(|error| error.to_string())?)
+}
+
+fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) -> BalanceView {
+    let topics = topics.topics.values().map(|topic| {
+        let partitions = topic.partitions.iter().map(|one| {
+            // The controller's list is the newer one.
+            match moving.get(&TopicPartition::new(topic.name.clone(), one.index)) {
+                Some(Reassignment { replicas, adding, removing }) => {
+                    PartitionView::new(one.index, replicas, &one.isr, adding, removing)
+                }
+                None => PartitionView::new(one.index, &one.replicas, &one.isr, &[], &[]),
+            }
+        });
+        let mut partitions: Vec<PartitionView> = partitions.collect();
+        partitions.sort_by_key(|partition| partition.index);
+        (topic.name.clone(), partitions)
+    });
+    BalanceView { topics: topics.collect(), ..BalanceView::default() }
+}
+
+/// The reassignments that empty the leaving node. Without one, those that wait for no broker that is down.
+fn under_way(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
+    let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
+    let counts = |partition: &&PartitionView| {
+        let replicas = || partition.replicas.iter();
+        match leaving {
+            Some(id) => replicas().any(|one| one.broker == id && one.is_removing),
+            None => {
+                replicas().any(|one| one.is_adding || one.is_removing)
+                    && replicas().any(|one| one.is_in_sync && is_up(one.broker))
+                    && replicas().all(|one| one.is_removing || is_up(one.broker))
+            }
+        }
+    };
+    let of_topics = view.topics.iter().flat_map(|(topic, partitions)| {
+        partitions.iter().filter(counts).map(|one| TopicPartition::new(topic.clone(), one.index))
+    });
+    of_topics.collect()
+}
+
+pub(super) fn text(moves: &[ProposedMove]) -> String {
+    let mut table = table::table(&["PARTITION", "FROM", "TO", "COPIES", "REASON"]);
     for proposed in moves {
+        let place = |id: &i32| match proposed.directories.iter().find(|(broker, _)| broker == id) {
+            Some((_, path)) => format!("{id}:{path}"),
+            None => id.to_string(),
+        };
         table.add_row([
-            proposed.partition.to_string(),
-            numbers(&proposed.from),
-            numbers(&proposed.to),
-            proposed.copies.to_string(),
+            format!("{}-{}", proposed.topic, proposed.partition),
+            proposed.from.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
+            proposed.to.iter().map(place).collect::<Vec<_>>().join(","),
+            proposed.copies().to_string(),
+            proposed.reason.to_string(),
         ]);
     }
     table::text(&table)
 }
 
-pub(super) fn json(proposed: &PartitionMove) -> Value {
+pub(super) fn json(proposed: &ProposedMove) -> Value {
+    let directories = proposed.directories.iter();
+    let directories = directories.map(|(id, path)| json!({"broker": id, "path": path.as_str()}));
     json!({
-        "topic": &*proposed.partition.topic,
-        "partition": proposed.partition.partition,
+        "topic": &*proposed.topic,
+        "partition": proposed.partition,
         "from": proposed.from,
         "to": proposed.to,
-        "copies": proposed.copies,
+        "copies": proposed.copies(),
+        "bytes": proposed.bytes,
+        "directories": directories.collect::<Vec<_>>(),
+        "goal": proposed.reason.goal(),
+        "reason": proposed.reason.to_string(),
     })
-}
-
-fn numbers(ids: &[i32]) -> String {
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_client::cluster::{Partition, Topic};
-    use ottla_protocol::{Str, Uuid};
-
-    use super::*;
-
-    const NOBODY: BTreeSet<i32> = BTreeSet::new();
-
-    fn broker(id: i32) -> BrokerListing {
-        let host = Str::from_static("h");
-        BrokerListing { id, host, port: 9092, rack: None, fenced: false }
-    }
-
-    fn cluster(replicas: &[&[i32]]) -> Cluster {
-        let partition = |(index, replicas): (i32, &&[i32])| Partition {
-            index,
-            leader: replicas[0],
-            leader_epoch: 0,
-            replicas: replicas.to_vec(),
-            isr: replicas.to_vec(),
-            offline: Vec::new(),
-            error_code: 0,
-        };
-        let name = Str::from_static("t");
-        let topic = Topic {
-            name: name.clone(),
-            id: Uuid([1; 16]),
-            is_internal: false,
-            error_code: 0,
-            partitions: (0..).zip(replicas).map(partition).collect(),
-        };
-        Cluster { topics: BTreeMap::from([(name, topic)]), ..Cluster::default() }
-    }
-
-    #[test]
-    fn a_node_that_leaves_gives_everything_away() {
-        let topics = cluster(&[&[3, 1], &[1, 2], &[2, 3]]);
-        let brokers = [broker(1), broker(2), broker(3)];
-        let found =
-            moves(&brokers, &topics, &BTreeMap::new(), &BTreeSet::from([3]), &NOBODY, usize::MAX);
-        for id in [0, 2] {
-            let of =
-                |found: &&PartitionMove| found.partition == TopicPartition::new(Str::from("t"), id);
-            let proposed = found.iter().find(of).unwrap();
-            assert!(!proposed.to.contains(&3) && proposed.to.len() == 2, "{proposed:?}");
-        }
-    }
-
-    /// Goal: replicas that a current move removes do not count, so the next move keeps the replication factor.
-    #[test]
-    fn a_move_under_way_adds_no_replica() {
-        let topics = cluster(&[&[1, 2, 4, 3]]);
-        let brokers = [1, 2, 3, 4, 5].map(broker);
-        let under_way =
-            Reassignment { replicas: vec![1, 2, 4, 3], adding: vec![4], removing: vec![3] };
-        let moving = BTreeMap::from([(TopicPartition::new(Str::from("t"), 0), under_way)]);
-        let leaving = BTreeSet::from([4]);
-        let found = moves(&brokers, &topics, &moving, &leaving, &NOBODY, usize::MAX);
-        assert_eq!(found.len(), 1);
-        assert_eq!((found[0].to.len(), found[0].to.contains(&4)), (3, false), "{found:?}");
-    }
-
-    #[test]
-    fn a_new_node_gets_its_share_and_a_balanced_cluster_stays() {
-        let topics = cluster(&[&[1, 2], &[2, 1], &[1, 2]]);
-        let two = [broker(1), broker(2)];
-        let none = moves(&two, &topics, &BTreeMap::new(), &NOBODY, &NOBODY, usize::MAX);
-        assert_eq!(none.iter().map(|found| found.copies).sum::<usize>(), 0, "{none:?}");
-        let three = [broker(1), broker(2), broker(3)];
-        let found = moves(&three, &topics, &BTreeMap::new(), &NOBODY, &NOBODY, usize::MAX);
-        assert_eq!(found.iter().map(|found| found.copies).sum::<usize>(), 2, "{found:?}");
-        // A decommissioned node is just as empty, and gets nothing.
-        let closed = BTreeSet::from([3]);
-        assert_eq!(moves(&three, &topics, &BTreeMap::new(), &NOBODY, &closed, usize::MAX), none);
-    }
 }

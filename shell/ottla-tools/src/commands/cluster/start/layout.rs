@@ -114,6 +114,7 @@ impl Layout {
                  controller.listener.names=CONTROLLER\n\
                  controller.quorum.voters={}\n\
                  log.dirs={}\n\
+                 ottla.balance=on\n\
                  ottla.cluster.id={cluster_id}\n",
                 path.display(),
                 voters.join(","),

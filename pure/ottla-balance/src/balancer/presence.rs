@@ -1,0 +1,94 @@
+//! Follows how long each broker has been up or down. A restart must move nothing, and a broker that stays away must be
+//! replaced.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{BalancePace, SETTLE_INTERVALS};
+use crate::view::{BalanceView, BrokerFuture};
+
+#[derive(Debug, Default)]
+pub(super) struct BrokerPresence(BTreeMap<i32, PresenceSpell>);
+
+#[derive(Debug, Clone, Copy)]
+struct PresenceSpell {
+    /// The epoch in which the broker is unfenced. `None` while it is down, even if it registers again and again.
+    epoch: Option<i64>,
+    since_ms: i64,
+}
+
+impl BrokerPresence {
+    pub(super) fn observe(&mut self, now_ms: i64, brokers: impl Iterator<Item = (i32, i64, bool)>) {
+        let mut epochs: BTreeMap<i32, Option<i64>> = self.0.keys().map(|id| (*id, None)).collect();
+        epochs.extend(brokers.map(|(id, epoch, is_active)| (id, is_active.then_some(epoch))));
+        for (id, epoch) in epochs {
+            if self.0.get(&id).is_none_or(|spell| spell.epoch != epoch) {
+                self.0.insert(id, PresenceSpell { epoch, since_ms: now_ms });
+            }
+        }
+    }
+
+    /// The time for which a broker has been down; `None` if it is up.
+    pub(super) fn down_ms(&self, id: i32, now_ms: i64) -> Option<i64> {
+        self.0.get(&id).filter(|spell| spell.epoch.is_none()).map(|spell| now_ms - spell.since_ms)
+    }
+
+    /// Marks the absent brokers. Returns whether the cluster is calm enough to spread replicas, and the reasons to wait.
+    pub(super) fn judge(
+        &mut self,
+        now_ms: i64,
+        pace: BalancePace,
+        view: &mut BalanceView,
+    ) -> (bool, Vec<String>) {
+        let mut holders = BTreeSet::new();
+        for replica in view.topics.values().flatten().flat_map(|partition| &partition.replicas) {
+            holders.insert(replica.broker);
+        }
+        for id in &holders {
+            // A broker may be unregistered while it has replicas.
+            view.brokers.entry(*id).or_default();
+            self.0.entry(*id).or_insert(PresenceSpell { epoch: None, since_ms: now_ms });
+        }
+        self.0.retain(|id, _| view.brokers.contains_key(id));
+        let up = view.brokers.values().filter(|broker| broker.is_up).count();
+        let missing = holders.iter().filter(|id| !view.brokers[id].is_up).count();
+        // So many brokers rarely die at once. More likely the network is split, and the rest could not hold everything.
+        let is_outage = missing * 3 > up + missing;
+        let mut waits = Vec::new();
+        for (id, broker) in &mut view.brokers {
+            let Some(spell) = self.0.get(id).filter(|_| broker.future == BrokerFuture::Stays)
+            else {
+                continue;
+            };
+            let lasted_ms = now_ms - spell.since_ms;
+            let cause = match spell.epoch {
+                None if !holders.contains(id) => continue,
+                None if lasted_ms >= pace.absent_ms && !is_outage => {
+                    broker.future = BrokerFuture::Absent;
+                    continue;
+                }
+                None if is_outage => {
+                    "is down, and no replicas are replaced while over a third of the brokers are missing"
+                }
+                None => "is down; its replicas are replaced after ottla.balance.absent.ms",
+                Some(_) if !broker.is_up => "has not reported its load",
+                Some(_) if lasted_ms < pace.intervals(SETTLE_INTERVALS) => {
+                    "has been seen running for less than five intervals"
+                }
+                Some(_) => continue,
+            };
+            waits.push((cause, *id));
+        }
+        (waits.is_empty(), sentences(waits))
+    }
+}
+
+/// One sentence for each cause.
+fn sentences(mut waits: Vec<(&str, i32)>) -> Vec<String> {
+    waits.sort_unstable();
+    let sentence = |same: &[(&str, i32)]| {
+        let ((cause, id), more) = (same[0], same.len() - 1);
+        let others = if more > 0 { format!(", like {more} more,") } else { String::new() };
+        format!("Spreading waits: broker {id}{others} {cause}.")
+    };
+    waits.chunk_by(|one, next| one.0 == next.0).map(sentence).collect()
+}

@@ -1,0 +1,271 @@
+//! Gives brokers equal bytes, and then equal numbers of replicas. Each topic stays as even as it is.
+
+use std::collections::BTreeSet;
+
+use crate::board::{LIGHT_BYTES, PlanBoard};
+use crate::level::{LevelShares, Levelled};
+use crate::moves::{MoveReason, RestingPartitions};
+
+/// Limit of replicas that one plan looks at. The next plan goes on.
+const EFFORT_MAX: usize = 1_500_000;
+/// Brokers with at most this many replicas compare all steps with all partners. Others take the first good one.
+const THOROUGH_REPLICAS_MAX: usize = 100;
+const THOROUGH_PARTNERS_MAX: usize = 8;
+/// Replicas on each side of the best size that an exchange considers.
+const NEIGHBOURS: usize = 8;
+
+/// The mean weight of the brokers, and the distance from it that needs no move.
+#[derive(Clone, Copy)]
+pub(crate) struct WeightBand {
+    mean: i64,
+    slack: i64,
+}
+
+impl WeightBand {
+    pub(crate) fn of(board: &PlanBoard<'_>, tolerance_percent: i64) -> WeightBand {
+        let sum: i64 = board.takers.iter().map(|seat| board.seats[*seat].weight).sum();
+        let mean = sum / board.takers.len().max(1) as i64;
+        WeightBand { mean, slack: (mean / 100 * tolerance_percent).max(LIGHT_BYTES) }
+    }
+}
+
+/// A replica that goes from a heavy broker to a light one, and perhaps a smaller one that goes back.
+#[derive(Clone, Copy)]
+struct ByteStep {
+    heavy: usize,
+    light: usize,
+    out: usize,
+    back: Option<usize>,
+    /// The gain in evenness for each copy.
+    worth: f64,
+}
+
+struct ByteSearch<'a, 'b> {
+    board: &'a mut PlanBoard<'b>,
+    band: WeightBand,
+    /// The partitions that each broker may give away, by weight.
+    held: Vec<BTreeSet<(i64, usize)>>,
+    /// Pairs of brokers for which this sweep has found no step.
+    barren: BTreeSet<(usize, usize)>,
+    effort: usize,
+}
+
+/// Brings all brokers into the band. Steps that only change the choice of planned copies cost nothing, so they go on to
+/// half of its width.
+pub(crate) fn even_out(board: &mut PlanBoard<'_>, band: WeightBand, resting: &RestingPartitions) {
+    let has_copies = board.parts.iter().any(|placed| placed.reason.is_some());
+    let limit = if has_copies { band.slack / 2 } else { band.slack };
+    if board.takers.iter().all(|seat| (board.seats[*seat].weight - band.mean).abs() <= limit) {
+        return;
+    }
+    let mut held = vec![Vec::new(); board.seats.len()];
+    for (part, placed) in board.parts.iter().enumerate().filter(|(_, placed)| placed.is_free()) {
+        if !resting.contains(&(board.topics[placed.topic].name.clone(), placed.view.index)) {
+            placed.slots.iter().for_each(|slot| held[slot.seat].push((placed.weight, part)));
+        }
+    }
+    let held = held.into_iter().map(BTreeSet::from_iter).collect();
+    let mut search = ByteSearch { board, band, held, barren: BTreeSet::new(), effort: 0 };
+    while search.sweep(limit) {}
+}
+
+impl ByteSearch<'_, '_> {
+    fn off(&self, seat: usize) -> i64 {
+        self.board.seats[seat].weight - self.band.mean
+    }
+
+    /// Helps the broker that is furthest from the mean, until none is left that a step helps. Returns whether one did.
+    fn sweep(&mut self, limit: i64) -> bool {
+        let (mut open, mut has_helped) = (self.board.takers.clone(), false);
+        self.barren.clear();
+        while self.effort < EFFORT_MAX {
+            let worst = open.iter().copied().max_by_key(|seat| self.off(*seat).abs());
+            let Some(worst) = worst.filter(|seat| self.off(*seat).abs() > limit) else {
+                return has_helped;
+            };
+            match self.best_for(worst) {
+                Some(step) => {
+                    self.take(step);
+                    has_helped = true;
+                }
+                None => open.retain(|seat| *seat != worst),
+            }
+        }
+        false
+    }
+
+    fn best_for(&mut self, worst: usize) -> Option<ByteStep> {
+        let (off, mut best) = (self.off(worst), None);
+        let may_copy = off.abs() > self.band.slack;
+        // Among many replicas, the choice of single ones changes little.
+        if !may_copy && self.held[worst].len() > THOROUGH_REPLICAS_MAX {
+            return None;
+        }
+        let mut partners = self.board.takers.clone();
+        partners.sort_by_key(|seat| self.off(*seat) * off.signum());
+        self.effort += partners.len();
+        for (tried, partner) in partners.into_iter().enumerate() {
+            let (heavy, light) = if off > 0 { (worst, partner) } else { (partner, worst) };
+            let gap = self.off(heavy) - self.off(light);
+            if gap <= self.band.slack / 2 || self.effort >= EFFORT_MAX {
+                break;
+            }
+            if self.barren.contains(&(heavy, light)) {
+                continue;
+            }
+            let is_thorough = self.held[heavy].len() <= THOROUGH_REPLICAS_MAX;
+            best = better(best, self.single(heavy, light, may_copy, is_thorough));
+            if is_thorough || best.is_none() {
+                best = better(best, self.exchange(heavy, light, may_copy));
+            }
+            self.barren.extend(best.is_none().then_some((heavy, light)));
+            if best.is_some() && (!is_thorough || tried >= THOROUGH_PARTNERS_MAX) {
+                break;
+            }
+        }
+        best
+    }
+
+    fn single(
+        &mut self,
+        heavy: usize,
+        light: usize,
+        may_copy: bool,
+        is_thorough: bool,
+    ) -> Option<ByteStep> {
+        let half = ((self.off(heavy) - self.off(light)) / 2, usize::MAX);
+        let (board, mut looked) = (&*self.board, 0);
+        let mut step = |&(_, out): &(i64, usize)| {
+            looked += 1;
+            let step =
+                self.rated(ByteStep { heavy, light, out, back: None, worth: 0.0 }, may_copy)?;
+            (board.keeps_topic_even(out, heavy, light) && board.allows(out, heavy, light))
+                .then_some(step)
+        };
+        let held = &self.held[heavy];
+        let best = match is_thorough {
+            true => held.iter().map(step).fold(None, better),
+            false => {
+                let below = held.range(..half).rev().find_map(&mut step);
+                below.or_else(|| held.range(half..).find_map(step))
+            }
+        };
+        self.effort += looked;
+        best
+    }
+
+    /// Two replicas of one topic may change places, and so may two that could each go alone.
+    fn exchange(&mut self, heavy: usize, light: usize, may_copy: bool) -> Option<ByteStep> {
+        const ANY_TOPIC: usize = usize::MAX;
+        let (board, half) = (&*self.board, (self.off(heavy) - self.off(light)) / 2);
+        let groups = |part: usize, from, to| {
+            let any = board.keeps_topic_even(part, from, to).then_some(ANY_TOPIC);
+            [Some(board.parts[part].topic), any].into_iter().flatten()
+        };
+        let mut backs = Vec::new();
+        for &(weight, part) in &self.held[light] {
+            // Without a new copy, only a planned one can be exchanged.
+            if (may_copy || board.parts[part].reason.is_some()) && board.allows(part, light, heavy)
+            {
+                backs.extend(groups(part, light, heavy).map(|group| (group, weight, part)));
+            }
+        }
+        backs.sort_unstable();
+        let (mut best, mut looked) = (None, self.held[light].len());
+        let outs = self.held[heavy].iter().filter(|(_, out)| board.allows(*out, heavy, light));
+        for &(weight, out) in outs.take(if backs.is_empty() { 0 } else { usize::MAX }) {
+            for group in groups(out, heavy, light) {
+                let at = backs.partition_point(|back| (back.0, back.1) < (group, weight - half));
+                let near = &backs[at.saturating_sub(NEIGHBOURS)..backs.len().min(at + NEIGHBOURS)];
+                for back in near.iter().filter(|back| back.0 == group) {
+                    let step = ByteStep { heavy, light, out, back: Some(back.2), worth: 0.0 };
+                    best = better(best, self.rated(step, may_copy));
+                }
+                looked += 2 + near.len() / 4;
+            }
+        }
+        self.effort += looked;
+        best
+    }
+
+    /// Rates a step. One that copies must bring both brokers into the band, or else do more than sizes do by themselves:
+    /// it does not merely turn a difference round, and exchanges no replicas of nearly the same size.
+    fn rated(&self, step: ByteStep, may_copy: bool) -> Option<ByteStep> {
+        let ByteStep { heavy, light, .. } = step;
+        let (out, back) = (&self.board.parts[step.out], step.back.map(|at| &self.board.parts[at]));
+        let net = out.weight - back.map_or(0, |back| back.weight);
+        let rest = self.off(heavy) - self.off(light) - net;
+        let cost = out.cost(heavy, light) + back.map_or(0, |back| back.cost(light, heavy));
+        let slack = self.band.slack;
+        let is_clear = net >= (out.weight / 5).max(slack / 10_000) && rest >= slack / 2;
+        let lands = (self.off(heavy) - net).abs().max((self.off(light) + net).abs()) <= slack;
+        let is_useful = net > 0 && rest > 0 && (cost <= 0 || may_copy && (is_clear || lands));
+        let worth = net as f64 * rest as f64 / (cost as f64).max(0.01);
+        is_useful.then_some(ByteStep { worth, ..step })
+    }
+
+    fn take(&mut self, ByteStep { heavy, light, out, back, .. }: ByteStep) {
+        // A copy that stands in for a planned one of its topic serves the same goal.
+        let parts = &self.board.parts;
+        let replaced = back.filter(|back| parts[*back].topic == parts[out].topic);
+        let is_for_topic =
+            replaced.is_some_and(|back| parts[back].reason == Some(MoveReason::Topic));
+        let reason = if is_for_topic { MoveReason::Topic } else { MoveReason::Bytes };
+        let back = back.map(|back| (back, light, heavy));
+        for (part, from, to) in [(out, heavy, light)].into_iter().chain(back) {
+            let key = (self.board.parts[part].weight, part);
+            self.held[from].remove(&key);
+            self.held[to].insert(key);
+            self.board.shift(part, from, to, reason);
+        }
+    }
+}
+
+fn better(one: Option<ByteStep>, other: Option<ByteStep>) -> Option<ByteStep> {
+    match (one, other) {
+        (Some(one), Some(other)) if other.worth > one.worth => Some(other),
+        _ => one.or(other),
+    }
+}
+
+/// Evens out the numbers of replicas with those that are nearly empty: they cost nothing to move, and may fill later.
+pub(crate) fn even_counts(board: &mut PlanBoard<'_>, band: WeightBand) {
+    let mut shares = LevelShares::new(board.seats.len());
+    for (part, placed) in board.parts.iter().enumerate() {
+        let is_movable = placed.is_free() && placed.weight < LIGHT_BYTES;
+        placed.slots.iter().for_each(|slot| shares.add(slot.seat, part, is_movable));
+    }
+    let takers = board.takers.clone();
+    shares.level(&mut CountLevel { board, band }, &takers);
+}
+
+struct CountLevel<'a, 'b> {
+    board: &'a mut PlanBoard<'b>,
+    band: WeightBand,
+}
+
+impl Levelled for CountLevel<'_, '_> {
+    const HAS_CHAINS: bool = false;
+
+    fn allows(&self, part: usize, from: usize, to: usize) -> bool {
+        let (board, WeightBand { mean, slack }) = (&*self.board, self.band);
+        let weight = board.parts[part].weight;
+        let stays_in_band = board.seats[from].weight - weight >= mean - slack / 2
+            && board.seats[to].weight + weight <= mean + slack / 2;
+        (weight == 0 || stays_in_band)
+            && board.keeps_topic_even(part, from, to)
+            && board.allows(part, from, to)
+    }
+
+    fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64) {
+        (self.board.parts[part].cost(from, to), self.board.parts[part].weight)
+    }
+
+    fn load(&self, seat: usize) -> (i64, usize) {
+        self.board.seats[seat].load()
+    }
+
+    fn shift(&mut self, part: usize, from: usize, to: usize) {
+        self.board.shift(part, from, to, MoveReason::Replicas);
+    }
+}

@@ -1,0 +1,135 @@
+//! Gives brokers equal numbers of something: the replicas of a topic, all replicas, or leaderships. Each step goes from
+//! the broker with the most to one with at least two fewer, so the steps are few and end.
+
+use std::collections::VecDeque;
+
+/// Partitions that are compared after the first one that may go.
+const COMPARED_MAX: usize = 48;
+
+/// The thing whose numbers are levelled.
+pub(crate) trait Levelled {
+    /// Whether a broker may pass a partition on for another, if no direct step is possible.
+    const HAS_CHAINS: bool;
+
+    fn allows(&self, part: usize, from: usize, to: usize) -> bool;
+
+    /// The group of a broker, a number below that of the brokers. A search skips whole groups.
+    fn group(&self, _seat: usize) -> usize {
+        0
+    }
+
+    /// The groups that a partition may go to.
+    fn groups(&self, _part: usize, _from: usize) -> impl Iterator<Item = usize> {
+        std::iter::once(0)
+    }
+
+    /// The partition with the lowest value goes.
+    fn misfit(&self, part: usize, from: usize, to: usize) -> (i64, i64);
+
+    /// Among brokers with equal numbers, the one with the highest load gives, and the one with the lowest takes.
+    fn load(&self, seat: usize) -> (i64, usize);
+
+    fn shift(&mut self, part: usize, from: usize, to: usize);
+}
+
+/// The numbers of all brokers, and the partitions that each may give away.
+pub(crate) struct LevelShares {
+    pub(crate) counts: Vec<usize>,
+    pub(crate) movable: Vec<Vec<usize>>,
+}
+
+impl LevelShares {
+    pub(crate) fn new(seats: usize) -> LevelShares {
+        LevelShares { counts: vec![0; seats], movable: vec![Vec::new(); seats] }
+    }
+
+    pub(crate) fn add(&mut self, seat: usize, part: usize, is_movable: bool) {
+        self.counts[seat] += 1;
+        self.movable[seat].extend(is_movable.then_some(part));
+    }
+
+    /// Shifts partitions until the numbers of `takers` differ by at most one, or no step is allowed.
+    pub(crate) fn level<L: Levelled>(mut self, subject: &mut L, takers: &[usize]) {
+        let mut open = takers.to_vec();
+        // For each giver, the brokers to which it had nothing to give. Chains still find what changes later.
+        let mut refused: Vec<Vec<bool>> = vec![Vec::new(); self.counts.len()];
+        loop {
+            let rank = |seat: &usize| (self.counts[*seat], subject.load(*seat));
+            let Some(from) = open.iter().copied().max_by_key(rank) else { return };
+            let is_lower = |to: &usize| self.counts[*to] + 2 <= self.counts[from];
+            if !open.iter().any(is_lower) {
+                return;
+            }
+            let is_untried = |to: &usize| refused[from].get(*to) != Some(&true);
+            let lowest = open.iter().copied().filter(is_lower).filter(is_untried).min_by_key(rank);
+            if let Some(to) = lowest {
+                match self.choose(subject, from, to) {
+                    Some(part) => self.shift(subject, (part, from, to)),
+                    None => {
+                        refused[from].resize(self.counts.len(), false);
+                        refused[from][to] = true;
+                    }
+                }
+                continue;
+            }
+            match if L::HAS_CHAINS { self.chain(subject, &open, from) } else { Err(vec![from]) } {
+                Ok(chain) => chain.into_iter().for_each(|step| self.shift(subject, step)),
+                Err(reached) => open.retain(|seat| !reached.contains(seat)),
+            }
+        }
+    }
+
+    fn choose(&self, subject: &impl Levelled, from: usize, to: usize) -> Option<usize> {
+        let all = &self.movable[from];
+        let last = all.iter().rposition(|part| subject.allows(*part, from, to))?;
+        let near = all[last.saturating_sub(COMPARED_MAX)..=last].iter().copied();
+        near.filter(|part| subject.allows(*part, from, to))
+            .min_by_key(|part| subject.misfit(*part, from, to))
+    }
+
+    fn shift(&mut self, subject: &mut impl Levelled, (part, from, to): (usize, usize, usize)) {
+        subject.shift(part, from, to);
+        if let Some(at) = self.movable[from].iter().rposition(|other| *other == part) {
+            self.movable[from].swap_remove(at);
+        }
+        self.counts[from] -= 1;
+        self.add(to, part, true);
+    }
+
+    /// Searches breadth first for steps that end at a broker with two fewer than `giver`; those between keep their
+    /// numbers. Without such steps it returns the brokers that it has reached: none of them can give anything away.
+    fn chain(
+        &self,
+        subject: &impl Levelled,
+        open: &[usize],
+        giver: usize,
+    ) -> Result<Vec<(usize, usize, usize)>, Vec<usize>> {
+        let mut unreached = vec![Vec::new(); self.counts.len()];
+        for seat in open.iter().filter(|seat| **seat != giver) {
+            unreached[subject.group(*seat)].push(*seat);
+        }
+        let mut reached = vec![giver];
+        let mut waiting = VecDeque::from([(giver, Vec::<(usize, usize, usize)>::new())]);
+        while let Some((from, steps)) = waiting.pop_front() {
+            // Two steps of one partition could together break a rule that each keeps.
+            let is_unused = |part: &&usize| steps.iter().all(|step| step.0 != **part);
+            for part in self.movable[from].iter().filter(is_unused) {
+                let mut found = Vec::new();
+                for group in subject.groups(*part, from) {
+                    found.extend(
+                        unreached[group].extract_if(.., |to| subject.allows(*part, from, *to)),
+                    );
+                }
+                for to in found {
+                    let longer = [steps.as_slice(), &[(*part, from, to)]].concat();
+                    if self.counts[to] + 2 <= self.counts[giver] {
+                        return Ok(longer);
+                    }
+                    reached.push(to);
+                    waiting.push_back((to, longer));
+                }
+            }
+        }
+        Err(reached)
+    }
+}

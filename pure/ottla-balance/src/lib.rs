@@ -1,0 +1,41 @@
+//! Balances a cluster (ADR 49). Nothing here moves a replica: the callers do.
+//!
+//! - [`BalanceView`]: brokers, disks and partitions at one moment.
+//! - [`BrokerLoad`]: the sizes and the traffic that a broker reports.
+//! - [`plan`]: all moves that balance a view, each with its reason. It serves the command and the controller.
+//! - [`Balancer`]: the active controller's memory. It decides which moves of a plan begin, and when.
+//! - [`BalanceReport`]: the balancer's state, for the console.
+
+// Lowest floor first; a module uses only those above it.
+mod load;
+
+mod view;
+
+mod moves;
+
+mod board;
+
+mod level;
+
+mod replace;
+
+mod disks;
+
+mod spread;
+
+mod bytes;
+
+mod leaders;
+
+mod planner;
+
+mod report;
+
+mod balancer;
+
+pub use balancer::{BalancePace, BalanceRound, Balancer};
+pub use load::{BrokerLoad, LedTopic, LoadNotes, TrafficByPartition, traffic_between};
+pub use moves::{BalancePlan, Hindrance, MoveReason, ProposedMove, RelievedDisks};
+pub use planner::{PlanGoals, plan};
+pub use report::{BalanceReport, ReportedMove};
+pub use view::{BalanceView, BrokerFuture, BrokerView, DiskView, PartitionView, ReplicaView};

@@ -1,0 +1,116 @@
+//! The load that a broker reports: its answer to DescribeLogDirs, and a tagged field in it that Apache Kafka ignores.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use serde::{Deserialize, Serialize};
+
+/// Far above the tags that Kafka gives out.
+const TAG: u32 = 10_200;
+/// First version of DescribeLogDirs with tagged fields.
+const VERSION_WITH_TAGS: i16 = 2;
+
+/// The report of one broker.
+#[derive(Debug, Clone, Default)]
+pub struct BrokerLoad {
+    /// The directories that are online.
+    pub dirs: Vec<DescribeLogDirsResult>,
+    /// Empty for a broker of Apache Kafka.
+    pub notes: LoadNotes,
+}
+
+/// The part of the report that Kafka's message has no fields for.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoadNotes {
+    /// The broker's monotonic clock.
+    pub clock_ms: u64,
+    /// Replicas that lack records, or have some that the others lack.
+    pub damaged: Vec<(String, i32)>,
+    pub led: BTreeMap<String, LedTopic>,
+}
+
+/// The partitions of a topic that a broker leads.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LedTopic {
+    /// Bytes from producers and to consumers since the broker's start.
+    pub bytes: u64,
+    /// The log end offset of each partition.
+    pub ends: BTreeMap<i32, i64>,
+}
+
+/// Bytes a second from and to clients, by topic and partition.
+pub type TrafficByPartition = BTreeMap<String, BTreeMap<i32, u64>>;
+
+impl BrokerLoad {
+    /// The request for a broker that speaks this version.
+    pub fn question(version: i16) -> DescribeLogDirsRequest {
+        let field = RawTaggedField { tag: TAG, data: Default::default() };
+        let unknown_tagged_fields = Vec::from_iter((version >= VERSION_WITH_TAGS).then_some(field));
+        DescribeLogDirsRequest { topics: None, unknown_tagged_fields }
+    }
+
+    /// Reads the answer.
+    ///
+    /// # Errors
+    /// If the broker refused to answer, or its notes are unreadable: they may name damage.
+    pub fn of(answer: DescribeLogDirsResponse) -> Result<BrokerLoad, String> {
+        if answer.error_code != 0 {
+            let code = ErrorCode::from_code_or_unknown(answer.error_code);
+            return Err(code.name().to_owned());
+        }
+        let field = answer.unknown_tagged_fields.iter().find(|field| field.tag == TAG);
+        let notes = field.map(|field| serde_json::from_slice(&field.data)).transpose();
+        let notes = notes.map_err(|error| format!("its report is unreadable: {error}"))?;
+        let dirs = answer.results.into_iter().filter(|dir| dir.error_code == 0).collect();
+        Ok(BrokerLoad { dirs, notes: notes.unwrap_or_default() })
+    }
+}
+
+impl LoadNotes {
+    /// Whether a request with these fields asks for the notes.
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        fields.iter().any(|field| field.tag == TAG)
+    }
+
+    /// The field for the answer.
+    pub fn field(&self) -> RawTaggedField {
+        RawTaggedField { tag: TAG, data: serde_json::to_vec(self).unwrap_or_default().into() }
+    }
+}
+
+/// The traffic between two readings of the brokers' notes. Brokers count bytes by topic, so each partition gets the
+/// share that it has of the new records.
+pub fn traffic_between(
+    earlier: &BTreeMap<i32, LoadNotes>,
+    later: &BTreeMap<i32, LoadNotes>,
+) -> TrafficByPartition {
+    let mut traffic = TrafficByPartition::new();
+    for (broker, now) in later {
+        let Some(then) = earlier.get(broker).filter(|then| then.clock_ms < now.clock_ms) else {
+            continue;
+        };
+        let seconds = (now.clock_ms - then.clock_ms) as f64 / 1e3;
+        for (name, topic) in &now.led {
+            let Some(before) = then.led.get(name).filter(|before| before.bytes < topic.bytes)
+            else {
+                continue;
+            };
+            let rate = (topic.bytes - before.bytes) as f64 / seconds;
+            let growth = |(index, end): (&i32, &i64)| {
+                before.ends.get(index).map_or(0.0, |was| end.saturating_sub(*was).max(0) as f64)
+            };
+            let sum: f64 = topic.ends.iter().map(growth).sum();
+            let rates = traffic.entry(name.clone()).or_default();
+            for end in &topic.ends {
+                let share =
+                    if sum > 0.0 { growth(end) / sum } else { 1.0 / topic.ends.len() as f64 };
+                rates.insert(*end.0, (rate * share) as u64);
+            }
+        }
+    }
+    traffic
+}

@@ -1,0 +1,122 @@
+//! The result of planning: moves with their reasons, and the things that no move can mend.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use ottla_protocol::Str;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BalancePlan {
+    /// The most urgent come first.
+    pub moves: Vec<ProposedMove>,
+    pub hindrances: Vec<Hindrance>,
+    /// The disks that the moves relieve. The next plan needs them.
+    pub relieved: RelievedDisks,
+}
+
+/// Disks by broker and path, each with the bytes that belong to no replica. A disk frees the space of a removed replica
+/// late, so a plan that believed the later figure would drain it.
+pub type RelievedDisks = BTreeMap<(i32, Str), i64>;
+
+/// Partitions by topic and index.
+pub(crate) type RestingPartitions = BTreeSet<(Str, i32)>;
+
+/// A change of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProposedMove {
+    pub topic: Str,
+    pub partition: i32,
+    /// The replicas after the moves that are under way, preferred leader first.
+    pub from: Vec<i32>,
+    /// As many replicas as `from`.
+    pub to: Vec<i32>,
+    /// The directory of each replica that is new or changes its disk, on brokers that have several.
+    pub directories: Vec<(i32, Str)>,
+    /// The size of one replica.
+    pub bytes: i64,
+    pub reason: MoveReason,
+}
+
+impl ProposedMove {
+    /// The brokers that write a copy, from another broker or from another of their disks.
+    pub fn receivers(&self) -> impl Iterator<Item = i32> + '_ {
+        let has_directory = |id: &i32| self.directories.iter().any(|(broker, _)| broker == id);
+        self.to.iter().copied().filter(move |id| !self.from.contains(id) || has_directory(id))
+    }
+
+    /// The number of copies. It is 0 if only the order changes.
+    pub fn copies(&self) -> usize {
+        self.receivers().count()
+    }
+}
+
+/// The goal that a move serves, the most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveReason {
+    Absent { broker: i32 },
+    Leaving { broker: i32 },
+    FullDisk { broker: i32, percent: i64 },
+    Racks,
+    Topic,
+    Bytes,
+    Replicas,
+    Leaders,
+    Traffic { broker: i32 },
+}
+
+impl MoveReason {
+    /// One word for programs.
+    pub fn goal(self) -> &'static str {
+        match self {
+            Self::Absent { .. } => "absent",
+            Self::Leaving { .. } => "leaving",
+            Self::FullDisk { .. } => "disk",
+            Self::Racks => "racks",
+            Self::Topic => "topic",
+            Self::Bytes => "bytes",
+            Self::Replicas => "replicas",
+            Self::Leaders => "leaders",
+            Self::Traffic { .. } => "traffic",
+        }
+    }
+}
+
+impl fmt::Display for MoveReason {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Absent { broker } => write!(out, "broker {broker} is absent"),
+            Self::Leaving { broker } => write!(out, "broker {broker} is decommissioned"),
+            Self::FullDisk { broker, percent } => {
+                write!(out, "a disk of broker {broker} is {percent} % full")
+            }
+            Self::Racks => out.write_str("replicas share a rack"),
+            Self::Topic => out.write_str("the topic is spread unevenly"),
+            Self::Bytes => out.write_str("brokers hold unequal bytes"),
+            Self::Replicas => out.write_str("brokers hold unequal numbers of replicas"),
+            Self::Leaders => out.write_str("brokers lead unequal numbers of partitions"),
+            Self::Traffic { broker } => write!(out, "broker {broker} leads too much traffic"),
+        }
+    }
+}
+
+/// A replica that must move and cannot, or a disk that stays full.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Hindrance {
+    pub broker: i32,
+    /// `None` for a disk.
+    pub partition: Option<(String, i32)>,
+    /// The cause and its cure.
+    pub text: String,
+}
+
+impl fmt::Display for Hindrance {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { broker, partition, text } = self;
+        match partition {
+            Some((topic, index)) => write!(out, "{topic}-{index} stays on broker {broker}: {text}"),
+            None => write!(out, "broker {broker}: {text}"),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Replaces the replicas of leaving and absent brokers, as long as a whole copy of each partition stays.
+
+use crate::board::{BRIM, FULL, PlanBoard, RELIEVED};
+use crate::moves::{Hindrance, MoveReason};
+use crate::view::{BrokerFuture, ReplicaView};
+
+const NO_SOURCE: &str =
+    "no replica in sync is up, so nothing can be copied. Start one of its brokers";
+const LAST_WHOLE: &str = "it may have the last whole copy, because another replica is damaged. See `ottla cluster health`";
+const DAMAGED: &str =
+    "it is damaged, and no other replica is whole and in sync. See `ottla cluster health`";
+const NO_BROKER: &str =
+    "there are too few other nodes. Add a node, or give the topic fewer replicas";
+const NO_ROOM: &str = "no other broker has room for it. Add a node or a disk";
+
+pub(crate) fn replace_all(board: &mut PlanBoard<'_>, hindrances: &mut Vec<Hindrance>) {
+    if board.seats.iter().all(|seat| seat.future == BrokerFuture::Stays) {
+        return;
+    }
+    // The large ones come first, so that the small ones can even out the rest.
+    let goes = |seat: usize| board.seats[seat].future != BrokerFuture::Stays;
+    let mut going: Vec<(usize, usize)> = Vec::new();
+    for (part, placed) in board.parts.iter().enumerate() {
+        going.extend(
+            placed.slots.iter().filter(|slot| goes(slot.seat)).map(|slot| (part, slot.seat)),
+        );
+    }
+    going.sort_by_key(|(part, _)| std::cmp::Reverse(board.parts[*part].weight));
+    for (part, from) in going {
+        let broker = board.seats[from].id;
+        match check_source(board, part, broker).and_then(|()| taker(board, part, from)) {
+            Ok(to) if board.seats[from].future == BrokerFuture::Leaves => {
+                board.shift(part, from, to, MoveReason::Leaving { broker });
+            }
+            Ok(to) => board.shift(part, from, to, MoveReason::Absent { broker }),
+            Err(text) => {
+                let placed = &board.parts[part];
+                let partition = (board.topics[placed.topic].name.to_string(), placed.view.index);
+                hindrances.push(Hindrance {
+                    broker,
+                    partition: Some(partition),
+                    text: text.into(),
+                });
+            }
+        }
+    }
+}
+
+/// A new replica checks each batch that it fetches, so it is a whole copy if its source is. If a replica is damaged, the
+/// leader may be no such source, and a whole replica must stay.
+fn check_source(board: &PlanBoard<'_>, part: usize, broker: i32) -> Result<(), &'static str> {
+    let replicas = &board.parts[part].view.replicas;
+    let seat = |replica: &ReplicaView| &board.seats[board.seat_of(replica)];
+    let mut sources = replicas.iter().filter(|one| one.is_in_sync && seat(one).is_up).peekable();
+    if sources.peek().is_none() {
+        return Err(NO_SOURCE);
+    }
+    let stays_whole = |one: &ReplicaView| !one.is_damaged && !one.is_removing && seat(one).takes();
+    if replicas.iter().all(|one| !one.is_damaged) || sources.any(stays_whole) {
+        return Ok(());
+    }
+    let is_damaged = replicas.iter().any(|one| one.broker == broker && one.is_damaged);
+    Err(if is_damaged { DAMAGED } else { LAST_WHOLE })
+}
+
+/// A missing replica is worse than a full disk, so disks may fill further if there is no other way.
+fn taker(board: &PlanBoard<'_>, part: usize, from: usize) -> Result<usize, &'static str> {
+    let mut limits = [RELIEVED, FULL, BRIM].into_iter();
+    limits.find_map(|limit| board.best_taker(part, from, limit)).ok_or_else(|| {
+        let has_broker = board.takers.iter().any(|to| board.parts[part].slot(*to).is_none());
+        if has_broker { NO_ROOM } else { NO_BROKER }
+    })
+}

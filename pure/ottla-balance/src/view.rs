@@ -1,0 +1,171 @@
+//! `BalanceView`: the cluster that a plan is computed from.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::Str;
+
+use crate::load::{BrokerLoad, TrafficByPartition};
+
+/// Larger sizes in a report count as this one, so that no sum overflows.
+const BYTES_MAX: i64 = 1 << 52;
+
+/// Brokers, disks and partitions at one moment.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct BalanceView {
+    /// A broker that has replicas and is missing here counts as down.
+    pub brokers: BTreeMap<i32, BrokerView>,
+    /// The partitions of each topic, in ascending order.
+    pub topics: BTreeMap<Str, Vec<PartitionView>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BrokerView {
+    pub rack: Option<Str>,
+    /// The broker is unfenced, and has reported its load.
+    pub is_up: bool,
+    pub future: BrokerFuture,
+    pub disks: Vec<DiskView>,
+}
+
+/// Whether a broker keeps its replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum BrokerFuture {
+    #[default]
+    Stays,
+    /// It is decommissioned.
+    Leaves,
+    /// It has been down for too long.
+    Absent,
+}
+
+/// A log directory.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DiskView {
+    pub path: Str,
+    /// Size of the file system; 0 if it is unknown.
+    pub total_bytes: i64,
+    /// Used bytes that belong to no replica in this directory.
+    pub other_bytes: i64,
+    /// The directory rejects records.
+    pub is_exhausted: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartitionView {
+    pub index: i32,
+    /// The preferred leader comes first.
+    pub replicas: Vec<ReplicaView>,
+    /// Writes would stop during a copy, so only a leaving broker or a full disk justifies one.
+    pub stalls_in_moves: bool,
+    /// The largest size of late. Retention makes sizes rise and fall, and that must not move replicas.
+    pub peak_bytes: i64,
+    /// Bytes a second from and to clients.
+    pub traffic: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReplicaView {
+    pub broker: i32,
+    pub is_in_sync: bool,
+    /// A reassignment adds the replica, or removes it.
+    pub is_adding: bool,
+    pub is_removing: bool,
+    /// The replica is no whole copy.
+    pub is_damaged: bool,
+    pub bytes: i64,
+    /// Position among the broker's disks; `None` if the broker has not reported the replica.
+    pub disk: Option<usize>,
+    /// The disk that the replica is moving to.
+    pub next_disk: Option<usize>,
+}
+
+impl BalanceView {
+    /// Adds the report of a broker: its disks, and the size and state of its replicas.
+    pub fn add_load(&mut self, id: i32, load: &BrokerLoad) {
+        let mut disks = Vec::with_capacity(load.dirs.len());
+        for (at, dir) in load.dirs.iter().enumerate() {
+            let mut listed = 0_i64;
+            for topic in &dir.topics {
+                let mut partitions = self.topics.get_mut(&topic.name);
+                for one in &topic.partitions {
+                    let bytes = one.partition_size.clamp(0, BYTES_MAX);
+                    listed = listed.saturating_add(bytes);
+                    let of_topic = partitions.as_deref_mut();
+                    match of_topic.and_then(|all| replica_in(all, one.partition_index, id)) {
+                        Some(replica) if one.is_future_key => replica.next_disk = Some(at),
+                        Some(replica) => (replica.bytes, replica.disk) = (bytes, Some(at)),
+                        None => {}
+                    }
+                }
+            }
+            let is_known = dir.total_bytes > 0 && dir.usable_bytes >= 0;
+            let total_bytes = if is_known { dir.total_bytes.min(BYTES_MAX) } else { 0 };
+            let used = total_bytes.saturating_sub(dir.usable_bytes).max(0);
+            disks.push(DiskView {
+                path: dir.log_dir.detach(),
+                total_bytes,
+                // Negative on a file system that compresses.
+                other_bytes: used - listed.min(BYTES_MAX),
+                is_exhausted: is_known && dir.usable_bytes == 0,
+            });
+        }
+        for (topic, index) in &load.notes.damaged {
+            let partitions = self.topics.get_mut(topic.as_str());
+            if let Some(replica) = partitions.and_then(|all| replica_in(all, *index, id)) {
+                replica.is_damaged = true;
+            }
+        }
+        if let Some(broker) = self.brokers.get_mut(&id) {
+            broker.disks = disks;
+        }
+    }
+
+    /// Sets the traffic of the partitions.
+    pub fn add_traffic(&mut self, traffic: &TrafficByPartition) {
+        for (topic, rates) in traffic {
+            for partition in self.topics.get_mut(topic.as_str()).into_iter().flatten() {
+                partition.traffic = rates.get(&partition.index).copied().unwrap_or(0);
+            }
+        }
+    }
+
+    pub fn partition(&self, topic: &str, index: i32) -> Option<&PartitionView> {
+        let all = self.topics.get(topic)?;
+        all.get(all.binary_search_by_key(&index, |partition| partition.index).ok()?)
+    }
+}
+
+impl PartitionView {
+    /// A partition as the metadata has it. `replicas` includes those that are added and removed.
+    pub fn new(
+        index: i32,
+        replicas: &[i32],
+        isr: &[i32],
+        adding: &[i32],
+        removing: &[i32],
+    ) -> Self {
+        let replica = |broker: &i32| ReplicaView {
+            broker: *broker,
+            is_in_sync: isr.contains(broker),
+            is_adding: adding.contains(broker),
+            is_removing: removing.contains(broker),
+            ..ReplicaView::default()
+        };
+        Self { index, replicas: replicas.iter().map(replica).collect(), ..Self::default() }
+    }
+
+    /// The size of the largest replica.
+    pub fn bytes(&self) -> i64 {
+        self.replicas.iter().map(|replica| replica.bytes).max().unwrap_or(0)
+    }
+
+    /// Whether a replica is on its way to another broker or disk.
+    pub fn is_moving(&self) -> bool {
+        self.replicas.iter().any(|one| one.is_adding || one.is_removing || one.next_disk.is_some())
+    }
+}
+
+fn replica_in(all: &mut [PartitionView], index: i32, broker: i32) -> Option<&mut ReplicaView> {
+    let at = all.binary_search_by_key(&index, |partition| partition.index).ok()?;
+    all[at].replicas.iter_mut().find(|replica| replica.broker == broker)
+}

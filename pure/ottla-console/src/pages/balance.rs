@@ -1,0 +1,52 @@
+//! The moves of the balancer, each with its reason.
+
+use askama::Template;
+use serde::Serialize;
+
+use crate::layout::{ConsolePage, ConsoleSection};
+use crate::link;
+use crate::shown::{ShownBytes, ShownCount};
+
+#[derive(Template, Serialize, Default)]
+#[template(path = "balance.html")]
+pub struct BalancePage {
+    /// The value of `ottla.balance`. Empty if the active controller has no balancer.
+    pub mode: String,
+    pub has_planned: bool,
+    /// Sentences that say why some goals wait.
+    pub waits: Vec<String>,
+    /// The first few hundred that the user may see, as for the hindrances.
+    pub moves: Vec<BalanceMoveLine>,
+    pub moves_total: usize,
+    pub hindrances: Vec<String>,
+    pub hindrances_total: usize,
+}
+
+#[derive(Serialize)]
+pub struct BalanceMoveLine {
+    pub topic: String,
+    pub partition: i32,
+    pub is_under_way: bool,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+    /// Each as `BROKER:PATH`.
+    pub directories: Vec<String>,
+    pub bytes: ShownBytes,
+    pub reason: String,
+}
+
+impl BalanceMoveLine {
+    /// The brokers of `to`, each with the tone of its badge.
+    fn targets(&self) -> Vec<(i32, &'static str)> {
+        self.to.iter().map(|id| (*id, if self.from.contains(id) { "" } else { "info" })).collect()
+    }
+}
+
+impl ConsolePage for BalancePage {
+    const SECTION: ConsoleSection = ConsoleSection::Cluster;
+    const STYLE: Option<&'static str> = Some("sections.css");
+
+    fn title(&self) -> String {
+        "Balancer".to_owned()
+    }
+}

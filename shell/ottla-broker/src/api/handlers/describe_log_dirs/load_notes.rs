@@ -1,0 +1,26 @@
+//! The part of this node's report for the balancer that Kafka's message has no fields for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_balance::{LedTopic, LoadNotes};
+use ottla_env::Env;
+
+use crate::node::Node;
+use crate::partition::registry::HostedTopic;
+
+pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNotes {
+    let dirs = &node.data_dirs;
+    let lacking = dirs.losses().into_iter().chain(dirs.unshared()).map(|loss| loss.id);
+    let damaged = dirs.damage().into_iter().map(|damage| damage.id).chain(lacking);
+    let mut damaged: Vec<_> = damaged.map(|id| (id.topic.to_string(), id.partition)).collect();
+    damaged.dedup();
+    let led = here.iter().filter_map(|topic| {
+        let bytes = topic.meters.bytes_in.get() + topic.meters.bytes_out.get();
+        let led = topic.partitions().filter(|partition| partition.is_leader());
+        let ends: BTreeMap<i32, i64> =
+            led.map(|one| (one.index(), one.log.offsets().log_end)).collect();
+        (!ends.is_empty()).then(|| (topic.name.to_string(), LedTopic { bytes, ends }))
+    });
+    LoadNotes { clock_ms: node.env.now().as_millis(), damaged, led: led.collect() }
+}

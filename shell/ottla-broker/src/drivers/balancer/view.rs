@@ -1,0 +1,46 @@
+//! Builds the planner's view from the metadata and the brokers' reports.
+
+use std::collections::BTreeMap;
+
+use ottla_balance::{BalanceView, BrokerFuture, BrokerLoad, BrokerView, PartitionView};
+use ottla_config::BrokerConfig;
+use ottla_metadata::image::{MetadataImage, TopicImage};
+
+/// A partition of up to this size is copied so fast that its producers only retry for a moment.
+const BRIEF_COPY_BYTES: i64 = 64 << 20;
+
+pub(super) fn of(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    loads: &BTreeMap<i32, BrokerLoad>,
+) -> BalanceView {
+    let brokers = image.brokers.iter().map(|broker| {
+        let future =
+            if image.is_closed(broker) { BrokerFuture::Leaves } else { BrokerFuture::Stays };
+        let is_up = broker.is_active() && loads.contains_key(&broker.id);
+        (broker.id, BrokerView { rack: broker.rack.clone(), is_up, future, disks: Vec::new() })
+    });
+    let topics = image.topics.iter().map(|topic| (topic.name.clone(), partitions(topic)));
+    let mut view = BalanceView { brokers: brokers.collect(), topics: topics.collect() };
+    loads.iter().for_each(|(id, load)| view.add_load(*id, load));
+    for (name, partitions) in &mut view.topics {
+        let own = image.configs.topic(name).get("min.insync.replicas");
+        let own = own.and_then(|text| text.trim().parse().ok());
+        let min_isr: i32 = own.unwrap_or(config.topic_defaults.min_insync_replicas);
+        // The minimum is capped by the number of replicas, and a move raises that number before the copy is in sync.
+        for partition in partitions {
+            let is_capped =
+                usize::try_from(min_isr).is_ok_and(|min| partition.replicas.len() < min);
+            partition.stalls_in_moves = is_capped && partition.bytes() > BRIEF_COPY_BYTES;
+        }
+    }
+    view
+}
+
+fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
+    let all = topic.partitions.iter().map(|(index, one)| {
+        let (adding, removing) = (&one.adding_replicas, &one.removing_replicas);
+        PartitionView::new(*index, &one.replicas, &one.isr, adding, removing)
+    });
+    all.collect()
+}

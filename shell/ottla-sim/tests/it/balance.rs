@@ -1,0 +1,11 @@
+//! Clusters with the balancer on.
+
+use ottla_sim::runner::Height;
+
+use super::keeps_its_promises;
+
+#[test]
+fn a_cluster_heals_and_balances_itself() {
+    let summary = keeps_its_promises(Height::Balance, 0, 2);
+    assert_eq!(summary.read_back, summary.acknowledged);
+}

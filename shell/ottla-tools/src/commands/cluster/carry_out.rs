@@ -1,0 +1,259 @@
+//! Carries out plans, a few moves at a time, until a plan is empty.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_balance::ProposedMove;
+use ottla_client::admin::{ConfigChange, Resource, ThrottledMoves};
+use ottla_client::{Admin, Lane, Target, TopicPartition};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_protocol::messages::AlterReplicaLogDirsRequest;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::plan::{self, MovePlanner, MoveProposal};
+use super::{CommandResult, Failure};
+use crate::output;
+
+/// Pause between two looks at the moves in progress.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const DISK_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// Limit of changes of leaders in a round. A request may have 10,000 changes.
+const REORDERS_MAX: usize = 5_000;
+
+/// The limit of the command, and the moves that it has been set for.
+struct MoveThrottle {
+    rate: Option<u64>,
+    topics: BTreeSet<Str>,
+    has_disks: bool,
+}
+
+/// Returns the number of copied replicas.
+///
+/// An interrupted command leaves its moves and its limit behind. The next one waits for those moves if it has a limit for
+/// them, or if they empty the leaving node.
+pub(super) async fn carry_out(
+    planner: &mut MovePlanner<'_>,
+    rate: Option<u64>,
+    at_once: usize,
+) -> CommandResult<usize> {
+    let (admin, leaving) = (planner.admin, planner.leaving);
+    let mut throttle = MoveThrottle { rate, topics: BTreeSet::new(), has_disks: false };
+    let moving = admin.list_reassignments().await?.into_iter().filter(|(_, moving)| {
+        rate.is_some() || leaving.is_some_and(|id| moving.removing.contains(&id))
+    });
+    let begun: Vec<TopicPartition> = moving.map(|(partition, _)| partition).collect();
+    let moved = async {
+        if !begun.is_empty() {
+            throttle.cover(admin, begun.iter().map(|one| &one.topic), false).await?;
+            until_earlier_done(admin, &begun).await?;
+        }
+        move_all(planner, &mut throttle, at_once).await
+    };
+    let moved = moved.await;
+    throttle.remove(admin).await?;
+    moved
+}
+
+async fn move_all(
+    planner: &mut MovePlanner<'_>,
+    throttle: &mut MoveThrottle,
+    at_once: usize,
+) -> CommandResult<usize> {
+    let (admin, mut copied) = (planner.admin, 0);
+    loop {
+        let proposal = planner.propose().await?;
+        let MoveProposal { moves, under_way, .. } = &proposal;
+        let round = first_moves(moves, at_once);
+        if round.is_empty() && under_way.is_empty() {
+            proposal.name_hindrances();
+            return Ok(copied);
+        }
+        let copies: usize = round.iter().map(|one| one.copies()).sum();
+        // The balancer or another command moves replicas too. The rest of the plan builds on their result.
+        if copies == 0 && !under_way.is_empty() {
+            until_earlier_done(admin, under_way).await?;
+            continue;
+        }
+        let total = copied + moves.iter().map(ProposedMove::copies).sum::<usize>();
+        let topics = moves.iter().filter(|one| one.copies() > 0).map(|one| &one.topic);
+        throttle
+            .cover(admin, topics, round.iter().any(|one| changes_disks(one).count() > 0))
+            .await?;
+        begin(admin, &round).await?;
+        round.iter().for_each(|one| planner.goals.note_begun(one));
+        let begun: Vec<TopicPartition> = round.iter().map(|one| partition_of(one)).collect();
+        until_on_disks(admin, &round).await?;
+        until_done(admin, &begun, |left| {
+            let done = copied + copies.saturating_sub(left);
+            output::complain(&format!("copied {done} of {total} replicas"));
+        })
+        .await?;
+        copied += copies;
+    }
+}
+
+/// The most urgent moves with up to `copies_max` copies, and at least one. Leaders change once nothing is left to copy.
+fn first_moves(moves: &[ProposedMove], copies_max: usize) -> Vec<&ProposedMove> {
+    let mut copies = 0;
+    let copying = moves.iter().filter(|one| one.copies() > 0).take_while(|one| {
+        let is_first = copies == 0;
+        copies += one.copies();
+        is_first || copies <= copies_max
+    });
+    let copying: Vec<&ProposedMove> = copying.collect();
+    if copying.is_empty() { moves.iter().take(REORDERS_MAX).collect() } else { copying }
+}
+
+fn partition_of(proposed: &ProposedMove) -> TopicPartition {
+    TopicPartition::new(proposed.topic.clone(), proposed.partition)
+}
+
+/// The brokers on which the replica moves to another disk, each with its directory.
+fn changes_disks(proposed: &ProposedMove) -> impl Iterator<Item = &(i32, Str)> {
+    proposed.directories.iter().filter(|(broker, _)| proposed.from.contains(broker))
+}
+
+impl MoveThrottle {
+    /// Extends the limit to the moves of these topics, and to those between disks.
+    async fn cover(
+        &mut self,
+        admin: &Admin<OsEnv>,
+        topics: impl Iterator<Item = &Str>,
+        has_disks: bool,
+    ) -> CommandResult<()> {
+        let Some(rate) = self.rate else { return Ok(()) };
+        let new: Vec<Str> =
+            topics.filter(|topic| self.topics.insert((*topic).clone())).cloned().collect();
+        if !new.is_empty() {
+            admin.throttle_moves(&ThrottledMoves::of_topics(new), Some(rate)).await?;
+        }
+        if has_disks && !std::mem::replace(&mut self.has_disks, true) {
+            let change = ConfigChange::Set(DISK_RATE.into(), rate.to_string().into());
+            admin.alter_configs(&Resource::Broker(None), &[change], false).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove(self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        if self.rate.is_some() {
+            admin.throttle_moves(&ThrottledMoves::of_topics(self.topics), None).await?;
+        }
+        if self.has_disks {
+            let change = ConfigChange::Delete(DISK_RATE.into());
+            admin.alter_configs(&Resource::Broker(None), &[change], false).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn begin(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<()> {
+    for proposed in round {
+        for (broker, path) in &proposed.directories {
+            name_directory(admin, proposed, *broker, path).await?;
+        }
+    }
+    let changed = round.iter().filter(|proposed| proposed.from != proposed.to);
+    let wanted: BTreeMap<_, _> = changed.map(|one| (partition_of(one), one.to.clone())).collect();
+    for fate in admin.move_replicas(&wanted).await?.into_values() {
+        match fate {
+            // Somebody changed the number of replicas meanwhile: the next round plans with the new number.
+            Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {}
+            fate => fate?,
+        }
+    }
+    Ok(())
+}
+
+/// A broker that has the replica begins to move it. One that has none yet remembers the directory.
+async fn name_directory(
+    admin: &Admin<OsEnv>,
+    proposed: &ProposedMove,
+    broker: i32,
+    path: &Str,
+) -> CommandResult<()> {
+    let (name, partitions) = (proposed.topic.clone(), vec![proposed.partition]);
+    let topics = vec![AlterReplicaLogDirTopic { name, partitions, ..Default::default() }];
+    let dirs = vec![AlterReplicaLogDir { path: path.clone(), topics, ..Default::default() }];
+    let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };
+    let call =
+        admin.client().call(Target::Broker(broker), Lane::default(), &request, Duration::ZERO);
+    let results = call.await?.results.into_iter().flat_map(|topic| topic.partitions);
+    let mut codes = results.map(|one| ErrorCode::from_code_or_unknown(one.error_code));
+    match codes.find(|code| ![ErrorCode::None, ErrorCode::ReplicaNotAvailable].contains(code)) {
+        None => Ok(()),
+        Some(code) => Err(Failure::Other(format!(
+            "broker {broker} does not take {} into {path} ({}); its log says why",
+            partition_of(proposed),
+            code.name()
+        ))),
+    }
+}
+
+/// Waits for the moves between the disks of a broker.
+async fn until_on_disks(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<()> {
+    for proposed in round {
+        for (broker, path) in changes_disks(proposed) {
+            while !is_on_disk(admin, proposed, *broker, path).await? {
+                admin.client().env().sleep(LOOK_PAUSE).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn is_on_disk(
+    admin: &Admin<OsEnv>,
+    proposed: &ProposedMove,
+    broker: i32,
+    path: &Str,
+) -> CommandResult<bool> {
+    let failed = |cause: &str| {
+        let partition = partition_of(proposed);
+        Failure::Other(format!("broker {broker} has not moved {partition} into {path}: {cause}"))
+    };
+    let load = plan::load(admin, broker).await.map_err(|cause| failed(&cause))?;
+    let topics = load.dirs.iter().filter(|dir| dir.log_dir == *path).flat_map(|dir| &dir.topics);
+    let mut found =
+        topics.filter(|topic| topic.name == proposed.topic).flat_map(|topic| &topic.partitions);
+    let found = found.find(|one| one.partition_index == proposed.partition);
+    found.map(|one| !one.is_future_key).ok_or_else(|| failed("its log says why"))
+}
+
+async fn until_earlier_done(
+    admin: &Admin<OsEnv>,
+    partitions: &[TopicPartition],
+) -> CommandResult<()> {
+    let report =
+        |left| output::complain(&format!("{left} replicas of earlier moves are left to copy"));
+    until_done(admin, partitions, report).await
+}
+
+/// Waits until none of these partitions is moving. `report` gets the number of missing replicas when it changes.
+async fn until_done(
+    admin: &Admin<OsEnv>,
+    partitions: &[TopicPartition],
+    mut report: impl FnMut(usize),
+) -> CommandResult<()> {
+    let mut before = usize::MAX;
+    loop {
+        let moving = admin.list_reassignments().await?;
+        let mine = partitions.iter().filter_map(|partition| moving.get(partition));
+        let (mut under_way, mut left) = (false, 0);
+        for reassignment in mine {
+            under_way = true;
+            left += reassignment.adding.len();
+        }
+        if left != before {
+            before = left;
+            report(left);
+        }
+        if !under_way {
+            return Ok(());
+        }
+        admin.client().env().sleep(LOOK_PAUSE).await;
+    }
+}
