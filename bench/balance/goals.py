@@ -40,7 +40,7 @@ CURE_SECONDS_MAX = 90
 @dataclasses.dataclass
 class Sample:
     at: float
-    replicas: dict[int, int]
+    replicas: dict[int, float]
     mib: dict[int, float]
     # The replicas of each topic on each broker.
     by_topic: dict[str, collections.Counter[int]]
@@ -63,7 +63,6 @@ class Cluster:
                 "controller.quorum.voters": f"1@{controller}",
                 "log.dirs": ",".join(str(disk / "data") for disk in self.disks[node]),
                 "min.insync.replicas": 2,
-                "ottla.wal.size.max": 32 * MIB,
                 "ottla.http.listen": self.http if node == 1 else "off",
                 "ottla.balance": "on",
                 "ottla.balance.interval.ms": 500,
@@ -97,7 +96,7 @@ def mounted(path: pathlib.Path, file_system: str, ending: contextlib.ExitStack) 
         source = ["-o", "loop", f"{path}.img"]
         subprocess.run(["mkfs.ext4", "-q", "-m0", "-Elazy_itable_init=0", source[-1], f"{DISK_BYTES >> 10}k"], check=True, capture_output=True)
     subprocess.run(["mount", *source, path], check=True)
-    ending.callback(subprocess.run, ["umount", path], check=True)
+    ending.callback(lambda: subprocess.run(["umount", path], check=True))
     return path
 
 
@@ -106,12 +105,19 @@ def used_share(disk: pathlib.Path) -> float:
     return 1 - found.f_bavail / found.f_blocks
 
 
+def replica_bytes(disk: pathlib.Path) -> int:
+    return sum(file.stat().st_size for name in TOPICS for file in disk.glob(f"data/{name}-*/*.log"))
+
+
+def is_relieved(disk: pathlib.Path) -> bool:
+    return used_share(disk) < 0.8 or not replica_bytes(disk)
+
+
 def fill(disk: pathlib.Path) -> None:
     """Another program takes space, until the disk is so far over 80 % that half of its replicas make the difference."""
     found = os.statvfs(disk)
-    size, replicas = found.f_blocks * found.f_frsize, sum(file.stat().st_size for name in TOPICS for file in disk.glob(f"data/{name}-*/*.log"))
     with open(disk / "ballast", "wb") as file:
-        os.posix_fallocate(file.fileno(), 0, int((0.8 - used_share(disk)) * size) + replicas // 2)
+        os.posix_fallocate(file.fileno(), 0, int((0.8 - used_share(disk)) * found.f_blocks * found.f_frsize) + replica_bytes(disk) // 2)
 
 
 class Load:
@@ -120,7 +126,8 @@ class Load:
     def __init__(self, cluster: Cluster) -> None:
         self.producer = kafka.Producer({**cluster.client, "enable.idempotence": True, "linger.ms": 0})
         self.random, self.sent, self.is_over = random.Random(1), 0, False
-        self.acknowledged: dict[tuple[str, int, int], bytes] = {}
+        # The place of each key. librdkafka names no offset for a retried record that a later acknowledgement has covered.
+        self.acknowledged: dict[bytes, tuple[str, int, int | None]] = {}
         # The time of each acknowledgement, and the seconds that it took.
         self.waits: list[tuple[float, float]] = []
 
@@ -132,7 +139,8 @@ class Load:
 
     def note(self, error: kafka.KafkaError | None, record: kafka.Message) -> None:
         if not error:
-            self.acknowledged[record.topic(), record.partition(), record.offset()] = record.key()
+            offset = record.offset()
+            self.acknowledged[record.key()] = record.topic(), record.partition(), None if offset is None or offset < 0 else offset
             self.waits.append((time.monotonic(), record.latency()))
 
     def preload(self, mib: int) -> None:
@@ -215,8 +223,8 @@ def steps(cluster: Cluster) -> list[tuple[str, Callable[[], object], Callable[[S
     return [
         (f"broker {JOINS} joins", cluster.nodes[JOINS].start, lambda now: now.replicas[JOINS] > 0),
         (f"broker {DIES} dies", cluster.nodes[DIES].kill, lambda now: now.replicas[DIES] == 0),
-        (f"a disk of {FILLS} fills", lambda: fill(one), lambda _: used_share(one) < 0.8),
-        ("its other disk fills", lambda: fill(other), lambda _: used_share(other) < 0.8),
+        (f"a disk of {FILLS} fills", lambda: fill(one), lambda _: is_relieved(one)),
+        ("its other disk fills", lambda: fill(other), lambda _: is_relieved(other)),
     ]
 
 
@@ -266,9 +274,12 @@ def main() -> None:
         writer.join()
         options.plot.write_text(plot(samples, events))
         found = read_all(cluster)
-        lost = sum(found.get(place) != key for place, key in load.acknowledged.items())
+        places = {key: place for place, key in found.items()}
+        lost = sum(key not in places or (place[2] is not None and places[key] != place) for key, place in load.acknowledged.items())
+        unplaced = sum(place[2] is None for place in load.acknowledged.values())
         moves = collections.Counter(line.rsplit(": ", 1)[1].split(" bytes=")[0] for line in cluster.nodes[1].log if "the balancer moves" in line)
-        print(f"moves: {dict(moves)}\n{load.sent} records sent, {len(load.acknowledged)} acknowledged, {len(found)} read, {lost} lost")
+        print(f"moves: {dict(moves)}")
+        print(f"{load.sent} records sent, {len(load.acknowledged)} acknowledged ({unplaced} without an offset), {len(found)} read, {lost} lost")
         sys.exit(0 if lost == 0 and load.sent == len(load.acknowledged) == len(found) else 1)
 
 

@@ -85,6 +85,12 @@ impl BalanceRun<'_> {
             tokio::try_join!(biased; records::write(client, random, &is_over), events)?;
         self.report.acknowledged = acknowledged.len();
         self.sim.disk(&name(FILLED)).set_capacity(ROOMY_BYTES);
+        let is_used = |_: &Self, layout: &TopicLayout, _: &BalanceReport| {
+            layout.values().flatten().any(|one| one.replicas.contains(&FILLED))
+        };
+        self.until("the enlarged disk gets replicas", is_used).await?;
+        // The report must be that of a plan which knows the new size.
+        self.sim.sleep(INTERVAL * 3).await;
         self.until("the topics are even", Self::is_even).await?;
         self.restart_in_turn().await?;
         let client = connect(self.sim, &self.machines);

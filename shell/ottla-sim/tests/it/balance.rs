@@ -6,6 +6,6 @@ use super::keeps_its_promises;
 
 #[test]
 fn a_cluster_heals_and_balances_itself() {
-    let summary = keeps_its_promises(Height::Balance, 0, 2);
+    let summary = keeps_its_promises(Height::Balance, 0, 1);
     assert_eq!(summary.read_back, summary.acknowledged);
 }

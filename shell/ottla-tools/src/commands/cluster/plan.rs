@@ -65,9 +65,9 @@ impl<'a> MovePlanner<'a> {
         Ok(planner)
     }
 
-    /// Plans only the moves that empty leaving nodes.
+    /// Plans the moves that empty a node, and give the others equal shares.
     pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
-        let goals = PlanGoals { relieves_disks: false, spreads: false, ..PlanGoals::default() };
+        let goals = PlanGoals { relieves_disks: false, ..PlanGoals::default() };
         let (traffic, named) = Default::default();
         MovePlanner { admin, leaving: Some(id), goals, traffic, named }
     }
