@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_balance::{BalancePace, BalanceReport, Balancer, BrokerLoad};
 use ottla_config::BalanceMode;
 use ottla_env::{Env, Task};
-use ottla_metadata::image::MetadataImage;
+use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::messages::DescribeLogDirsRequest;
 
 use super::controller::ControllerDriver;
@@ -109,6 +109,13 @@ impl<E: Env> BalancerDriver<E> {
     /// Asks the brokers, plans, and begins moves. Returns the longest pause before the next round, or `None` if the node
     /// stops.
     async fn round(&self, balancer: &mut Balancer) -> Option<Duration> {
+        // Nothing can move within one directory, and a single node may have no login with which to ask itself.
+        let dirs = |broker: &BrokerRegistration| broker.log_dirs.len().max(1);
+        if self.metadata.image().brokers.iter().map(dirs).sum::<usize>() < 2 {
+            let idle = BalanceReport { has_planned: true, ..BalanceReport::default() };
+            *self.controller.balance_report.lock() = idle;
+            return Some(Duration::MAX);
+        }
         let (loads, failures) = self.loads().await;
         // Taken after the reports, so that it has every move that they may show.
         let (image, config) = (self.metadata.image(), self.config.get());

@@ -7,13 +7,14 @@ mod records;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use ottla_balance::BalanceReport;
 use ottla_client::cluster::Partition;
 use ottla_client::{Admin, Client, ClientOptions, Lane, NewTopic, Target};
-use ottla_env::Env;
 use ottla_env::sim::{Random, Sim, SimEnv};
+use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::messages::ListPartitionReassignmentsRequest;
 
 use super::ScenarioReport;
@@ -30,6 +31,7 @@ const STEP_LIMIT: u64 = 20_000_000;
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
 /// The broker whose disk fills. It is never a voter, whose metadata log would share the disk.
 const FILLED: i32 = 4;
+const SMALL_BYTES: u64 = 128 << 20;
 const ROOMY_BYTES: u64 = 1 << 40;
 
 /// The partitions of each topic.
@@ -75,6 +77,7 @@ fn connect(sim: &Sim, machines: &BalanceMachines<'_>) -> Client<SimEnv> {
 
 impl BalanceRun<'_> {
     async fn run_all(&mut self) -> Result<(), String> {
+        self.sim.node(&name(FILLED)).disk().set_capacity(SMALL_BYTES);
         self.running.iter().for_each(|id| self.machines.start(*id));
         self.make_topics().await?;
         let (client, random) =
@@ -129,10 +132,7 @@ impl BalanceRun<'_> {
                     self.machines.start(BROKERS);
                 }
                 1 => self.kill_for_good().await?,
-                _ => {
-                    let disk = self.sim.disk(&name(FILLED));
-                    disk.set_capacity(disk.used_bytes() * 100 / self.random.between(82, 90));
-                }
+                _ => self.fill_disk().map_err(|error| format!("the ballast: {error}"))?,
             }
             for _ in 0..self.random.below(3) {
                 self.pause(4_000).await;
@@ -146,6 +146,15 @@ impl BalanceRun<'_> {
 
     async fn pause(&mut self, most_ms: u64) {
         self.sim.sleep(Duration::from_millis(self.random.below(most_ms))).await;
+    }
+
+    /// Stays below the share at which the broker rejects records and has itself fenced. With the dead one, over a third of
+    /// the brokers would then be missing, and the balancer would rest.
+    fn fill_disk(&mut self) -> std::io::Result<()> {
+        let disk = self.sim.disk(&name(FILLED));
+        let wanted = SMALL_BYTES / 100 * self.random.between(81, 83);
+        let ballast = disk.open(Path::new("/ballast"), &OpenOptions::read_write_create())?;
+        ballast.reserve(wanted.saturating_sub(disk.used_bytes()))
     }
 
     /// Nothing can replace the only replica in sync, so each partition must have another.
@@ -213,7 +222,7 @@ impl BalanceRun<'_> {
         rests && layout.values().flatten().all(is_whole)
     }
 
-    /// The node's own files take most of the small disk, so it may stay full without any replica.
+    /// The ballast takes most of the disk, so it may stay full without any replica.
     fn is_healed(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
         let holds = layout.values().flatten().any(|one| one.replicas.contains(&FILLED));
         self.is_whole(layout, report) && (report.hindrances.is_empty() || !holds)
