@@ -39,6 +39,8 @@ mod schemas;
 
 mod cluster;
 
+mod balance;
+
 mod access;
 
 pub(crate) use frame::place_of;
@@ -55,6 +57,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     routes.push(waits::route());
     routes.extend(schemas::routes());
     routes.extend(cluster::routes(&watches));
+    routes.push(balance::route());
     routes.extend(access::routes());
     routes.extend(topic::routes());
     routes.extend(records::routes());
