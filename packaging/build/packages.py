@@ -24,7 +24,7 @@ COMPLETIONS = {
 
 
 def archive(binary: Binary, out: Path, level: int) -> Path:
-    """install.sh and the metadata for binstall in shell/ottla/Cargo.toml rely on its name and layout."""
+    """install.sh and the command for binstall in docs/guide/install.md rely on its name and layout."""
     package = out / f"ottla-{binary.version}-{binary.target}.tar.gz"
     files = [("ottla", binary.content, 0o755), ("LICENSE", (REPOSITORY / "LICENSE").read_bytes(), 0o644)]
     with tarfile.open(package, "w:gz", compresslevel=level) as packed:

@@ -6,7 +6,6 @@ import platform
 import subprocess
 import tarfile
 import threading
-import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -63,9 +62,9 @@ def takes_the_release(release: Path, scratch: Path) -> str:
 
 
 def name_for_binstall(version: str, target: str) -> str:
-    """The archive that `cargo binstall` asks for."""
-    manifest = tomllib.loads((REPOSITORY / "shell/ottla/Cargo.toml").read_text())
-    pattern: str = manifest["package"]["metadata"]["binstall"]["pkg-url"].rsplit("/", 1)[1]
+    """The archive that `cargo binstall` asks for, with the command of the guide."""
+    guide = (REPOSITORY / "docs/guide/install.md").read_text()
+    pattern = guide.split("--pkg-url 'https://PLACE/")[1].split("'")[0]
     return pattern.replace("{ version }", version).replace("{ target }", target)
 
 
