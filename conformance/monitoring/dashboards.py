@@ -151,7 +151,12 @@ def main() -> None:
         for name in sys.argv[1:]:
             check(prometheus, pathlib.Path(name))
         check_own(prometheus)
-        cluster.nodes[2].kill()
+        for path in ["/metrics", "/metrics/cluster", "/metrics/clients"]:
+            subprocess.run(["promtool", "check", "metrics"], input=get(cluster.http[0], path), check=True, timeout=LIMIT)
+        speaker = f'kafka_consumergroup_lag_sum{{instance="{cluster.http[0]}"}}'
+        until("the first node alone reports the lag", lambda: query(prometheus, f"count(kafka_consumergroup_lag_sum) == count({speaker})"))
+        cluster.nodes[0].kill()
+        until("another node reports it", lambda: query(prometheus, speaker.replace("=", "!=")))
         alerts = 'count by (alertname) (ALERTS{alertname=~"OttlaNodeDown|OttlaUnderReplicated"})'
         until("the alerts notice a killed node", lambda: len(query(prometheus, alerts)) == 2)
         print("the alerts notice a killed node")

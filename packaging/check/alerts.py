@@ -1,7 +1,6 @@
 """Runs the alerts in `promtool test rules`, on series with the labels that the chart and prometheus.yml give them."""
 
 import json
-import re
 from pathlib import Path
 from typing import Any
 
@@ -32,9 +31,10 @@ FAULTS = [
     ("OttlaSlowDisk", NODE, 'ottla_wal_commit_seconds_bucket{le="0.1"}', "0+9", "0"),
     ("OttlaFewFileDescriptors", NODE, "process_open_fds", "10", "90"),
     ("OttlaConsumerBehind", CLUSTER, "kafka_consumergroup_max_lag_seconds", "5", "900"),
-    ("OttlaLagUnknown", CLUSTER, "up", "1", "0"),
+    ("OttlaLagUnknown", CLUSTER, "ottla_cluster_broker_answered", "1", "_"),
 ]
 STEADY = {
+    (CLUSTER, "up"): "1",
     (NODE, "ottla_disk_size_bytes"): "100",
     (NODE, "process_max_fds"): "100",
     (NODE, 'ottla_wal_commit_seconds_bucket{le="1"}'): "0+9",
@@ -65,10 +65,8 @@ def of_the_chart() -> Targets:
     for endpoint in monitor["spec"]["endpoints"]:
         labels = {"job": "k-nodes", "namespace": "n", "service": "k-nodes", "pod": "k-0", "instance": "10.0.0.1:9404"}
         for step in endpoint.get("relabelings", []):
-            if step["action"] == "keep":
-                expect([pod for pod in ["k-0", "k-1", "k-10"] if re.fullmatch(step["regex"], pod)], ["k-0"])
-            else:
-                labels[step["targetLabel"]] = step["replacement"]
+            expect(step["action"], "replace")
+            labels[step["targetLabel"]] = step["replacement"]
         targets[endpoint["path"]] = labels
     return targets
 

@@ -115,16 +115,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is near its limit of open files. Look for a client that leaks connections."
 
+      # Without the instance, so that the alert goes on when another node reports the lag.
       - alert: OttlaConsumerBehind
-        expr: kafka_consumergroup_max_lag_seconds > 600
+        expr: max by (kafka_cluster, consumergroup, topic) (kafka_consumergroup_max_lag_seconds) > 600
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
 
       - alert: OttlaLagUnknown
-        expr: up{job="kafka-exporter"} == 0 or ottla_cluster_broker_answered == 0
+        expr: >-
+          (group by (kafka_cluster) (up{job="kafka-exporter"}) unless on (kafka_cluster) ottla_cluster_broker_answered)
+          or min by (kafka_cluster) (ottla_cluster_broker_answered) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot report the lag of all consumers. Check that it runs and reaches the others."
+          summary: "No node of {{ $labels.kafka_cluster }} reports the lag of all consumers. Check that the brokers reach each other."

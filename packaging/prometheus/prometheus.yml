@@ -25,11 +25,13 @@ scrape_configs:
         target_label: kubernetes_pod_name
         replacement: ottla-kafka-$1
 
-  # One address only, best one that leads to any live broker: each gives the whole cluster.
+  # All nodes are asked, and one that is alive gives the whole cluster.
   - job_name: kafka-exporter
     metrics_path: /metrics/cluster
+    params:
+      once: ["true"]
     static_configs:
-      - targets: ["ottla-1:9404"]
+      - targets: *nodes
         labels: *labels
 
   # Empty until there is a subscription to client metrics.

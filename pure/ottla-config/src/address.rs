@@ -81,6 +81,27 @@ impl ConfigValue for Vec<VoterAddress> {
     }
 }
 
+/// A first voter of a new quorum, as Kafka's `--initial-controllers` names it: `id@host:port:directory`. The id of the
+/// directory is left out: a node that took it with an empty disk would pass for a voter that remembers its votes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InitialController(pub VoterAddress);
+
+impl ConfigValue for Vec<InitialController> {
+    const TYPE: ConfigType = ConfigType::List;
+
+    fn from_text(text: &str) -> Result<Self, String> {
+        let controller = |word: &str| {
+            let without_directory = || VoterAddress::parse(word.rsplit_once(':')?.0);
+            let voter = VoterAddress::parse(word)
+                .or_else(without_directory)
+                .ok_or_else(|| format!("{word} is not id@host:port or id@host:port:directory"))?;
+            reject_wildcard(&voter.host, word)?;
+            Ok(InitialController(voter))
+        };
+        list::elements(text).into_iter().map(controller).collect()
+    }
+}
+
 impl ConfigValue for Vec<HostPort> {
     const TYPE: ConfigType = ConfigType::List;
 

@@ -60,7 +60,7 @@ pub mod explain;
 pub mod implied;
 pub mod reference;
 
-pub use address::{HostPort, VoterAddress, is_loopback, is_wildcard};
+pub use address::{HostPort, InitialController, VoterAddress, is_loopback, is_wildcard};
 pub use check::{Check, HttpAddress, http_addresses, listen_address};
 pub use concealed::without_url_secrets;
 pub use definition::{

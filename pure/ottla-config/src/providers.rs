@@ -224,6 +224,23 @@ impl<'a> Providers<'a> {
     }
 }
 
+/// The error of [`Outside::file`] for a pipe, which a running node must not read.
+pub const NOT_A_FILE: &str = "it is not a regular file";
+
+/// The present value of a startup setting, whose placeholders gave `value` at the start. Any other value is returned as
+/// it is, and so is one from a pipe.
+///
+/// # Errors
+/// A placeholder has lost its value.
+pub fn resolve_again(layers: &Layers, key: &str, value: String) -> Result<String, String> {
+    let provided = layers.provided(key, &value).filter(|provided| !provided.is_dynamic);
+    let Some((provided, outside)) = provided.zip(layers.outside()) else { return Ok(value) };
+    match Providers::of_node(outside, layers).resolve(&provided.written, true) {
+        Err(fault) if fault.ends_with(NOT_A_FILE) => Ok(value),
+        resolved => resolved.map_err(|fault| format!("{key}: {fault}")),
+    }
+}
+
 /// Whether the key is the class or a known parameter of a provider.
 pub(crate) fn is_provider_key(key: &str) -> bool {
     let rest = key.strip_prefix(PROVIDERS).filter(|rest| rest.starts_with('.'));

@@ -1,6 +1,6 @@
 //! Finds valid settings that do not do what their author meant. No message has a value.
 
-use crate::definition::{KeyDef, KeyEffect};
+use crate::definition::{KeyDef, KeyEffect, Scope};
 use crate::layers::Layers;
 use crate::placeholder::{BARE_NAME, has_bare_name};
 use crate::setting::Setting;
@@ -54,6 +54,11 @@ pub fn warnings(layers: &Layers) -> Vec<String> {
         }
     }
     let is_given = |key| layers.fixed(key).filter(|set| !set.value.trim().is_empty());
+    if let Some(Setting { key, origin, .. }) = is_given("ottla.initial.controllers")
+        && is_given("controller.quorum.voters").is_some()
+    {
+        lines.push(format!("{origin}: {key} has no effect: controller.quorum.voters is set"));
+    }
     if is_given("authorizer.class.name").is_none() {
         let closed = is_given("allow.everyone.if.no.acl.found")
             .filter(|set| set.value.trim().eq_ignore_ascii_case("false"));
@@ -76,6 +81,17 @@ pub fn missing_guard(key: &str, value: &str) -> Option<String> {
     let is_built_in = value.starts_with("org.apache.kafka.common.security.");
     let is_usual = value.is_empty() || def.is_some_and(|def| def.default == Some(value));
     (!is_built_in && !is_usual).then(|| format!("{key} has no effect in Ottla: {instead}"))
+}
+
+/// The warning for a setting of a running cluster that Ottla stores and does not use.
+pub fn without_effect(scope: Scope, key: &str, value: &str) -> Option<String> {
+    let def = if scope == Scope::Broker { keys::find_broker(key) } else { keys::find(scope, key) }?;
+    match def.effect {
+        KeyEffect::Accepted(reason) if def.default != Some(value.trim()) => {
+            Some(format!("{key} has no effect in Ottla: {reason}"))
+        }
+        _ => None,
+    }
 }
 
 /// The fault of a secret with `${NAME}`.

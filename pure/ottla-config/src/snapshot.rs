@@ -1,6 +1,7 @@
 //! Typed configuration of a node. A snapshot never changes: a new dynamic value leads to a new one.
 
 mod dynamic;
+mod first_voters;
 mod remarks;
 mod rules;
 
@@ -215,6 +216,9 @@ impl BrokerConfig {
 
     /// Whether the address belongs to a controller listener of this node.
     pub fn is_own(&self, address: &HostPort) -> bool {
+        if self.as_initial_controller().is_some_and(|own| own.address() == *address) {
+            return true;
+        }
         let is_local = matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1");
         self.controller_listeners().any(|listener| {
             let is_advertised = match &listener.advertised {
@@ -238,9 +242,8 @@ impl BrokerConfig {
     /// Sets the advertised address of listeners on all interfaces, whose own address is useless for other nodes. The
     /// list of voters has the address of the first controller listener, and its host also serves for the others.
     fn advertise_as_voter(&mut self) {
-        let Some(own) = self.quorum.voters.iter().find(|voter| voter.id == self.node_id) else {
-            return;
-        };
+        let own = self.quorum.voters.iter().find(|voter| voter.id == self.node_id);
+        let Some(own) = own.or(self.as_initial_controller()).cloned() else { return };
         let first = self.controller_listeners().next().map(|listener| listener.name.clone());
         let has_peers = self.has_peers();
         for listener in &mut self.listeners {
@@ -377,6 +380,7 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
     match groups {
         Some((config, Ok(listeners))) => {
             let mut config = BrokerConfig { listeners, ..config };
+            config.add_initial_controllers();
             config.advertise_as_voter();
             Ok(config)
         }

@@ -78,6 +78,8 @@ pub struct Raft {
     voters: VoterHistory,
     kraft_versions: (i16, i16),
     auto_join: bool,
+    /// See [`Raft::join_once`].
+    joins_once: bool,
     own_request: OwnVoterRequest,
     role: RaftRole,
     /// The epoch in which this replica learned that the leader's process is gone. `None` after an answer of
@@ -117,6 +119,7 @@ impl Raft {
             voters,
             kraft_versions: start.kraft_versions,
             auto_join: start.auto_join,
+            joins_once: false,
             own_request: OwnVoterRequest::default(),
             role: RaftRole::Unattached { election_due_ms: now_ms },
             missed_in: None,

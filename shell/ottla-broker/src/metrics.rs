@@ -26,6 +26,7 @@ mod requests;
 mod survey;
 
 mod history;
+mod synced;
 
 pub use page::{Dialects, PageOptions};
 use page::{MetricsPage, PageSink, PageText};
@@ -76,8 +77,7 @@ impl<E: Env> Monitor<E> {
         }
     }
 
-    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0, so
-    /// that a load which slows all followers takes no broker from its clients.
+    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0.
     ///
     /// A replica without a leader cannot catch up, and the new replica of a reassignment replaces none. Neither counts.
     pub fn replicas_catching_up(&self) -> usize {
@@ -100,6 +100,14 @@ impl<E: Env> Monitor<E> {
     /// False on a node that is only a controller.
     pub fn is_broker(&self) -> bool {
         self.node.config.get().is_broker()
+    }
+
+    /// Whether this node gives the cluster's page to a scraper that asks all nodes, and wants it once. That is the live
+    /// broker with the lowest id. Without a controller nobody notices that it is gone, so then each broker does.
+    pub fn speaks_for_cluster(&self) -> bool {
+        let first = self.node.metadata.image().live_brokers().next().map(|broker| broker.id);
+        let has_controller = self.node.raft.watch().borrow().leader.is_some();
+        self.is_broker() && (first == Some(self.node.identity.node_id) || !has_controller)
     }
 
     /// Writes the metrics of this node.

@@ -26,6 +26,7 @@ pub(crate) const PATHS: &str = "\
 /readyz           succeeds while this node serves clients
 /openapi.json     all routes, with those for schemas and records";
 const PAGE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const ONCE: &str = "once=true";
 /// Time limit for a client to take a page. A thread waits for it.
 const PAGE_MAX: Duration = Duration::from_secs(60);
 
@@ -41,6 +42,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
             .query(&[
                 ("names", "string", "both, strimzi or confluent"),
                 ("partitions", "boolean", "false leaves out the series of single partitions"),
+                ("once", "boolean", "true leaves the cluster's page empty on all nodes but one"),
             ])
     });
     let short = [
@@ -60,7 +62,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
         .query(&[(
             "synced",
             "boolean",
-            "true also waits for the first catch-up of all replicas",
+            "true also fails while the stop of another node would do harm, because this one is behind",
         )]),
     ];
     short.map(|route| route.answers(200, TEXT)).into_iter().chain(pages).collect()
@@ -119,23 +121,27 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
     monitor.check_ready().map_err(|reason| HttpError::new(503, reason))?;
     // Other parameters are ignored, because load balancers add their own.
     let mut parameters = call.head.uri.query().unwrap_or_default().split('&');
-    let behind = match parameters.find_map(|parameter| parameter.strip_prefix("synced=")) {
-        Some("true") => monitor.replicas_catching_up(),
-        Some("false") | None => 0,
+    match parameters.find_map(|parameter| parameter.strip_prefix("synced=")) {
+        Some("true") => monitor.check_synced().map_err(|reason| HttpError::new(503, reason))?,
+        Some("false") | None => {}
         Some(_) => return Err(HttpError::new(400, "the parameter is synced=true|false")),
-    };
-    match behind {
-        0 => line("ready"),
-        _ => Err(HttpError::new(503, format!("replicas that have yet to catch up: {behind}"))),
     }
+    // The node still serves its other partitions, and the command that cures these.
+    line(&monitor.lost_disks().map_or("ready".to_owned(), |lost| format!("ready, but {lost}")))
 }
 
 async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {
     let (scrapes, gzip) = (&call.node()?.scrapes, call.accepts_gzip());
+    let query = call.head.uri.query().unwrap_or_default();
+    let (options, is_wanted_once) =
+        (options(query)?, query.split('&').any(|one| one.eq_ignore_ascii_case(ONCE)));
+    if kind == PageKind::Cluster && is_wanted_once && !scrapes.monitor.speaks_for_cluster() {
+        return Ok(answer::whole(PAGE, ""));
+    }
     if kind == PageKind::Cluster && !scrapes.monitor.is_broker() {
         return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
     }
-    let ordered = scrapes.order(kind, options(call.head.uri.query().unwrap_or_default())?, gzip);
+    let ordered = scrapes.order(kind, options, gzip);
     let mut pieces =
         ordered.ok_or_else(|| HttpError::new(503, "too many scrapes at once; try again"))?;
     call.peer.set_page(Some(call.env.now() + PAGE_MAX));
@@ -165,11 +171,11 @@ impl Drop for PageInProgress {
 }
 
 fn options(query: &str) -> HttpResult<PageOptions> {
-    const USAGE: &str = "the parameters are names=both|strimzi|confluent and partitions=true|false";
+    const USAGE: &str = "the parameters are names=both|strimzi|confluent, partitions=true|false and once=true|false";
     let mut options = PageOptions::default();
     for parameter in query.to_ascii_lowercase().split('&') {
         match parameter {
-            "" | "names=both" | "partitions=true" => {}
+            "" | "names=both" | "partitions=true" | "once=false" | ONCE => {}
             "names=strimzi" => options.dialects = Dialects::Strimzi,
             "names=confluent" => options.dialects = Dialects::Confluent,
             "partitions=false" => options.without_partitions = true,

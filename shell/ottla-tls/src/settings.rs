@@ -122,12 +122,23 @@ impl TlsSettings {
             }
             Some(path) => {
                 let origin = format!("{location}={path}");
-                let bytes = file(Path::new(path))
-                    .map_err(|error| format!("cannot read {origin}: {error}"))?;
+                let bytes = match file(Path::new(path)) {
+                    Err(error) if prefix == "ssl.keystore" => {
+                        key_and_chain(path, file).ok_or(error)
+                    }
+                    read => read,
+                };
+                let bytes = bytes.map_err(|error| format!("cannot read {origin}: {error}"))?;
                 Ok(Some(StoreBytes { origin, bytes }))
             }
         }
     }
+}
+
+/// The keystore in a folder, as Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
+fn key_and_chain(folder: &str, file: ReadStore<'_>) -> Option<Vec<u8>> {
+    let [key, chain] = ["tls.key", "tls.crt"].map(|name| file(&Path::new(folder).join(name)).ok());
+    Some([key?, chain?].join(&b'\n'))
 }
 
 const KEYS: [&str; 18] = [

@@ -16,6 +16,7 @@ mod registry;
 mod decoding;
 pub mod record_json;
 pub mod table;
+mod stall;
 
 pub mod acl;
 pub mod queue;

@@ -37,9 +37,11 @@ pub struct LoginFile(Vec<(String, Vec<LoginModule>)>);
 
 impl LoginFile {
     pub fn read(disk: &impl Disk, path: &str) -> Result<LoginFile, String> {
-        let sections = jaas::sections(&read_text(disk, OPTIONS, path)?)
-            .map_err(|fault| format!("{path}: {fault}"))?;
-        Ok(LoginFile(sections))
+        LoginFile::parse(path, &read_text(disk, OPTIONS, path)?)
+    }
+
+    pub fn parse(path: &str, text: &str) -> Result<LoginFile, String> {
+        jaas::sections(text).map(LoginFile).map_err(|fault| format!("{path}: {fault}"))
     }
 
     pub fn section(&self, name: &str) -> Option<&[LoginModule]> {

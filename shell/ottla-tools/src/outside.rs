@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use ottla_config::providers::{Outside, Providers};
+use ottla_config::providers::{NOT_A_FILE, Outside, Providers};
 use ottla_config::review;
 use ottla_env::Disk as _;
 use ottla_env::os::{self, OsDisk};
@@ -49,7 +49,7 @@ fn variable(name: &str) -> Option<String> {
 
 fn regular_file(path: &Path) -> io::Result<Vec<u8>> {
     if os::is_pipe(path)? {
-        return Err(io::Error::other("it is not a regular file"));
+        return Err(io::Error::other(NOT_A_FILE));
     }
     read_settings(path)
 }

@@ -240,6 +240,9 @@ pub(crate) struct HealthFlags {
     /// Succeed also while the node starts or stops.
     #[arg(long)]
     pub(crate) live: bool,
+    /// Also fail while the node is so far behind that no other node may stop.
+    #[arg(long, conflicts_with = "live")]
+    pub(crate) synced: bool,
     /// Give up after this many seconds without an answer.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = ottla_tools::units::seconds)]
     pub(crate) timeout: std::time::Duration,

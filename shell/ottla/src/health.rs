@@ -33,7 +33,11 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
         )
     })?;
     let address = address.trim_start_matches("http://").trim_end_matches('/');
-    let (path, healthy) = if flags.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
+    let (path, healthy) = match flags {
+        HealthFlags { live: true, .. } => ("/healthz", "alive"),
+        HealthFlags { synced: true, .. } => ("/readyz?synced=true", "ready"),
+        _ => ("/readyz", "ready"),
+    };
     let limit = flags.timeout;
     let asked = os::run(Some(1), async |env| {
         env.timeout(limit, ottla_http::probe(&env, &host, port, path)).await
@@ -41,7 +45,7 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
     let answer = asked.map_err(|error| (Exit::Failed, format!("cannot start: {error}")))?;
     let advice = format!("check that the node runs, and that this is its {KEY}");
     match answer {
-        Ok(Ok((200, state))) if state == healthy => Ok(state),
+        Ok(Ok((200, state))) if state.split(',').next() == Some(healthy) => Ok(state),
         Ok(Ok((503, reason))) => Err((Exit::Failed, reason)),
         Ok(Ok(_)) => Err((Exit::Failed, format!("{address} has no health check; {advice}"))),
         Ok(Err(error)) => {

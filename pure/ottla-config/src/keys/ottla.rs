@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use crate::address::InitialController;
 use crate::check::{Check, at_least};
 use crate::gateway::PublishedPort;
 use crate::value::FlushMode;
@@ -140,6 +141,9 @@ keys! {
         /// Id of a new cluster in an empty data directory; random if it is not set. A directory with data must belong
         /// to this cluster.
         cluster_id: Option<String> = null, Check::NonEmpty, "ottla.cluster.id", ReadOnly, Low;
+        /// The controllers of a quorum whose voters can change, as id@host:port, the same on every node. The first one
+        /// begins the quorum, and the others join it as voters. Bitnami's KAFKA_INITIAL_CONTROLLERS sets this.
+        initial_controllers: Vec<InitialController> = "", Check::Any, "ottla.initial.controllers", ReadOnly, Low;
         /// metadata.version of a new cluster. Use a lower level if nodes of an older Apache Kafka are to join, for
         /// example 4.3-IV0 for Kafka 4.3.
         metadata_version: String = "4.4-IV2", Check::OneOf(METADATA_VERSIONS),

@@ -15,7 +15,7 @@ pub struct Environment {
     /// Variables whose value is in a file (`*_FILE`). The caller reads the file and passes its text to
     /// [`Environment::add_file`].
     pub files: Vec<FileVariable>,
-    /// Variables that other images or a JVM use, and Ottla does not.
+    /// Variables that other images or a JVM use and Ottla does not, and those with `OTTLA_` that name no setting.
     pub ignored: Vec<String>,
     /// Messages for the log, one line each.
     pub notes: Vec<String>,
@@ -140,6 +140,7 @@ fn meaning(variable: &str) -> Meaning {
         "CLUSTER_ID" | "KAFKA_CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID" => {
             return Meaning::Key("ottla.cluster.id".into());
         }
+        "KAFKA_INITIAL_CONTROLLERS" => return Meaning::Key("ottla.initial.controllers".into()),
         "KAFKA_ZOOKEEPER_CONNECT" | "KAFKA_CFG_ZOOKEEPER_CONNECT" => return Meaning::ZooKeeper,
         "HOSTNAME_COMMAND" | "PORT_COMMAND" => return Meaning::Command,
         _ => {}
@@ -149,8 +150,11 @@ fn meaning(variable: &str) -> Meaning {
     }
     if let Some(name) = variable.strip_prefix("OTTLA_") {
         let key = format!("ottla.{}", dotted(name));
-        let known = keys::find(Scope::Broker, &key).is_some();
-        return if known { Meaning::Key(key) } else { Meaning::Nothing };
+        return match keys::find(Scope::Broker, &key) {
+            Some(_) => Meaning::Key(key),
+            None if OF_PROCESS.contains(&name) || name.starts_with("QUEUE_") => Meaning::Nothing,
+            None => Meaning::Ignored,
+        };
     }
     let name = variable.strip_prefix(CFG).or_else(|| variable.strip_prefix("KAFKA_"));
     match name {
@@ -205,6 +209,23 @@ fn is_ignored(variable: &str) -> bool {
         || PREFIXES.iter().any(|prefix| variable.starts_with(prefix))
 }
 
+/// Ottla's variables that are no settings, without `OTTLA_`. The logger, the commands or the image read them.
+const OF_PROCESS: &[&str] = &[
+    "BOOTSTRAP",
+    "COMMAND_CONFIG",
+    "COMPLETE",
+    "CONFIG",
+    "CONTROLLER",
+    "IMAGE",
+    "LOG",
+    "LOG_FORMAT",
+    "PORTABLE",
+    "PROFILE",
+    "REGISTRY",
+    "ROLE",
+    "TIMEOUT",
+];
+
 /// Variables of a JVM and its scripts.
 const EXACT: &[&str] = &[
     "KAFKA_HEAP_OPTS",
@@ -248,7 +269,6 @@ const BITNAMI: &[&str] = &[
     "KAFKA_DAEMON_GROUP",
     "KAFKA_DAEMON_USER",
     "KAFKA_ENABLE_KRAFT",
-    "KAFKA_INITIAL_CONTROLLERS",
     "KAFKA_INTER_BROKER_PASSWORD",
     "KAFKA_INTER_BROKER_USER",
     "KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS",

@@ -168,3 +168,48 @@ fn kubernetes_service_links_are_ignored() {
     let keys: Vec<&str> = environment.settings.iter().map(|setting| setting.key.as_str()).collect();
     assert_eq!(keys, ["ottla.flush"]);
 }
+
+/// Bitnami's file for a cluster, for the node with this id.
+fn bitnami_cluster(id: &str, more: &[(&str, &str)]) -> BrokerConfig {
+    let first = "0@k0:9093:bcdefghijklmnopqrstuvw,1@k1:9093:cdefghijklmnopqrstuvwx,2@k2:9093";
+    let variables = [
+        ("KAFKA_CFG_NODE_ID", id),
+        ("KAFKA_CFG_PROCESS_ROLES", "controller,broker"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "k2:9093,k3:9093"),
+        ("KAFKA_INITIAL_CONTROLLERS", first),
+        ("KAFKA_CFG_LISTENERS", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://:9092"),
+        ("KAFKA_CFG_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+    ];
+    built(&[&variables, more].concat())
+}
+
+#[test]
+fn the_first_initial_controller_founds_and_the_others_join() {
+    let parts = |config: BrokerConfig| (config.founds_quorum(), config.joins_voters_once(false));
+    let all = ["0", "1", "2", "7"].map(|id| parts(bitnami_cluster(id, &[])));
+    assert_eq!(all, [(true, true), (false, true), (false, true), (false, false)]);
+    let second = bitnami_cluster("1", &[]);
+    assert_eq!(advertised(&second, "CONTROLLER"), "k1:9093");
+    let servers = second.quorum.bootstrap_servers.iter().map(|server| &*server.host);
+    assert_eq!(Vec::from_iter(servers), ["k0", "k1", "k2", "k3"]);
+    for wins in [
+        ("KAFKA_CFG_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE", "false"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "0@k0:9093,1@k1:9093"),
+    ] {
+        assert_eq!(parts(bitnami_cluster("1", &[wins])), (false, false), "{wins:?}");
+    }
+}
+
+#[test]
+fn a_bootstrap_server_joins_the_voters_only_while_it_is_new() {
+    let own = ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://k3:9092,CONTROLLER://k3:9093");
+    let config = bitnami_cluster("3", &[own]);
+    assert_eq!([true, false].map(|is_new| config.joins_voters_once(is_new)), [true, false]);
+}
+
+#[test]
+fn a_misspelt_variable_of_ottla_is_named() {
+    let environment = read(&[("OTTLA_FLUSHH", "none"), ("OTTLA_LOG", "debug"), ("OTTLA", "x")]);
+    assert_eq!(environment.ignored, ["OTTLA_FLUSHH"]);
+}

@@ -63,6 +63,13 @@ impl BrokerRegistration {
     pub fn endpoint(&self, listener: &str) -> Option<&ListenerEndpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.name == *listener)
     }
+
+    /// The endpoint for another broker, whose listener between brokers has this name and protocol. A broker that lacks
+    /// the listener is reached by its first one with the same protocol, so that one rolling restart can introduce it.
+    pub fn endpoint_for_peer(&self, listener: &str, protocol: i16) -> Option<&ListenerEndpoint> {
+        let alike = || self.endpoints.iter().find(|one| one.security_protocol == protocol);
+        self.endpoint(listener).or_else(alike)
+    }
 }
 
 /// A plain map: there are so few brokers that sharing parts of it between images would save nothing.

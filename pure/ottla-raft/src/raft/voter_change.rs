@@ -204,9 +204,16 @@ impl Raft {
         }
     }
 
+    /// Lets this replica ask to join the voters, until it is one. Unlike with `auto_join`, it replaces no voter with its
+    /// id, and it stays out once it is removed.
+    pub fn join_once(&mut self) {
+        self.joins_once = !self.is_voter();
+    }
+
     /// Sends the leader this replica's own request: to join the voters (`auto_join`), or to update itself
     /// in their set. It does not delay the fetches, because the change is only committed with them.
     pub(super) fn send_own_request(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
+        self.joins_once &= !self.is_voter();
         if now_ms < self.own_request_due_ms() {
             return;
         }
@@ -249,7 +256,8 @@ impl Raft {
                 (*known != me)
                     .then_some(QuorumRequest::UpdateVoter(UpdateVoter { epoch, voter: me }))
             }
-            _ if !self.auto_join => None,
+            Some(_) if !self.auto_join => None,
+            None if !self.auto_join && !self.joins_once => None,
             // This node has lost its disk. The old replica will never return, so it is removed first.
             Some(known) => Some(QuorumRequest::RemoveVoter(RemoveVoter { voter: known.key })),
             None => {

@@ -18,6 +18,7 @@ mod mutations;
 pub(crate) mod throttle;
 
 mod findings;
+mod controller_builds;
 mod activity;
 mod traffic;
 mod fetch_response;

@@ -226,9 +226,10 @@ impl<E: Env> Fetchers<E> {
     /// The address at which a leader serves other brokers.
     fn address(&self, leader: i32) -> Option<String> {
         let config = self.config.get();
-        let listener = &config.inter_broker_listener()?.name;
+        let listener = config.inter_broker_listener()?;
         let image = Arc::clone(&self.image.lock());
-        let endpoint = image.brokers.get(leader)?.endpoint(listener)?;
+        let endpoint =
+            image.brokers.get(leader)?.endpoint_for_peer(&listener.name, listener.protocol.id())?;
         Some(match endpoint.host.contains(':') {
             true => format!("[{}]:{}", endpoint.host, endpoint.port),
             false => format!("{}:{}", endpoint.host, endpoint.port),

@@ -96,11 +96,14 @@ impl<E: Env> BrokerConnections<E> {
     fn address_of(&self, broker: i32) -> Option<String> {
         let config = self.config.get();
         // A node that is only a controller does not have the listener itself.
-        let own = config.inter_broker_listener().map(|listener| listener.name.clone());
-        let listener = own.unwrap_or_else(|| PeerListener::of_brokers(&config.layers).name);
+        let own = config.inter_broker_listener().map(|own| (own.name.clone(), own.protocol));
+        let (listener, protocol) = own.unwrap_or_else(|| {
+            let PeerListener { name, protocol, .. } = PeerListener::of_brokers(&config.layers);
+            (name, protocol)
+        });
         let image = self.metadata.image();
         let broker = image.brokers.get(broker).filter(|broker| broker.is_active())?;
-        let endpoint = broker.endpoint(&listener)?;
+        let endpoint = broker.endpoint_for_peer(&listener, protocol.id())?;
         Some(match endpoint.host.contains(':') {
             true => format!("[{}]:{}", endpoint.host, endpoint.port),
             false => format!("{}:{}", endpoint.host, endpoint.port),

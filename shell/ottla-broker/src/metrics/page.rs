@@ -8,6 +8,7 @@ use ottla_protocol::Str;
 use super::catalogue::{Metric, MetricKind};
 
 const PIECE_BYTES: usize = 64 << 10;
+const RESERVED_ENDS: [&str; 2] = ["_count", "_sum"];
 /// As the JMX exporter's usual rules spell them.
 const QUANTILES: [(&str, u64); 6] =
     [("0.50", 500), ("0.75", 750), ("0.95", 950), ("0.98", 980), ("0.99", 990), ("0.999", 999)];
@@ -62,6 +63,10 @@ impl<'a> MetricsPage<'a> {
         for name in names {
             let kind = match metric.kind {
                 MetricKind::Counter if name.ends_with("_total") => "counter",
+                // Dashboards rely on these names, and Prometheus keeps their endings for other types.
+                MetricKind::Gauge if RESERVED_ENDS.iter().any(|end| name.ends_with(end)) => {
+                    "untyped"
+                }
                 MetricKind::Gauge => "gauge",
                 MetricKind::Summary => "summary",
                 MetricKind::Histogram => "histogram",

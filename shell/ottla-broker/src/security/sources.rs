@@ -1,10 +1,11 @@
 //! Reads the settings and files behind a node's certificates and its own logins. All calls may wait for the disk.
 
+use std::cell::OnceCell;
 use std::path::Path;
 
 use ottla_client::{ClientSecurity, Login, LoginMechanism, TokenLogin};
 use ottla_config::secured::{self, PeerListener};
-use ottla_config::{Layers, SecurityProtocol, resolve};
+use ottla_config::{Layers, SecurityProtocol, providers, resolve};
 use ottla_env::Disk;
 use ottla_sasl::jaas;
 use ottla_sasl::oauth::OAUTHBEARER;
@@ -69,8 +70,16 @@ pub(super) fn tls_settings(
     listener: &str,
     protocol: SecurityProtocol,
 ) -> Result<TlsSettings, String> {
-    let value = |key: &str| secured::tls_text(layers, listener, protocol, key);
-    TlsSettings::read(value, |path| disk.read_file(path, STORE_BYTES_MAX))
+    // A provider may read a key or a certificate from a file that is renewed.
+    let fault = OnceCell::new();
+    let value = |key: &str| {
+        let at_start = secured::tls_text(layers, listener, protocol, key)?;
+        let own = format!("{}{key}", secured::listener_prefix(listener));
+        let now = providers::resolve_again(layers, &own, at_start);
+        now.map_err(|text| fault.get_or_init(|| text)).ok()
+    };
+    let settings = TlsSettings::read(value, |path| disk.read_file(path, STORE_BYTES_MAX));
+    fault.into_inner().map_or(settings, Err)
 }
 
 /// The source of this node's tokens, if it logs in to others by OAUTHBEARER.

@@ -51,6 +51,8 @@ mod roles;
 
 mod secured;
 
+mod setups;
+
 mod share_groups;
 mod stopping;
 

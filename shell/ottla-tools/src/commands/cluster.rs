@@ -6,7 +6,10 @@ use ottla_client::Admin;
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 
+mod facts;
 mod accept_loss;
+mod advise;
+mod may_stop;
 mod elect;
 mod recommission;
 mod health;
@@ -25,6 +28,10 @@ pub enum ClusterCommand {
     Status(StatusFlags),
     /// List problems, the worst first. Exits with 1 if there are any.
     Health(StatusFlags),
+    /// List the parts that would not survive one failure, and open listeners, each with its cure.
+    Advise(StatusFlags),
+    /// Say whether all partitions take writes and the quorum holds while a node is stopped. Exits with 1 if not.
+    MayStop(may_stop::MayStop),
     /// Move replicas and leaders until all nodes have equal shares.
     Rebalance(moves::Rebalance),
     /// Move all replicas away from a node, and remove it from the cluster once it is stopped.
@@ -54,6 +61,12 @@ pub fn run(command: ClusterCommand) -> Exit {
         }),
         ClusterCommand::Health(flags) => ClusterFlags::run_unconnected(|env| async move {
             health::health(&Admin::new(flags.connection.client(env)?), flags.output).await
+        }),
+        ClusterCommand::Advise(flags) => ClusterFlags::run_unconnected(|env| async move {
+            advise::advise(&Admin::new(flags.connection.client(env)?), flags.output).await
+        }),
+        ClusterCommand::MayStop(flags) => ClusterFlags::run_unconnected(|env| async move {
+            may_stop::may_stop(&Admin::new(flags.connection.client(env)?), &flags).await
         }),
         ClusterCommand::Rebalance(flags) => {
             let connection = flags.connection.clone();

@@ -10,7 +10,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
 use serde_json::json;
 
-use super::topic::setting;
+use super::topic::{setting, warn_of_idle_settings};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
@@ -190,6 +190,10 @@ async fn change(
         None => ConfigChange::Delete(Str::from(*key)),
     });
     admin.alter_configs(resource, &Vec::from_iter(changes), dry_run).await?;
+    warn_of_idle_settings(
+        resource,
+        wanted.iter().filter_map(|(key, value)| Some((*key, (*value)?))),
+    );
     for (key, value) in &wanted {
         let could = if dry_run { "could be " } else { "" };
         output::print(&format!("{key} {could}{}\n", if value.is_some() { "set" } else { "unset" }));

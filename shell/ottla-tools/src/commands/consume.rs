@@ -18,6 +18,7 @@ use ottla_protocol::Str;
 use super::decoding::{DecodedPart, JsonLook, RecordDecoder};
 use super::position::{self, Position};
 use super::registry::{RegistryClient, RegistryFlags};
+use super::stall::{StallWatch, without_coordinator};
 use super::template::Template;
 use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::exit::Exit;
@@ -228,7 +229,7 @@ struct Writing<'a> {
     flags: &'a Consume,
     admin: Admin<OsEnv>,
     decoder: Option<RecordDecoder>,
-    /// The registry has failed. The member must still leave its group, or the next one would wait for it.
+    /// The registry or the cluster has failed. The member must still leave its group, or the next one would wait for it.
     failure: Option<Failure>,
     written: u64,
     /// Offset to stop at, for each partition.
@@ -243,6 +244,10 @@ impl Writing<'_> {
     ) -> CommandResult {
         const POLL: Duration = Duration::from_millis(500);
         let mut unread = pin!(output_closed());
+        let mut stall =
+            StallWatch::new(self.admin.client().clone(), self.flags.connection.patience());
+        let mut orphaned =
+            pin!(without_coordinator(self.admin.client(), self.flags.group.as_deref()));
         while !self.is_done(consumer).await? {
             let records = tokio::select! {
                 biased;
@@ -253,10 +258,16 @@ impl Writing<'_> {
                     });
                 }
                 () = &mut unread => break,
+                failure = &mut orphaned => return Err(failure),
                 records = consumer.poll(POLL) => records?,
             };
+            let has_records = !records.is_empty();
             if !self.write(consumer, records).await? {
                 break;
+            }
+            let expects_records = self.ends.as_ref().is_some_and(|ends| !is_at_end(consumer, ends));
+            if let Err(failure) = stall.look(consumer, expects_records && !has_records) {
+                self.failure.get_or_insert(failure);
             }
         }
         Ok(Exit::Done)

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 use ottla_client::cluster::{Partition, Topic};
 use ottla_client::{Admin, Isolation, NewTopic, OffsetSpec, TopicPartition};
+use ottla_config::{Scope, review};
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
@@ -14,6 +15,8 @@ use serde_json::{Value, json};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
+
+mod replicas;
 
 /// `ottla topic ...`
 #[derive(Debug, Subcommand)]
@@ -28,7 +31,7 @@ pub enum TopicCommand {
     /// Delete topics with all their records.
     #[command(alias = "rm")]
     Delete(DeleteTopics),
-    /// Change a topic's configuration or raise its number of partitions.
+    /// Change the configuration of topics, or raise their number of partitions or replicas.
     Alter(Alter),
 }
 
@@ -98,7 +101,12 @@ pub struct DeleteTopics {
 
 #[derive(Debug, Args)]
 pub struct Alter {
-    name: String,
+    /// Names of the topics.
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// New number of replicas of each partition, not lower than before. The command waits until they are in sync.
+    #[arg(short, long, alias = "replication-factor", value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: Option<u16>,
     /// New number of partitions, higher than before.
     #[arg(short, long)]
     partitions: Option<i32>,
@@ -159,6 +167,10 @@ async fn create(admin: &Admin<OsEnv>, flags: &Create) -> CommandResult {
             Err(failure) => return Err(failure),
         }
     }
+    warn_of_idle_settings(
+        &Resource::Topic(Str::default()),
+        flags.configs.iter().map(|(key, value)| (key, value)),
+    );
     Ok(Exit::Done)
 }
 
@@ -328,26 +340,66 @@ async fn delete(admin: &Admin<OsEnv>, flags: &DeleteTopics) -> CommandResult {
 }
 
 async fn alter(admin: &Admin<OsEnv>, flags: &Alter) -> CommandResult {
-    let name = Str::from(&flags.name);
     let set = flags.configs.iter();
     let set = set.map(|(key, value)| ConfigChange::Set(Str::from(key), Str::from(value)));
     let unset = flags.unset.iter().map(|key| ConfigChange::Delete(Str::from(key)));
     let changes: Vec<ConfigChange> = set.chain(unset).collect();
-    if changes.is_empty() && flags.partitions.is_none() {
-        let text = "nothing to change: add --partitions, --config or --unset";
+    if changes.is_empty() && flags.partitions.is_none() && flags.replicas.is_none() {
+        let text = "nothing to change: add --partitions, --replicas, --config or --unset";
         return Err(Failure::Input(text.to_owned()));
     }
-    // Adding partitions cannot be undone, so it comes last.
-    if !changes.is_empty() {
-        let resource = Resource::Topic(name.clone());
-        admin.alter_configs(&resource, &changes, flags.dry_run).await?;
+    // Several steps must not end half done because of a mistake in the last one.
+    if !flags.dry_run && (flags.names.len() > 1 || flags.replicas.is_some()) {
+        for name in &flags.names {
+            alter_one(admin, flags, &Str::from(name), &changes, true).await?;
+        }
     }
-    if let Some(count) = flags.partitions {
-        admin.create_partitions(&name, count, flags.dry_run).await?;
+    for name in &flags.names {
+        alter_one(admin, flags, &Str::from(name), &changes, flags.dry_run).await?;
+        let done = if flags.dry_run { "could be changed" } else { "changed" };
+        output::print(&format!("{name} {done}\n"));
     }
-    let done = if flags.dry_run { "could be changed" } else { "changed" };
-    output::print(&format!("{name} {done}\n"));
+    warn_of_idle_settings(
+        &Resource::Topic(Str::default()),
+        flags.configs.iter().map(|(key, value)| (key, value)),
+    );
     Ok(Exit::Done)
+}
+
+async fn alter_one(
+    admin: &Admin<OsEnv>,
+    flags: &Alter,
+    name: &Str,
+    changes: &[ConfigChange],
+    dry_run: bool,
+) -> CommandResult<()> {
+    // A higher min.insync.replicas would refuse writes while the new replicas are copied, so they come first.
+    if let Some(count) = flags.replicas {
+        replicas::raise(admin, name, count.into(), dry_run).await?;
+    }
+    if !changes.is_empty() {
+        admin.alter_configs(&Resource::Topic(name.clone()), changes, dry_run).await?;
+    }
+    // Adding partitions cannot be undone, so it comes last.
+    if let Some(count) = flags.partitions {
+        admin.create_partitions(name, count, dry_run).await?;
+    }
+    Ok(())
+}
+
+/// Names the settings that a cluster of Ottla stores and does not use.
+pub(super) fn warn_of_idle_settings<'a>(
+    resource: &Resource,
+    settings: impl Iterator<Item = (&'a String, &'a String)>,
+) {
+    let scope = match resource {
+        Resource::Topic(_) => Scope::Topic,
+        Resource::Broker(_) => Scope::Broker,
+        Resource::Group(_) => Scope::Group,
+    };
+    for line in settings.filter_map(|(key, value)| review::without_effect(scope, key, value)) {
+        output::complain(&format!("warning: {line}"));
+    }
 }
 
 /// Parses a setting, whose value may have a unit.

@@ -1,6 +1,8 @@
 //! Turns users and stores, as the start scripts of Kafka's container images take them, into settings. A flag or a
 //! variable that sets one of these keys directly wins.
 
+use std::cell::RefCell;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::io;
 use std::path::Path;
 
@@ -12,16 +14,39 @@ mod bitnami;
 mod jaas_file;
 mod secrets_folder;
 
-/// Adds the settings that the variables stand for. Returns a note that names their keys.
+/// Adds the settings that the variables stand for. Returns notes that name their keys, and the variables without effect.
 pub(crate) fn add_settings(
     disk: &impl Disk,
     variables: &[(String, String)],
     settings: &mut Vec<Setting>,
-) -> Result<Option<String>, String> {
-    let given = settings.len();
+) -> Result<Vec<String>, String> {
     bitnami::mend_listener_names(settings);
-    let mut image =
-        ContainerLogins { disk, variables, layers: Layers::new(settings.clone()), settings };
+    let (given, texts) = (settings.clone(), RefCell::default());
+    let added_by = |variables: &[(String, String)]| {
+        let mut all = given.clone();
+        let layers = Layers::new(given.clone());
+        translate(ContainerLogins { disk, variables, texts: &texts, layers, settings: &mut all })?;
+        Ok::<_, String>(all.split_off(given.len()))
+    };
+    let added = added_by(variables)?;
+    // A variable has no effect if the settings are the same without it.
+    let is_idle = |name: &&str| {
+        let others: Vec<_> = variables.iter().filter(|(one, _)| one != name).cloned().collect();
+        added_by(&others).is_ok_and(|without| without == added)
+    };
+    let idle: Vec<&str> = variables.iter().map(|(name, _)| name.as_str()).filter(is_idle).collect();
+    let keys: Vec<&str> = added.iter().map(|setting| setting.key.as_str()).collect();
+    let notes = [
+        ("the image's security variables and files set", keys),
+        ("these variables change no setting of a listener:", idle),
+    ];
+    let notes = notes.iter().filter(|(_, names)| !names.is_empty());
+    let notes = notes.map(|(text, names)| format!("{text} {}", names.join(", "))).collect();
+    settings.extend(added);
+    Ok(notes)
+}
+
+fn translate(mut image: ContainerLogins<'_, impl Disk>) -> Result<(), String> {
     if !image.listeners(SecurityProtocol::has_tls).is_empty() {
         image.secrets_folder()?;
         image.bitnami_stores()?;
@@ -34,21 +59,14 @@ pub(crate) fn add_settings(
         }
         image.bitnami_users()?;
     }
-    image.bitnami_scram_users()?;
-    let keys: Vec<&str> = settings[given..].iter().map(|setting| setting.key.as_str()).collect();
-    let names: Vec<&str> = variables.iter().map(|(name, _)| name.as_str()).collect();
-    Ok(match (keys.is_empty(), names.is_empty()) {
-        (false, _) => {
-            Some(format!("the image's security variables and files set {}", keys.join(", ")))
-        }
-        (true, false) => Some(format!("no listener needs these variables: {}", names.join(", "))),
-        (true, true) => None,
-    })
+    image.bitnami_scram_users()
 }
 
 struct ContainerLogins<'a, D> {
     disk: &'a D,
     variables: &'a [(String, String)],
+    /// The files that were read. One may be a pipe, which can be read only once.
+    texts: &'a RefCell<BTreeMap<String, String>>,
     settings: &'a mut Vec<Setting>,
     /// Always those of `settings`.
     layers: Layers,
@@ -90,6 +108,13 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
         let origin = SettingOrigin::Environment { variable: variable.to_owned() };
         self.settings.push(Setting { key: key.to_owned(), value: value.to_owned(), origin });
         self.layers = Layers::new(self.settings.clone());
+    }
+
+    fn text(&self, variable: &str, path: &str) -> Result<String, String> {
+        Ok(match self.texts.borrow_mut().entry(path.to_owned()) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => new.insert(read_text(self.disk, variable, path)?).clone(),
+        })
     }
 
     fn exists(&self, path: &str) -> Result<bool, String> {

@@ -424,3 +424,66 @@ fn a_voter_leaves() {
     assert_eq!(cluster.out(&["consume", "t", "--exit"]).lines().count(), 3);
     assert_eq!(cluster.stop(), Some(0));
 }
+
+/// Goal: the advice names a risk, its cure removes it, and `may-stop` and `consume` follow the replicas that are left.
+#[test]
+fn the_advised_cure_lets_a_node_stop() {
+    let folder = Folder::new();
+    let cluster = Cluster::start(&folder, &["--nodes", "3", "--port", "0"]);
+    let consoles =
+        cluster.banner.split_whitespace().filter_map(|word| word.strip_prefix("http://"));
+    let consoles: std::collections::BTreeSet<&str> =
+        consoles.filter_map(|url| url.split('/').next()).collect();
+    assert_eq!(consoles.len(), 3, "{}", cluster.banner);
+    for address in consoles {
+        assert_eq!(finish(ottla(&folder).args(["health", address])).out, "ready\n");
+    }
+    assert!(cluster.out(&["cluster", "advise"]).starts_with("no advice"));
+    cluster.out(&[
+        "topic",
+        "create",
+        "a",
+        "b",
+        "-p",
+        "3",
+        "-r",
+        "1",
+        "-c",
+        "min.insync.replicas=1",
+    ]);
+    cluster.produce("a", "1\n2\n3\n");
+    let advice = cluster.out(&["cluster", "advise"]);
+    assert!(
+        advice.starts_with("topics have one replica, and are lost with its disk: a,b\n"),
+        "{advice}"
+    );
+    let refused = cluster.run(&["cluster", "may-stop", "3"]);
+    assert!(refused.code == Some(1) && refused.out.contains("no other replica"), "{refused:?}");
+    assert_eq!(cluster.run(&["cluster", "may-stop", "9"]).code, Some(5));
+    assert_eq!(cluster.run(&["topic", "alter", "a", "--replicas", "4"]).code, Some(1));
+
+    let cure = ["topic", "alter", "a", "b", "--replicas", "3", "-c", "min.insync.replicas=2"];
+    assert_eq!(cluster.out(&cure), "a changed\nb changed\n");
+    assert_eq!(cluster.run(&["topic", "alter", "a", "--replicas", "2"]).code, Some(2));
+    cluster.until(&["cluster", "advise"], "no advice");
+    cluster.until(&["cluster", "may-stop", "3"], "node 3 may stop");
+
+    cluster.out(&["topic", "create", "single", "-p", "3", "-r", "1"]);
+    cluster.produce("single", "1\n");
+    let mut reader = ottla(&folder);
+    reader.args(["consume", "single", "-b", &cluster.bootstrap, "--timeout", "2"]);
+    let mut reader = reader.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    within(reader.id(), WAIT_MAX, || {
+        reader.stdout.as_mut().unwrap().read_exact(&mut [0; 2]).unwrap()
+    });
+    signal("KILL", &cluster.processes()[2]);
+    let reasons = cluster.until(&["cluster", "may-stop", "2"], "would refuse acks=all");
+    assert!(reasons.contains("no majority"), "{reasons}");
+    let read = within(reader.id(), WAIT_MAX, || reader.wait_with_output().unwrap());
+    assert!(
+        String::from_utf8_lossy(&read.stderr).contains("there is no leader for single-"),
+        "{read:?}"
+    );
+    assert_eq!(read.status.code(), Some(6));
+    assert_eq!(cluster.out(&["consume", "a", "--exit"]).lines().count(), 3);
+}

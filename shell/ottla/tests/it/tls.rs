@@ -60,3 +60,46 @@ fn a_node_joins_and_commands_work_over_tls() {
     let log = second.wait().err;
     assert!(log.contains("set security.protocol=SSL"), "{log}");
 }
+
+/// Goal: a node serves a key and a certificate that are renewed in files of their own, as in a mounted Secret.
+#[test]
+fn a_renewed_pair_of_files_is_served() {
+    const BY_PROVIDER: &str = "config.providers=dir\n\
+        config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
+        ssl.keystore.key=${dir:secret:tls.key}\nssl.keystore.certificate.chain=${dir:secret:tls.crt}";
+    for keystore in ["ssl.keystore.location=secret", BY_PROVIDER] {
+        let folder = Folder::new();
+        std::fs::create_dir(folder.path().join("secret")).unwrap();
+        let issue = |name: &str| {
+            assert_eq!(run(&folder, &format!("cert dev {name}")).code, Some(0));
+            let both =
+                std::fs::read_to_string(folder.path().join(name).join("server.pem")).unwrap();
+            for (file, label) in
+                [("secret/tls.key", "PRIVATE KEY"), ("secret/tls.crt", "CERTIFICATE")]
+            {
+                let blocks = both.split("-----BEGIN").filter(|block| block.contains(label));
+                folder.file(
+                    file,
+                    &blocks.flat_map(|block| ["-----BEGIN", block]).collect::<String>(),
+                );
+            }
+        };
+        issue("first");
+        folder.file(
+            "node",
+            &format!("listeners=SSL://127.0.0.1:0\ninter.broker.listener.name=SSL\n{keystore}"),
+        );
+        let node = Node::start(ottla(&folder).args(["server", "-c", "node"]));
+        let trusts = |ca: &str| {
+            let words =
+                format!("topic list -b {} --command-config {ca}/client.properties", node.address);
+            run(&folder, &words).code == Some(0)
+        };
+        assert!(trusts("first"), "{keystore}");
+        issue("second");
+        let deadline = std::time::Instant::now() + crate::node::WAIT_MAX;
+        while !trusts("second") {
+            assert!(std::time::Instant::now() < deadline, "{keystore}");
+        }
+    }
+}

@@ -2,10 +2,12 @@
 //! parts, without any error.
 
 use super::super::{BrokerConfig, ConfigError};
+use crate::address::VoterAddress;
 use crate::setting::SettingOrigin;
 
 const ROLES: &str = "process.roles";
 const VOTERS: &str = "controller.quorum.voters";
+const INITIAL: &str = "ottla.initial.controllers";
 const NAMES: &str = "controller.listener.names";
 const WITHOUT: &str = "ottla.begin.without";
 
@@ -17,7 +19,8 @@ impl BrokerConfig {
             self.reject(ROLES, message, errors);
             return;
         }
-        self.voters_differ(errors);
+        self.voters_differ(VOTERS, &self.quorum.voters, errors);
+        self.initial_controllers_fit(errors);
         self.is_among_voters(errors);
         self.begins_without_others(errors);
         if self.is_controller() {
@@ -29,8 +32,7 @@ impl BrokerConfig {
     }
 
     /// Two voters with the same id or address would be one voter with two votes.
-    fn voters_differ(&self, errors: &mut Vec<ConfigError>) {
-        let voters = &self.quorum.voters;
+    fn voters_differ(&self, key: &str, voters: &[VoterAddress], errors: &mut Vec<ConfigError>) {
         for (at, voter) in voters.iter().enumerate() {
             for earlier in &voters[..at] {
                 let same = match voter.id == earlier.id {
@@ -41,8 +43,20 @@ impl BrokerConfig {
                     false => continue,
                 };
                 let message = format!("{earlier} and {voter} {same}; each voter needs its own");
-                self.reject(VOTERS, message, errors);
+                self.reject(key, message, errors);
             }
+        }
+    }
+
+    fn initial_controllers_fit(&self, errors: &mut Vec<ConfigError>) {
+        let all: Vec<VoterAddress> = self.initial_controllers().cloned().collect();
+        self.voters_differ(INITIAL, &all, errors);
+        if let Some(own) = all.iter().find(|one| one.id == self.node_id && !self.is_controller()) {
+            let message = format!(
+                "{own} is this node, which does not have the controller role; set \
+                 process.roles=broker,controller, or remove it from the list"
+            );
+            self.reject(INITIAL, message, errors);
         }
     }
 

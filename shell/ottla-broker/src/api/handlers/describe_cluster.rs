@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_client::NodeBuild;
 use ottla_env::Env;
 use ottla_metadata::image::ListenerEndpoint;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -39,7 +40,9 @@ pub(crate) async fn handle<E: Env>(
             (nodes::controller(node.identity.node_id, serving), brokers)
         }
     };
+    let is_asked = context.is_controller && NodeBuild::is_asked(&request.unknown_tagged_fields);
     DescribeClusterResponse {
+        unknown_tagged_fields: is_asked.then(|| NodeBuild::own().field()).into_iter().collect(),
         error_message: None,
         endpoint_type: request.endpoint_type,
         cluster_id: Str::copy_from(&node.identity.cluster_id),

@@ -16,9 +16,9 @@ use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::activity::NodeActivity;
-use crate::api::activity;
 use crate::api::context::RequestContext;
 use crate::api::findings::findings;
+use crate::api::{activity, controller_builds};
 use crate::log::{self, DataDir};
 use crate::node::Node;
 use crate::partition::registry::{HostedPartition, HostedTopic};
@@ -62,6 +62,9 @@ pub(crate) async fn handle<E: Env>(
     }
     if NodeBuild::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.push(NodeBuild::own().field());
+    }
+    if NodeBuild::of_controllers(&request.unknown_tagged_fields).is_some() {
+        unknown_tagged_fields.push(controller_builds::field(node).await);
     }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
 }

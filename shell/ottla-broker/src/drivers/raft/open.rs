@@ -171,8 +171,12 @@ pub(super) async fn open<E: Env>(
         committed,
         seed: env.random_u64(),
     };
+    let joins = config.joins_voters_once(start.election.is_blank());
     let keyring = Arc::clone(handles.config.keyring());
     let driver = driver(env, data_dir, node, (log, folder), start, keyring, meters);
+    if joins {
+        driver.core.lock().raft.join_once();
+    }
     // A quorum of one elects its leader here, as it waits for no other voter.
     while driver.do_next().await {}
     Ok(driver)

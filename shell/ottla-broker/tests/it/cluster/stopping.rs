@@ -57,9 +57,10 @@ fn all_nodes_stop_at_once_in_a_few_seconds() {
     }
 }
 
-/// Goal: a rolling update can wait until the restarted broker is in sync, and a later lag does not count.
+/// Goal: a rolling update can wait until the restarted broker is in sync. A later lag counts too, once the partition
+/// can spare no other replica.
 #[test]
-fn only_the_first_catch_up_is_waited_for() {
+fn a_broker_that_is_out_of_sync_says_so() {
     Cluster::new(720, &["broker", "broker", "controller"]).run(async |cluster| {
         let mut nodes = cluster.start_with(&[("replica.lag.time.max.ms", "1000")]).await;
         let mut client = cluster.connect(&nodes[0]).await;
@@ -85,7 +86,7 @@ fn only_the_first_catch_up_is_waited_for() {
         };
         cluster.sim.heal("n1", "n2");
         until_in_sync(2).await;
-        assert_eq!(monitor.replicas_catching_up(), 0);
+        assert_eq!(monitor.check_synced(), Ok(()));
         cluster.sim.cut("n1", "n2");
         for index in 0..2 {
             let mut request = produce_request("t", batch(BatchOptions::default(), &["v"]));
@@ -93,6 +94,8 @@ fn only_the_first_catch_up_is_waited_for() {
             client.call(9, &request).await;
         }
         until_in_sync(1).await;
-        assert_eq!(monitor.replicas_catching_up(), 0);
+        assert_eq!((monitor.check_ready(), monitor.replicas_catching_up()), (Ok(()), 0));
+        assert!(monitor.check_synced().unwrap_err().contains("can spare no other"));
+        assert_eq!(nodes[0].broker.monitor().check_synced(), Ok(()));
     });
 }

@@ -12,7 +12,7 @@ use ottla_protocol::findings::NodeFinding;
 use tokio::sync::mpsc;
 
 use super::questions::{self, LogDirStatus};
-use crate::admin::{BrokerListing, Quorum, Reassignment};
+use crate::admin::{BrokerListing, Quorum, QuorumReplica, Reassignment};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
@@ -60,6 +60,8 @@ pub(super) struct ClusterAnswers {
     pub(super) topics: Cluster,
     pub(super) quorum: Option<Quorum>,
     pub(super) moving: BTreeMap<TopicPartition, Reassignment>,
+    /// Of the nodes that are only controllers.
+    pub(super) controller_builds: BTreeMap<i32, NodeBuild>,
     /// `min.insync.replicas` of topics with missing replicas.
     pub(super) min_insync: BTreeMap<Str, usize>,
 }
@@ -72,6 +74,7 @@ enum NodeReport {
     /// The user may not describe the cluster. Every verdict on it would be wrong.
     Denied(Error),
     Moving(BTreeMap<TopicPartition, Reassignment>),
+    ControllerBuilds(BTreeMap<i32, NodeBuild>),
 }
 
 /// State shared by the tasks of one round.
@@ -79,6 +82,7 @@ struct AskRound<E: Env> {
     client: Client<E>,
     options: ClientOptions,
     cluster_reporters: AtomicUsize,
+    brokers: BTreeSet<i32>,
     reports: mpsc::Sender<NodeReport>,
 }
 
@@ -90,7 +94,14 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
-    let round = Arc::new(AskRound { client: client.clone(), options, cluster_reporters, reports });
+    let (client_of_round, ids) = (client.clone(), brokers.iter().map(|one| one.id).collect());
+    let round = Arc::new(AskRound {
+        client: client_of_round,
+        options,
+        cluster_reporters,
+        brokers: ids,
+        reports,
+    });
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
     drop(env.spawn("ask", report_cluster(Arc::clone(&round), first)));
     for broker in &brokers {
@@ -112,6 +123,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
             }
             NodeReport::Denied(error) => return Err(error),
             NodeReport::Moving(moving) => answers.moving = moving,
+            NodeReport::ControllerBuilds(builds) => answers.controller_builds.extend(builds),
         }
     }
     let best = reporter.and_then(|address| topics.remove_entry(&address));
@@ -244,11 +256,20 @@ async fn report_cluster<E: Env>(round: Arc<AskRound<E>>, connection: Connection<
         async { send(questions::moving(&connection).await.ok().map(NodeReport::Moving)).await },
         async {
             let denied = Some(ottla_protocol::ErrorCode::ClusterAuthorizationFailed);
-            let report = match questions::quorum(&connection).await {
+            let quorum = questions::quorum(&connection).await;
+            let is_apart = |one: &QuorumReplica| !round.brokers.contains(&one.id);
+            let has_controllers_apart = quorum.as_ref().is_ok_and(|all| {
+                all.voters.iter().any(is_apart) || all.observers.iter().any(is_apart)
+            });
+            let report = match quorum {
                 Ok(quorum) => Some(NodeReport::Quorum(Arc::clone(&address), quorum)),
                 Err(error) => (error.code() == denied).then_some(NodeReport::Denied(error)),
             };
             send(report).await;
+            if has_controllers_apart {
+                let builds = questions::controller_builds(&connection).await;
+                send(builds.map(NodeReport::ControllerBuilds)).await;
+            }
         },
     );
 }

@@ -32,6 +32,14 @@ impl ClusterStatus {
     }
 }
 
+impl NodeStatus {
+    /// Whether the node lacks too much of the metadata log, or has not fetched it for some seconds.
+    pub fn is_behind_quorum(&self) -> bool {
+        self.metadata_lag.is_none_or(|lag| lag > METADATA_LAG_MAX)
+            || self.metadata_age_ms.is_some_and(|age_ms| age_ms > METADATA_AGE_MAX_MS)
+    }
+}
+
 fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
     let brokers = |wanted: &dyn Fn(&BrokerStatus) -> bool| -> Vec<String> {
         let wanted = |node: &&NodeStatus| node.broker.as_ref().is_some_and(wanted);
@@ -43,6 +51,7 @@ fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
     let no_quorum =
         if view.quorum.is_none() { vec!["__cluster_metadata-0".to_owned()] } else { vec![] };
     let partitions = &view.partitions;
+    let lost_disks = format!("partitions have lost their disks: {}", health::LOST_DISKS_CURE);
     let all = [
         (
             "partitions refuse acks=all: too few replicas in sync",
@@ -50,6 +59,7 @@ fn problems(view: &ClusterStatus) -> Vec<ClusterProblem> {
         ),
         ("log directories reject records", log_dirs(view, rejects_records)),
         ("partitions have no leader", partitions.without_leader.clone()),
+        (lost_disks.as_str(), partitions.on_lost_disks.clone()),
         ("partitions are led by a node that does not answer", partitions.leader_away.clone()),
         ("partitions are under-replicated", partitions.under_replicated.clone()),
         ("the metadata quorum has no leader that answers", no_quorum),
@@ -98,9 +108,7 @@ fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
 /// A broker that does not answer is reported as such, not as a slow voter.
 fn is_lagging_voter(node: &NodeStatus) -> bool {
     let is_there = node.broker.as_ref().is_none_or(|broker| broker.contact == NodeContact::Answers);
-    let lags = node.metadata_lag.is_none_or(|lag| lag > METADATA_LAG_MAX)
-        || node.metadata_age_ms.is_some_and(|age_ms| age_ms > METADATA_AGE_MAX_MS);
-    node.is_voter && is_there && lags
+    node.is_voter && is_there && node.is_behind_quorum()
 }
 
 /// A broker reports no free space if a directory rejects records.

@@ -112,6 +112,20 @@ pub(super) async fn build(peer: &Connection<impl Env>) -> Option<NodeBuild> {
     NodeBuild::among(&peer.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
 }
 
+/// The builds of the nodes that are only controllers. The broker asks them, because clients cannot log in there.
+pub(super) async fn controller_builds(
+    peer: &Connection<impl Env>,
+) -> Option<BTreeMap<i32, NodeBuild>> {
+    let unknown_tagged_fields = vec![NodeBuild::controllers_field(&[])];
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
+    // Versions before 2 have no tagged fields.
+    if peer.version_of::<DescribeLogDirsRequest>().ok()? < 2 {
+        return None;
+    }
+    let answer = peer.call(&request, Duration::ZERO).await.ok()?;
+    NodeBuild::of_controllers(&answer.unknown_tagged_fields)
+}
+
 /// Whether the broker takes no new replicas.
 pub(super) async fn is_closed(peer: &Connection<impl Env>, id: i32) -> Result<bool> {
     let own = asked(BROKER, Str::from(id.to_string()), CORDONED_LOG_DIRS);

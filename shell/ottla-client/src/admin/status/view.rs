@@ -24,7 +24,7 @@ pub struct NodeStatus {
     pub id: i32,
     pub address: Option<String>,
     pub rack: Option<String>,
-    /// `None` unless the node is a broker of Ottla 0.4.0 or later that answers.
+    /// `None` unless the node runs Ottla 0.4.0 or later, and answers.
     pub build: Option<NodeBuild>,
     /// `None` for a node that is no broker.
     pub broker: Option<BrokerStatus>,
@@ -61,6 +61,8 @@ pub struct PartitionStates {
     /// Fewer replicas are in sync than `min.insync.replicas`, so produce requests with acks=all fail.
     pub below_min_insync: Vec<String>,
     pub without_leader: Vec<String>,
+    /// Those without a leader whose brokers are all up, and lack the directories that had the replicas.
+    pub on_lost_disks: Vec<String>,
     /// The leader does not answer, and no other has been elected yet.
     pub leader_away: Vec<String>,
     pub under_replicated: Vec<String>,
@@ -92,7 +94,12 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
     if let Some(quorum) = &answers.quorum {
         add_quorum(&mut nodes, quorum);
     }
+    for (id, build) in &answers.controller_builds {
+        nodes.entry(*id).and_modify(|node| node.build = Some(build.clone()));
+    }
     let away = away(&nodes);
+    let serving = answers.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id);
+    let serving: BTreeSet<i32> = serving.filter(|id| !away.contains(id)).collect();
     let (mut partitions, mut ailing) = (PartitionStates::default(), Vec::new());
     for topic in answers.topics.topics.values() {
         let min_insync = answers.min_insync.get(&topic.name).copied().unwrap_or(1);
@@ -103,6 +110,10 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
                 |all: &PartitionStates| all.under_replicated.len() + all.without_leader.len();
             let before = count(&partitions);
             partitions.count(&topic.name, partition, moving, min_insync, &away);
+            let lacks_disk = |id: &i32| serving.contains(id) && partition.offline.contains(id);
+            if partition.leader < 0 && partition.replicas.iter().all(lacks_disk) {
+                partitions.on_lost_disks.push(key.to_string());
+            }
             if count(&partitions) > before {
                 let isr = partition.isr.iter().copied().filter(|id| !away.contains(id)).collect();
                 ailing.push((topic.name.clone(), Partition { isr, ..partition.clone() }));

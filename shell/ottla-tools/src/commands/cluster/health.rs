@@ -1,16 +1,19 @@
 //! `ottla cluster health`: lists problems, the worst first, and exits with a number that scripts can test.
 
+use std::time::Duration;
+
 use ottla_client::Admin;
 use ottla_client::admin::ClusterProblem;
+use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use serde_json::{Value, json};
 
-use super::{CommandResult, Format, table};
+use super::{CommandResult, Format, advise, facts, table};
 use crate::exit::Exit;
 use crate::output;
 
-/// Partitions or nodes that one line names; the rest is only counted.
-const NAMED_MAX: usize = 10;
+/// Time to look for advice. The command answers within two seconds.
+const ADVICE_MAX: Duration = Duration::from_millis(600);
 
 pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
     let status = admin.cluster_status().await?;
@@ -20,6 +23,16 @@ pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResul
         Format::Json => format!("{:#}\n", json(&problems, &notes)),
         Format::Jsonl => format!("{}\n", json(&problems, &notes)),
     });
+    // On standard error, because scripts compare the output with "healthy".
+    if problems.is_empty() && format == Format::Text {
+        match admin.client().env().timeout(ADVICE_MAX, advise::risks(admin, &status)).await {
+            Ok(Ok(risks)) if risks.is_empty() => {}
+            Ok(Ok(_)) => {
+                output::complain("note: the set-up has risks; `ottla cluster advise` lists them")
+            }
+            _ => output::complain("note: `ottla cluster advise` checks the set-up for risks"),
+        }
+    }
     Ok(if problems.is_empty() { Exit::Done } else { Exit::Failed })
 }
 
@@ -30,11 +43,7 @@ fn text(problems: &[ClusterProblem], notes: &[String]) -> String {
     } else {
         let mut table = table::table(&["COUNT", "PROBLEM", "WHERE"]);
         for problem in problems {
-            let more = problem.places.len().saturating_sub(NAMED_MAX);
-            let mut named = problem.places[..problem.places.len() - more].join(",");
-            if more > 0 {
-                named.push_str(&format!(" and {more} more"));
-            }
+            let named = facts::named(&problem.places);
             table.add_row([problem.places.len().to_string(), problem.problem.clone(), named]);
         }
         text.push_str(&table::text(&table));

@@ -37,7 +37,7 @@ pub struct StartFlags {
     #[arg(short, long, value_name = "DIR", default_value = "ottla-cluster")]
     dir: PathBuf,
     /// Port of the first node of a new cluster, 9092 by default. The other nodes use the next ports, and controllers use
-    /// ports 100 higher. 0 takes free ports.
+    /// ports 100 higher. HTTP is 312 higher, if that port is free. 0 takes free ports.
     #[arg(short, long)]
     port: Option<u16>,
     /// A setting for every node of a new cluster; repeat the flag for more.
@@ -179,7 +179,7 @@ fn banner(
 ) -> CommandResult<String> {
     let count = nodes.len();
     let mut text = format!("Ottla cluster of {count} nodes is ready in {millis} ms\n\n");
-    let mut table = table::table(&["NODE", "ADDRESS", "PROCESS", "SETTINGS", "LOG"]);
+    let mut table = table::table(&["NODE", "ADDRESS", "PROCESS", "SETTINGS", "LOG", "CONSOLE"]);
     for node in nodes {
         table.add_row([
             node.member.id.to_string(),
@@ -187,10 +187,13 @@ fn banner(
             node.process.id().to_string(),
             layout.settings_of(&node.member).display().to_string(),
             layout.log_of(&node.member).display().to_string(),
+            node.member.console.clone().unwrap_or_else(|| "-".to_owned()),
         ]);
     }
     text.push_str(&table::text(&table));
     text.push_str(&format!("\n  bootstrap  {}\n", layout.bootstrap()));
+    let console = nodes.iter().find_map(|node| node.member.console.as_ref());
+    text.extend(console.map(|url| format!("  console    {url}\n")));
     text.push_str(&format!("  cluster    {cluster_id}\n"));
     text.push_str("Ctrl-C stops the cluster; the same command starts it again.\n");
     Ok(text)

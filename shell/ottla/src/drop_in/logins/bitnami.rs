@@ -6,7 +6,7 @@ use ottla_config::{Layers, SecurityProtocol, Setting, SettingOrigin};
 use ottla_env::Disk;
 use ottla_sasl::jaas::LoginModule;
 
-use super::{ContainerLogins, JAAS, read_text};
+use super::{ContainerLogins, JAAS};
 
 /// A file in the first folder wins.
 const FOLDERS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
@@ -75,12 +75,8 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
             Some(chain) if ending == "pem" => {
                 let key =
                     self.bitnami_file("certs/kafka.keystore.key")?.ok_or_else(|| missing("key"))?;
-                self.offer(TYPE, "ssl.keystore.key", &read_text(self.disk, TYPE, &key)?);
-                self.offer(
-                    TYPE,
-                    "ssl.keystore.certificate.chain",
-                    &read_text(self.disk, TYPE, chain)?,
-                );
+                self.offer(TYPE, "ssl.keystore.key", &self.text(TYPE, &key)?);
+                self.offer(TYPE, "ssl.keystore.certificate.chain", &self.text(TYPE, chain)?);
             }
             Some(path) => self.offer(TYPE, "ssl.keystore.location", path),
         }

@@ -24,7 +24,7 @@ impl<D: Disk> ContainerLogins<'_, D> {
         if open.is_empty() || open.iter().all(has_other) && !self.exists(path)? {
             return Ok(());
         }
-        let file = LoginFile::read(self.disk, path)?;
+        let file = LoginFile::parse(path, &self.text(OPTIONS, path)?)?;
         for (listener, mechanism) in open {
             let section = file
                 .section(&format!("{listener}.KafkaServer"))

@@ -3,7 +3,7 @@
 use ottla_config::SettingOrigin;
 use ottla_env::Disk;
 
-use super::{ContainerLogins, read_text};
+use super::ContainerLogins;
 
 const FOLDER: &str = "/etc/kafka/secrets";
 const VARIABLES: [(&str, &str); 5] = [
@@ -31,7 +31,7 @@ impl<D: Disk> ContainerLogins<'_, D> {
                     "environment variable {variable}: {name} is not in {FOLDER}; mount it there"
                 ));
             }
-            let value = if is_password { read_text(self.disk, variable, &path)? } else { path };
+            let value = if is_password { self.text(variable, &path)? } else { path };
             self.set(variable, key, value.trim_end_matches(['\r', '\n']));
         }
         Ok(())

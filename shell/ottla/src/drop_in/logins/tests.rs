@@ -102,3 +102,20 @@ fn a_mistake_is_named_without_the_secret() {
         assert!(error.contains(fault) && !error.contains("canary"), "{error}");
     }
 }
+
+#[test]
+fn a_variable_without_effect_is_named_beside_those_that_have_one() {
+    let variables = [
+        ("KAFKA_CFG_LISTENERS", "SASL_PLAINTEXT://:1"),
+        ("KAFKA_CLIENT_USERS", "ann"),
+        ("KAFKA_CLIENT_PASSWORDS", "word"),
+        ("KAFKA_CONTROLLER_PASSWORD", "unused"),
+        ("KAFKA_TLS_CLIENT_AUTH", "required"),
+    ];
+    let mut given = environment::parse(variables.map(|(name, value)| (name.into(), value.into())));
+    let sim = Sim::new(1);
+    let notes =
+        add_settings(sim.node("node").disk(), &given.security, &mut given.settings).unwrap();
+    let idle = "these variables change no setting of a listener: KAFKA_CONTROLLER_PASSWORD, KAFKA_TLS_CLIENT_AUTH";
+    assert_eq!(notes[1..], [idle]);
+}

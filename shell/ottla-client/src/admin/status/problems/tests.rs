@@ -59,6 +59,7 @@ fn answers() -> ClusterAnswers {
         topics: Cluster { topics: BTreeMap::from([(name.clone(), topic)]), ..Cluster::default() },
         quorum: Some(quorum),
         moving: BTreeMap::new(),
+        controller_builds: BTreeMap::new(),
         min_insync: BTreeMap::from([(name, 2)]),
     }
 }
@@ -256,4 +257,20 @@ fn a_removed_broker_is_no_controller() {
     assert_eq!(fourth(3_000, &[]), None);
     assert_eq!(fourth(500, &[]).unwrap(), "observer -");
     assert_eq!([500, 3_000].map(|age_ms| fourth(age_ms, &[4]).unwrap()), ["broker down"; 2]);
+}
+
+#[test]
+fn the_cure_for_a_lost_disk_is_named_only_while_its_broker_is_up() {
+    let lost = |is_up: bool| {
+        let mut answers = answers();
+        let only = &mut partitions(&mut answers)[2];
+        (only.leader, only.replicas, only.isr, only.offline) = (-1, vec![3], vec![], vec![3]);
+        if !is_up {
+            fence(&mut answers, 3);
+        }
+        let (problems, _) = report(answers);
+        problems.into_iter().find(|line| line.contains("elect --unclean"))
+    };
+    let cure = format!("partitions have lost their disks: {}: t-2", health::LOST_DISKS_CURE);
+    assert_eq!([lost(true), lost(false)], [Some(cure), None]);
 }

@@ -1,8 +1,10 @@
 //! The directory of a cluster on one machine: a file of settings, a log and a data directory for each node.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use ottla_config::parse::properties;
+use ottla_config::{HostPort, Layers, http_addresses, is_wildcard};
 use ottla_env::os::OsEnv;
 use ottla_env::{Disk, Env, Listener};
 use ottla_protocol::Uuid;
@@ -16,6 +18,9 @@ const NODES: u16 = 3;
 const PORT: u16 = 9092;
 /// Distance between a node's port for clients and its controller's port.
 const CONTROLLERS_ABOVE: u16 = 100;
+/// Distance to its port for HTTP, so that the first node of a usual cluster has the usual one, 9404.
+const HTTP_ABOVE: u16 = 312;
+const HTTP_KEY: &str = "ottla.http.listen";
 /// Address of all listeners.
 const HOST: &str = "127.0.0.1";
 /// Largest file of settings that is read.
@@ -26,6 +31,8 @@ pub(super) struct LocalNode {
     pub(super) id: u16,
     /// Listener for clients.
     pub(super) address: String,
+    /// `None` if its settings turn HTTP or the console off.
+    pub(super) console: Option<String>,
 }
 
 /// The cluster's directory and nodes.
@@ -41,9 +48,10 @@ impl Layout {
         // Absolute, so that a node's settings work from any directory.
         let dir = std::path::absolute(&flags.dir)?;
         let mut layout = Layout { dir, members: Vec::new() };
-        layout.read(env)?;
+        layout.read(env).await?;
         if layout.members.is_empty() {
             layout.write(env, flags).await?;
+            layout.read(env).await?;
             return Ok(layout);
         }
         let count = layout.members.len();
@@ -81,20 +89,33 @@ impl Layout {
         addresses.join(",")
     }
 
-    fn read(&mut self, env: &OsEnv) -> CommandResult<()> {
+    /// Reads the nodes from their settings. One that has no address for HTTP gets one: the default is the same for all.
+    async fn read(&mut self, env: &OsEnv) -> CommandResult<()> {
+        let mut files = Vec::new();
         for id in 1_u16.. {
-            let member = LocalNode { id, address: String::new() };
-            let path = self.settings_of(&member);
+            let path = self.settings_of(&LocalNode { id, address: String::new(), console: None });
             if !env.disk().try_exists(&path)? {
                 break;
             }
-            let address = client_address(env, &path)?;
-            self.members.push(LocalNode { id, address });
+            files.push((id, NodeFile::read(env, path)?));
+        }
+        // The nodes do not listen yet, so the ports in their settings look free.
+        let mut taken: BTreeSet<u16> = files.iter().flat_map(|(_, file)| file.ports()).collect();
+        for (id, mut file) in files {
+            let address = file.client_address()?;
+            if !file.settings.is_set(HTTP_KEY) {
+                let port = http_port(env, &address, &mut taken).await?;
+                let text =
+                    format!("{}\n{HTTP_KEY}={HOST}:{port}\n", file.text.trim_end_matches('\n'));
+                env.disk().replace_file(&file.path, text.as_bytes())?;
+                file = NodeFile::read(env, file.path)?;
+            }
+            self.members.push(LocalNode { id, address, console: file.console() });
         }
         Ok(())
     }
 
-    async fn write(&mut self, env: &OsEnv, flags: &StartFlags) -> CommandResult<()> {
+    async fn write(&self, env: &OsEnv, flags: &StartFlags) -> CommandResult<()> {
         let count = flags.nodes.unwrap_or(NODES);
         let ports = ports(env, flags.port.unwrap_or(PORT), count).await?;
         let voters: Vec<String> = (1..=count)
@@ -104,7 +125,7 @@ impl Layout {
         // With a given cluster id, no node has to ask the others before it starts.
         let cluster_id = random_id(env);
         for (id, (client, controller)) in (1..=count).zip(&ports) {
-            let member = LocalNode { id, address: format!("{HOST}:{client}") };
+            let member = LocalNode { id, address: format!("{HOST}:{client}"), console: None };
             let path = self.settings_of(&member);
             let mut text = format!(
                 "# Made by `ottla cluster start`. To run only this node: ottla server --config {}\n\
@@ -132,7 +153,6 @@ impl Layout {
                 text.push('\n');
             }
             env.disk().replace_file(&path, text.as_bytes())?;
-            self.members.push(member);
         }
         Ok(())
     }
@@ -150,19 +170,67 @@ fn random_id(env: &OsEnv) -> Uuid {
     }
 }
 
-/// The address of the first listener.
-fn client_address(env: &OsEnv, path: &Path) -> CommandResult<String> {
-    let wrong = |problem: &str| Failure::Input(format!("{}: {problem}", path.display()));
-    let bytes = env.disk().read_file(path, FILE_BYTES_MAX)?;
-    let text = String::from_utf8(bytes).map_err(|_| wrong("it is not UTF-8 text"))?;
-    let settings = properties::parse(&path.display().to_string(), &text);
-    let settings = settings.map_err(|_| wrong("it is not a properties file"))?;
-    let listeners = settings.iter().rfind(|setting| setting.key == "listeners");
-    let first = listeners.and_then(|setting| setting.value.split(',').next());
-    let address = first.and_then(|word| word.split_once("://"));
-    address
-        .map(|(_, address)| address.to_owned())
-        .ok_or_else(|| wrong("it has no setting listeners"))
+/// The settings of one node.
+struct NodeFile {
+    path: PathBuf,
+    text: String,
+    settings: Layers,
+}
+
+impl NodeFile {
+    fn read(env: &OsEnv, path: PathBuf) -> CommandResult<NodeFile> {
+        let wrong = |problem: &str| Failure::Input(format!("{}: {problem}", path.display()));
+        let bytes = env.disk().read_file(&path, FILE_BYTES_MAX)?;
+        let text = String::from_utf8(bytes).map_err(|_| wrong("it is not UTF-8 text"))?;
+        let settings = properties::parse(&path.display().to_string(), &text);
+        let settings = Layers::new(settings.map_err(|_| wrong("it is not a properties file"))?);
+        Ok(NodeFile { path, text, settings })
+    }
+
+    /// The address of the first listener.
+    fn client_address(&self) -> CommandResult<String> {
+        let first = self.settings.set_value("listeners").and_then(|all| all.split(',').next());
+        let address = first.and_then(|word| word.split_once("://"));
+        let missing =
+            || Failure::Input(format!("{}: it has no setting listeners", self.path.display()));
+        address.map(|(_, address)| address.to_owned()).ok_or_else(missing)
+    }
+
+    fn ports(&self) -> impl Iterator<Item = u16> {
+        let lists =
+            ["listeners", HTTP_KEY].into_iter().filter_map(|key| self.settings.set_value(key));
+        lists.flat_map(|all| all.split(',')).filter_map(port_of)
+    }
+
+    fn console(&self) -> Option<String> {
+        let switch = self.settings.set_value("ottla.console.enable").unwrap_or_default();
+        let first = http_addresses(self.settings.set_value(HTTP_KEY)?)?.into_iter().next()?;
+        let scheme = if first.has_tls { "https" } else { "http" };
+        let host = if is_wildcard(&first.host) { HOST.to_owned() } else { first.host };
+        let is_on = !switch.trim().eq_ignore_ascii_case("false") && first.port != 0;
+        is_on.then(|| format!("{scheme}://{}/console/", HostPort { host, port: first.port }))
+    }
+}
+
+fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.trim().parse().ok()
+}
+
+/// The port that belongs to the one for clients, or any other if that is in use. Adds it to `taken`.
+async fn http_port(env: &OsEnv, clients: &str, taken: &mut BTreeSet<u16>) -> CommandResult<u16> {
+    let usual = port_of(clients).and_then(|port| port.checked_add(HTTP_ABOVE));
+    if let Some(port) = usual
+        && env.listen(([127, 0, 0, 1], port).into()).await.is_ok()
+        && taken.insert(port)
+    {
+        return Ok(port);
+    }
+    loop {
+        let port = env.listen(([127, 0, 0, 1], 0).into()).await?.local_addr()?.port();
+        if taken.insert(port) {
+            return Ok(port);
+        }
+    }
 }
 
 /// Two ports for each node, for clients and for the quorum: consecutive ones from `first`, or free ones.

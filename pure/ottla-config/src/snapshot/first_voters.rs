@@ -1,0 +1,35 @@
+//! The controllers that become voters by themselves, in a quorum whose voters can change (ADR 50).
+
+use super::BrokerConfig;
+use crate::address::{HostPort, VoterAddress};
+
+impl BrokerConfig {
+    /// Whether this controller asks to become a voter, until it is one. `is_new` says that its directory is empty, and
+    /// that nobody has formatted it. `controller.quorum.auto.join.enable` decides instead if it is set.
+    pub fn joins_voters_once(&self, is_new: bool) -> bool {
+        let is_server = self.quorum.bootstrap_servers.iter().any(|server| self.is_own(server));
+        self.is_controller()
+            && self.quorum.voters.is_empty()
+            && !self.layers.is_set("controller.quorum.auto.join.enable")
+            && (self.as_initial_controller().is_some() || is_new && is_server)
+    }
+
+    /// This node's entry in `ottla.initial.controllers`.
+    pub(super) fn as_initial_controller(&self) -> Option<&VoterAddress> {
+        self.initial_controllers().find(|one| one.id == self.node_id && self.is_controller())
+    }
+
+    /// Puts them before the bootstrap servers, so that all nodes agree on the one that begins the quorum.
+    pub(super) fn add_initial_controllers(&mut self) {
+        let first: Vec<HostPort> = self.initial_controllers().map(VoterAddress::address).collect();
+        let servers = &mut self.quorum.bootstrap_servers;
+        servers.retain(|server| !first.contains(server));
+        servers.splice(..0, first);
+    }
+
+    /// None if `controller.quorum.voters` is set.
+    pub(super) fn initial_controllers(&self) -> impl Iterator<Item = &VoterAddress> {
+        let all = self.ottla.initial_controllers.iter().map(|one| &one.0);
+        all.filter(|_| self.quorum.voters.is_empty())
+    }
+}

@@ -1,0 +1,74 @@
+//! `ottla cluster advise`: lists the parts of a cluster that would not survive one failure, and its open listeners.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Admin;
+use ottla_client::admin::{ClusterStatus, Resource};
+use ottla_config::{Layers, Setting};
+use ottla_env::os::OsEnv;
+use serde_json::json;
+
+use super::{CommandResult, Format, facts};
+use crate::exit::Exit;
+use crate::output;
+
+mod rules;
+
+use rules::{AdvisedNode, SetupRisk};
+
+pub(super) async fn advise(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
+    let status = admin.cluster_status().await?;
+    let risks = risks(admin, &status).await?;
+    let listed =
+        risks.iter().map(|one| json!({ "risk": one.risk, "of": one.places, "cure": one.cure }));
+    let (up, mut unknown) = (facts::answering(&status), Vec::new());
+    let brokers = status.nodes.iter().filter(|node| node.broker.is_some());
+    unknown.extend(
+        brokers.filter(|node| !up.contains(&node.id)).map(|node| format!("node {}", node.id)),
+    );
+    unknown.extend(status.quorum.is_none().then(|| "the metadata quorum".to_owned()));
+    let json = json!({ "advice": Vec::from_iter(listed), "unknown": unknown });
+    output::print(&match format {
+        Format::Text if risks.is_empty() && unknown.is_empty() => {
+            "no advice: the cluster survives the failure of any one node\n".to_owned()
+        }
+        Format::Text => risks.iter().map(text).collect(),
+        Format::Json => format!("{json:#}\n"),
+        Format::Jsonl => format!("{json}\n"),
+    });
+    if unknown.is_empty() {
+        return Ok(Exit::Done);
+    }
+    output::complain(&format!(
+        "error: the list may be incomplete: no answer from {}",
+        unknown.join(", ")
+    ));
+    Ok(Exit::Failed)
+}
+
+/// The risks, the worst first.
+pub(super) async fn risks(
+    admin: &Admin<OsEnv>,
+    status: &ClusterStatus,
+) -> CommandResult<Vec<SetupRisk>> {
+    let up = facts::answering(status);
+    let topics = facts::topics(admin, &up, |_| true).await?;
+    let mut nodes = BTreeMap::new();
+    for node in &status.nodes {
+        let mut settings = None;
+        if up.contains(&node.id) {
+            let entries =
+                admin.describe_configs(&Resource::Broker(Some(node.id))).await?.into_iter();
+            let set = entries.filter_map(|entry| Some(Setting::flag(&*entry.name, &*entry.value?)));
+            settings = Some(Layers::new(set));
+        }
+        let (rack, address) = (node.rack.clone(), node.address.clone());
+        let (is_broker, is_voter) = (node.broker.is_some(), node.is_voter);
+        nodes.insert(node.id, AdvisedNode { is_broker, is_voter, rack, address, settings });
+    }
+    Ok(rules::risks(&nodes, &topics))
+}
+
+fn text(one: &SetupRisk) -> String {
+    format!("{}: {}\n  {}\n", one.risk, output::shown(&facts::named(&one.places)), one.cure)
+}

@@ -1,0 +1,104 @@
+//! Ends a reader that cannot go on, after the command's `--timeout`. The consumer itself retries without end.
+
+use std::time::Duration;
+
+use ottla_client::{Client, Consumer, CoordinatorKind};
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use ottla_protocol::Str;
+use tokio::sync::oneshot;
+
+use super::{CommandResult, Failure};
+use crate::output;
+
+/// Partitions that a message names.
+const NAMED_MAX: usize = 5;
+const PAUSE: Duration = Duration::from_millis(500);
+const COORDINATOR_PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) struct StallWatch {
+    client: Client<OsEnv>,
+    limit: Duration,
+    next_look: MonoTime,
+    /// The sum of all positions, and the last time at which it changed or nothing held the reader up.
+    progress: (i128, MonoTime),
+    /// The last time at which all partitions had a leader. `None` once the user knows that some have none.
+    all_led_at: Option<MonoTime>,
+}
+
+impl StallWatch {
+    pub(super) fn new(client: Client<OsEnv>, limit: Duration) -> StallWatch {
+        let now = client.env().now();
+        StallWatch { client, limit, next_look: now, progress: (0, now), all_led_at: Some(now) }
+    }
+
+    /// Call it after each poll. `expects_records` says that the partitions are known to have more.
+    ///
+    /// # Errors
+    /// If the reader has stood still for the time limit, although it expects records or a partition has no leader.
+    pub(super) fn look(
+        &mut self,
+        consumer: &Consumer<OsEnv>,
+        expects_records: bool,
+    ) -> CommandResult<()> {
+        let (now, cluster) = (self.client.env().now(), self.client.cluster());
+        if now < self.next_look {
+            return Ok(());
+        }
+        self.next_look = now + PAUSE;
+        let leaderless =
+            consumer.assignment().filter(|at| cluster.leader(&at.topic, at.partition).is_none());
+        let leaderless: Vec<String> = leaderless.take(NAMED_MAX).map(ToString::to_string).collect();
+        let positions = consumer.assignment().filter_map(|at| consumer.position(at));
+        let sum: i128 = positions.map(i128::from).sum();
+        let is_owed =
+            !leaderless.is_empty() || expects_records && consumer.assignment().next().is_some();
+        if sum != self.progress.0 || !is_owed {
+            self.progress = (sum, now);
+        }
+        let cause = || match leaderless.is_empty() {
+            true => "the leaders do not send the remaining records".to_owned(),
+            false => format!("there is no leader for {}", leaderless.join(", ")),
+        };
+        let advice = "`ottla cluster health` says why";
+        if now - self.progress.1 >= self.limit {
+            let seconds = self.limit.as_secs_f64();
+            return Err(Failure::TimedOut(format!(
+                "no record for {seconds} s: {}; {advice}",
+                cause()
+            )));
+        }
+        if leaderless.is_empty() {
+            self.all_led_at = Some(now);
+        } else if self.all_led_at.take_if(|at| now - *at >= self.limit + PAUSE * 2).is_some() {
+            output::complain(&format!("warning: {}; {advice}", cause()));
+        }
+        Ok(())
+    }
+}
+
+/// Completes if the group has had no coordinator for the client's time limit. A member would wait for it without end.
+pub(super) fn without_coordinator(
+    client: &Client<OsEnv>,
+    group: Option<&str>,
+) -> impl Future<Output = Failure> + use<> {
+    let (tell, told) = oneshot::channel();
+    if let Some(group) = group.map(Str::copy_from) {
+        let client = client.clone();
+        // A task of its own, because the reader may wait long for its output to be taken.
+        drop(client.env().clone().spawn("coordinator watch", async move {
+            while !tell.is_closed() {
+                client.env().sleep(COORDINATOR_PAUSE).await;
+                if let Err(error) = client.coordinator(CoordinatorKind::Group, &group).await {
+                    return drop(tell.send(error));
+                }
+            }
+        }));
+    }
+    async move {
+        match told.await {
+            Ok(error) => Failure::Client(error),
+            Err(_no_group) => std::future::pending().await,
+        }
+    }
+}
