@@ -128,6 +128,24 @@ def the_helm_chart_is_well_formed(_scratch: Path) -> str:
     return run("helm", "lint", "--strict", PACKAGING / "helm/ottla").splitlines()[-1]
 
 
+def the_chart_applies_its_values_or_refuses_them(_scratch: Path) -> None:
+    if not shutil.which("helm"):
+        raise Skipped("helm is not installed")
+    for values, expected in [
+        ("settings.log.retention.hours=720", "\n    log.retention.hours=720\n"),
+        ("auth.secretName=a,settings.authorizer.class.name=x", "\n    super.users=User:admin;User:ANONYMOUS\n"),
+        ("settings.listener.security.protocol.map=CLIENT:SSL", "CLIENT:SSL,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT\n"),
+        ("image.tag=0.3.0", "inter.broker.listener.name=CLIENT\n"),
+        ("settings.authorizer.class.name=x", "cannot tell nodes from clients"),
+        ("settings.node.id=1", "the chart sets node.id itself"),
+        ("auth.secretName=a,external.type=LoadBalancer", "set external.domain"),
+        ("replicas=5", "replicas"),
+    ]:
+        command = ["helm", "template", "k", str(PACKAGING / "helm/ottla"), "--set", values]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        expect((values, expected in (done.stdout if expected.endswith("\n") else done.stderr)), (values, True))
+
+
 def each_alert_fires_with_the_labels_of_the_chart(scratch: Path) -> str:
     if not (shutil.which("helm") and shutil.which("promtool") and importlib.util.find_spec("yaml")):
         raise Skipped("it needs helm, promtool and PyYAML")
@@ -153,5 +171,6 @@ USES: list[Callable[[Path], str | None]] = [
 # These check files of the repository.
 SOURCES: list[Callable[[Path], str | None]] = [
     the_helm_chart_is_well_formed,
+    the_chart_applies_its_values_or_refuses_them,
     each_alert_fires_with_the_labels_of_the_chart,
 ]

@@ -1,3 +1,8 @@
+{{- $plan := include "ottla.plan" . | fromJson }}
+{{- $values := .Values | toJson | fromJson }}
+{{- $hasRack := and (dig "rack" "enabled" true $values) (not (has "broker.rack" $plan.own)) (not (contains "BROKER_RACK" (toJson .Values.env))) }}
+{{- $kubectl := and $hasRack (dig "rack" "kubectlImage" "" $values) }}
+{{- $secure := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,22 +20,44 @@ spec:
     metadata:
       labels: {{- include "ottla.labels" . | nindent 8 }}
       annotations:
-        checksum/settings: {{ include (print .Template.BasePath "/settings.yaml") . | sha256sum }}
+        checksum/settings: {{ toJson $plan.settings | sha256sum }}
     spec:
       # The variables of a service called kafka would be read as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- if $kubectl }}
+      serviceAccountName: {{ .Release.Name }}
+      {{- end }}
       terminationGracePeriodSeconds: 120
       securityContext: {{ toJson .Values.podSecurityContext }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
       topologySpreadConstraints:
+        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
+          topologyKey: {{ . }}
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "ottla.labels" . | nindent 14 }}
+            matchLabels: {{- include "ottla.labels" $ | nindent 14 }}
+        {{- end }}
+      {{- if $kubectl }}
+      initContainers:
+        - name: zone
+          image: {{ quote $kubectl }}
+          command:
+            - sh
+            - -ec
+            - |
+              kubectl get node "$MACHINE" -o 'jsonpath={.metadata.labels.topology\.kubernetes\.io/zone}' > /etc/zone/name
+              [ -s /etc/zone/name ] || { echo "$MACHINE has no label topology.kubernetes.io/zone" >&2; exit 1; }
+          env:
+            - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+          securityContext: {{ toJson $secure }}
+          volumeMounts:
+            - { name: zone, mountPath: /etc/zone }
+            - { name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount }
+      {{- end }}
       containers:
         - name: ottla
           image: {{ printf "%s:%v" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote }}
@@ -38,17 +65,56 @@ spec:
             - bash
             - -c
             - |
-              id=${HOSTNAME##*-} roles=broker listeners=CLIENT://:9092
+              id=${HOSTNAME##*-} host=$HOSTNAME.{{ include "ottla.domain" . }} roles=broker
+              listeners=CLIENT://:9092 advertised=CLIENT://$host:9092
+              {{- if not $plan.shared }}
+              listeners+=,REPLICATION://:9094 advertised+=,REPLICATION://$host:9094
+              {{- end }}
+              {{- if $plan.external }}
+              {{- if dig "external" "addresses" list $values }}
+              outside=({{ range $values.external.addresses }}{{ squote . }} {{ end }}) && outside=${outside[id]}
+              {{- else if eq $plan.external "LoadBalancer" }}
+              outside=$HOSTNAME.{{ $values.external.domain }}:9095
+              {{- else }}
+              [[ $MACHINE_IP == *:* ]] && MACHINE_IP=[$MACHINE_IP]
+              outside=$MACHINE_IP:$(({{ int (dig "external" "firstNodePort" 31090 $values) }} + id))
+              {{- end }}
+              listeners+=,EXTERNAL://:9095 advertised+=,EXTERNAL://$outside
+              {{- end }}
               if ((id < {{ .Values.controllers }})); then roles+=,controller listeners+=,CONTROLLER://:9093; fi
+              {{- if $kubectl }}
+              read -r ZONE < /etc/zone/name
+              {{- end }}
               exec ottla server --config /etc/ottla/server.properties --set node.id=$id --set process.roles=$roles \
-                --set listeners=$listeners --set advertised.listeners=CLIENT://$HOSTNAME.{{ include "ottla.domain" . }}:9092
-          env: {{ toJson .Values.env }}
+                --set listeners=$listeners --set "advertised.listeners=$advertised" {{- if $hasRack }} ${ZONE:+--set broker.rack=$ZONE}{{ end }}
+          env:
+            - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
+            - { name: MACHINE_IP, valueFrom: { fieldRef: { fieldPath: status.hostIP } } }
+            {{- with $plan.auth }}
+            - { name: KAFKA_CLIENT_USERS, value: admin }
+            - { name: KAFKA_CLIENT_PASSWORDS, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password } } }
+            {{- if $plan.secureNodes }}
+            {{- range list "INTER_BROKER" "CONTROLLER" }}
+            - { name: KAFKA_{{ . }}_USER, value: node }
+            - { name: KAFKA_{{ . }}_PASSWORD, valueFrom: { secretKeyRef: { name: {{ quote $plan.auth }}, key: node-password } } }
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: controller, containerPort: 9093 }
+            {{- if not $plan.shared }}
+            - { name: replication, containerPort: 9094 }
+            {{- end }}
+            {{- if $plan.external }}
+            - { name: external, containerPort: 9095 }
+            {{- end }}
             - { name: http, containerPort: 9404 }
           readinessProbe:
-            # A rolling update stops the next pod only after this one's replicas are in sync again.
+            # It fails while this pod is so far behind that no other may stop. Rolling updates and the budget rest on it.
             httpGet: { path: "/readyz?synced=true", port: http }
             periodSeconds: 2
             timeoutSeconds: 5
@@ -57,15 +123,18 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: { drop: [ALL] }
+          securityContext: {{ toJson $secure }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/kafka/data }
             - { name: settings, mountPath: /etc/ottla }
             {{- if .Values.secretName }}
             - { name: secrets, mountPath: /etc/kafka/secrets }
+            {{- end }}
+            {{- if $plan.tls }}
+            - { name: tls, mountPath: /etc/kafka/tls }
+            {{- end }}
+            {{- if $kubectl }}
+            - { name: zone, mountPath: /etc/zone }
             {{- end }}
       volumes:
         - name: settings
@@ -73,6 +142,20 @@ spec:
         {{- with .Values.secretName }}
         - name: secrets
           secret: { secretName: {{ quote . }} }
+        {{- end }}
+        {{- with $plan.tls }}
+        - name: tls
+          secret: { secretName: {{ quote . }} }
+        {{- end }}
+        {{- if $kubectl }}
+        - name: zone
+          emptyDir: {}
+        # Only the container that asks for the zone gets a token.
+        - name: token
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
         {{- end }}
   volumeClaimTemplates:
     - metadata: { name: data }
@@ -82,7 +165,7 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ quote .Values.storage.size }} }
+          requests: { storage: {{ toJson .Values.storage.size }} }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -92,3 +175,26 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "ottla.labels" . | nindent 6 }}
+{{- if $kubectl }}
+{{- $name := printf "%s-%s-zone" .Release.Namespace .Release.Name }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}
+rules:
+  - { apiGroups: [""], resources: [nodes], verbs: [get] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }} }
+subjects:
+  - { kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace | quote }} }
+{{- end }}

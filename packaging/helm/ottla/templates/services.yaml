@@ -1,3 +1,5 @@
+{{- $plan := include "ottla.plan" . | fromJson }}
+{{- $values := .Values | toJson | fromJson }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,6 +9,8 @@ spec:
   selector: {{- include "ottla.labels" . | nindent 4 }}
   ports:
     - { name: kafka, port: 9092 }
+    # The console, the schema registry and the REST proxy. The ServiceMonitor would scrape a port named http twice.
+    - { name: console, port: 9404, appProtocol: http }
 ---
 apiVersion: v1
 kind: Service
@@ -22,6 +26,50 @@ spec:
     - { name: kafka, port: 9092 }
     - { name: controller, port: 9093 }
     - { name: http, port: 9404 }
+{{- if $plan.external }}
+{{- range until (int .Values.nodes) }}
+{{- $pod := printf "%s-%d" $.Release.Name . }}
+{{- $annotations := deepCopy (dig "external" "annotations" dict $values | default dict) }}
+{{- with dig "external" "domain" "" $values }}
+{{- $_ := set $annotations "external-dns.alpha.kubernetes.io/hostname" (printf "%s.%s" $pod .) }}
+{{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}-external
+  labels: {{- include "ottla.labels" $ | nindent 4 }}
+  annotations: {{ toJson $annotations }}
+spec:
+  type: {{ $plan.external }}
+  # A pod that catches up still leads partitions.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
+  ports:
+    - name: external
+      port: 9095
+      {{- if eq $plan.external "NodePort" }}
+      nodePort: {{ add (int (dig "external" "firstNodePort" 31090 $values)) . }}
+      {{- end }}
+{{- end }}
+{{- end }}
+{{- /* Policies add up, so this one also opens the clients' ports. It exists only where they are the better guarded. */}}
+{{- if and (dig "networkPolicy" true $values) (has "CONTROLLER" $plan.anonymous) (not (has "CLIENT" $plan.anonymous)) }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}-nodes
+spec:
+  podSelector:
+    matchLabels: {{- include "ottla.labels" . | nindent 6 }}
+  ingress:
+    - ports: [{ port: 9092 }, { port: 9095 }, { port: 9404 }]
+    - from:
+        - podSelector:
+            matchLabels: {{- include "ottla.labels" . | nindent 14 }}
+{{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -42,9 +90,9 @@ spec:
         - { action: replace, targetLabel: kafka_cluster, replacement: {{ $cluster }} }
     - port: http
       path: /metrics/cluster
+      # All pods are asked, and one that is alive gives the whole cluster.
+      params: { once: ["true"] }
       relabelings:
-        # Each broker gives the whole cluster, so one is asked.
-        - { action: keep, sourceLabels: [__meta_kubernetes_pod_name], regex: {{ printf "%s-0" .Release.Name | quote }} }
         - { action: replace, targetLabel: job, replacement: kafka-exporter }
         - { action: replace, targetLabel: kafka_cluster, replacement: {{ $cluster }} }
 {{- end }}
