@@ -136,7 +136,10 @@ def the_budget_and_may_stop_agree_about_a_pod_that_is_behind(trial: Trial) -> No
     trial.ottla("produce backlog", ("x" * 999 + "\n") * 5000)
     sh("ip link set k-0 up")
     until("the pod serves again", lambda: "no other" in trial.http("/readyz?synced=true")[1])
-    assert (trial.http("/readyz")[0], trial.evict("k-2"), trial.run("cluster may-stop 2").returncode) == (200, 429, 1)
+    asked = trial.run("cluster may-stop 2")
+    assert "would refuse acks=all" in asked.stdout and asked.returncode == 1, asked
+    answers = trial.http("/readyz")[0], trial.evict("k-2")
+    assert answers == (200, 429), answers
     trial.ottla("config unset follower.replication.throttled.rate leader.replication.throttled.rate")
     until("any pod may go again", lambda: trial.evict("k-2") == 201 and trial.run("cluster may-stop 2").returncode == 0)
 
@@ -151,7 +154,7 @@ def an_upgrade_turns_on_logins_tls_acls_and_outside_access(trial: Trial) -> None
     trial.upgrade(f"{SECURED},external.type=NodePort,external.addresses={{{addresses}}}")
     trial.expect_all_records()
     assert [trial.http("/subjects", has_login)[0] for has_login in [False, True]] == [401, 200]
-    status = [trial.binary, "cluster", "status", "-b", f"{host_of('k-0')}:9095", *trial.login]
+    status = [str(trial.binary), "cluster", "status", "-b", f"{host_of('k-0')}:9095", *trial.login]
     assert subprocess.check_output(status, text=True, timeout=60).count(":9095") == 3
     trial.ottla("user set ann", "her-word\n")
     admin, ann = trial.login, trial.plane.folder / "ann.properties"
@@ -172,6 +175,7 @@ def a_renewed_certificate_is_served(trial: Trial) -> None:
             return False
 
     until("all pods serve it", lambda: all(map(is_trusted, PODS[:3])), 30)
+    until("HTTPS serves it", lambda: fetch(f"https://{host_of('k-0')}:9443/readyz", context=context)[0] == 200, 30)
     trial.write()
 
 
@@ -179,6 +183,7 @@ def a_node_goes_only_after_its_replicas(trial: Trial) -> None:
     trial.upgrade("nodes=4")
     trial.ottla("topic create wide --partitions 4")
     trial.refusal("nodes=3", "ottla cluster decommission 3")
+    until("all nodes answer", lambda: trial.run("cluster may-stop 3").returncode == 0)
     trial.ottla("cluster decommission 3")
     trial.upgrade("nodes=3,decommissioned={3}")
     trial.ottla("cluster decommission 3")

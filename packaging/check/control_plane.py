@@ -15,6 +15,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -57,6 +58,7 @@ class RunningPod:
     process: subprocess.Popen[bytes]
     is_ready: bool | None = None
     is_stopping: bool = False
+    successes: int = 0
 
 
 class ControlPlane(ExitStack):
@@ -65,8 +67,10 @@ class ControlPlane(ExitStack):
         super().__init__()
         self.folder, self.binary_of, self.token = folder, binary_of, secrets.token_hex()
         self.addresses = {pod: f"172.30.0.{10 + at}" for at, pod in enumerate(pods)}
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self.callback(self.kill_all)
         self.running: dict[str, RunningPod] = {}
-        self.failure: BaseException | None = None
+        self.kubelet: Future[None] | None = None
 
     def start(self) -> None:
         self.lay_network()
@@ -91,9 +95,7 @@ class ControlPlane(ExitStack):
         usual = {"name": "usual", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
         self.create("/apis/storage.k8s.io/v1/storageclasses", {"metadata": usual, "provisioner": "folders", "allowVolumeExpansion": True})
         ended = threading.Event()
-        kubelet = threading.Thread(target=self.keep_pods, args=[ended])
-        kubelet.start()
-        self.callback(kubelet.join)
+        self.kubelet = self.enter_context(ThreadPoolExecutor(1)).submit(self.keep_pods, ended)
         self.callback(ended.set)
 
     def lay_network(self) -> None:
@@ -122,9 +124,13 @@ class ControlPlane(ExitStack):
     def spawn(self, name: str, command: list[str], env: dict[str, str] | None = None) -> subprocess.Popen[bytes]:
         with open(self.folder / f"{name}.log", "a") as log:
             process = subprocess.Popen(command, stdout=log, stderr=log, env=env)
-        self.callback(process.wait)
-        self.callback(process.kill)
+        self.processes.append(process)
         return process
+
+    def kill_all(self) -> None:
+        for process in reversed(self.processes):
+            process.kill()
+            process.wait()
 
     def call(self, method: str, path: str, body: Object | None = None) -> tuple[int, str]:
         """A path without a leading slash is one in the namespace."""
@@ -134,8 +140,9 @@ class ControlPlane(ExitStack):
         return fetch(url, method=method, headers=headers, data=body and json.dumps(body).encode(), context=self.context)
 
     def get(self, path: str) -> Object:
-        if self.failure:
-            raise self.failure
+        """Also raises the failure of the kubelet, so that no wait outlasts it."""
+        if self.kubelet and self.kubelet.done():
+            self.kubelet.result()
         return self.succeeds("GET", path)
 
     def create(self, path: str, body: Object) -> Object:
@@ -148,12 +155,9 @@ class ControlPlane(ExitStack):
         return json.loads(text)
 
     def keep_pods(self, ended: threading.Event) -> None:
-        try:
-            while not ended.wait(0.5):
-                for pod in self.get("pods")["items"]:
-                    self.keep(pod)
-        except Exception as failure:
-            self.failure = failure
+        while not ended.wait(0.5):
+            for pod in self.get("pods")["items"]:
+                self.keep(pod)
 
     def keep(self, pod: Object) -> None:
         name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
@@ -178,8 +182,10 @@ class ControlPlane(ExitStack):
             self.probe(pod, running)
 
     def probe(self, pod: Object, running: RunningPod) -> None:
-        name, path = pod["metadata"]["name"], pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"]
-        is_ready = fetch(f"http://{self.addresses[name]}:9404{path}")[0] == 200
+        name, probe = pod["metadata"]["name"], pod["spec"]["containers"][0]["readinessProbe"]
+        status, _ = fetch(f"http://{self.addresses[name]}:9404{probe['httpGet']['path']}")
+        running.successes = running.successes + 1 if status == 200 else 0
+        is_ready = running.successes >= probe["successThreshold"]
         if is_ready != running.is_ready:
             running.is_ready = is_ready
             now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())

@@ -70,6 +70,7 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if $balances }}{{ $_ := set $settings "ottla.balance" "on" }}{{ end }}
 {{- if $tls }}
 {{- $_ := set $settings "ssl.keystore.location" "/etc/kafka/tls" }}
+{{- $_ := set $settings "ottla.http.listen" "0.0.0.0:9404,[::]:9404,https://0.0.0.0:9443,https://[::]:9443" }}
 {{- if $secureNodes }}
 {{- $_ := set $settings "ssl.truststore.location" "/etc/kafka/tls/ca.crt" }}
 {{- range list "controller" "replication" }}

@@ -117,6 +117,8 @@ spec:
             # It fails while this pod is so far behind that no other may stop. Rolling updates and the budget rest on it.
             httpGet: { path: "/readyz?synced=true", port: http }
             periodSeconds: 2
+            # A pod that was cut off finds the controller a moment before it learns that it is behind.
+            successThreshold: 2
             timeoutSeconds: 5
           livenessProbe:
             httpGet: { path: /healthz, port: http }

@@ -11,6 +11,9 @@ spec:
     - { name: kafka, port: 9092 }
     # The console, the schema registry and the REST proxy. The ServiceMonitor would scrape a port named http twice.
     - { name: console, port: 9404, appProtocol: http }
+    {{- if $plan.tls }}
+    - { name: https, port: 9443, appProtocol: https }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -65,7 +68,7 @@ spec:
   podSelector:
     matchLabels: {{- include "ottla.labels" . | nindent 6 }}
   ingress:
-    - ports: [{ port: 9092 }, { port: 9095 }, { port: 9404 }]
+    - ports: [{ port: 9092 }, { port: 9095 }, { port: 9404 }, { port: 9443 }]
     - from:
         - podSelector:
             matchLabels: {{- include "ottla.labels" . | nindent 14 }}
