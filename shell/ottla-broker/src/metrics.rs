@@ -106,7 +106,7 @@ impl<E: Env> Monitor<E> {
     /// broker with the lowest id. Without a controller nobody notices that it is gone, so then each broker does.
     pub fn speaks_for_cluster(&self) -> bool {
         let first = self.node.metadata.image().live_brokers().next().map(|broker| broker.id);
-        let has_controller = self.node.raft.watch().borrow().leader.is_some();
+        let has_controller = self.node.lifecycle.hears_controller();
         self.is_broker() && (first == Some(self.node.identity.node_id) || !has_controller)
     }
 

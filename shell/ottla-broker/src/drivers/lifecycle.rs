@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ottla_config::FlushMode;
-use ottla_env::{Env, Task};
+use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::ErrorCode;
 use tokio::sync::watch;
 
@@ -95,6 +95,8 @@ pub(crate) struct LifecycleDriver<E: Env> {
     may_shut_down: watch::Sender<bool>,
     /// Changes with each heartbeat that a controller has accepted.
     heartbeat_answers: watch::Sender<()>,
+    /// When a controller has last answered a heartbeat.
+    answered_at: parking_lot::Mutex<Option<MonoTime>>,
     /// A disk call hangs, and this broker has asked to be fenced.
     has_hung_disk: AtomicBool,
     report_round: parking_lot::Mutex<log_reports::ReportRound>,
@@ -123,6 +125,7 @@ impl<E: Env> LifecycleDriver<E> {
             wants_shutdown: watch::Sender::new(false),
             may_shut_down: watch::Sender::new(false),
             heartbeat_answers: watch::Sender::new(()),
+            answered_at: parking_lot::Mutex::default(),
             has_hung_disk: AtomicBool::new(false),
             report_round: parking_lot::Mutex::default(),
         })

@@ -22,8 +22,8 @@ impl<E: Env> Monitor<E> {
             return Err(format!("replicas that have yet to catch up: {behind}"));
         }
         // A node that is cut off does not learn that it has left the in-sync replicas.
-        if node.raft.watch().borrow().leader.is_none() {
-            return Err("this node reaches no leader of the metadata quorum".to_owned());
+        if self.is_broker() && !node.lifecycle.hears_controller() {
+            return Err("no controller answers this broker".to_owned());
         }
         let (_, is_voter, _) = node.raft.part();
         if !is_voter && node.raft.voters().contains(&id) {

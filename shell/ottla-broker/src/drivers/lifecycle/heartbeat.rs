@@ -68,7 +68,16 @@ impl<E: Env> LifecycleDriver<E> {
             cordoned_log_dirs: self.cordoned_log_dirs(),
             unknown_tagged_fields: self.next_reports(),
         };
-        self.channel.call(request, self.answer_max()).await.ok()
+        let answer = self.channel.call(request, self.answer_max()).await.ok()?;
+        *self.answered_at.lock() = Some(self.env.now());
+        Some(answer)
+    }
+
+    /// Whether a controller answers this broker. If not, the broker's metadata may be old. With the usual settings this
+    /// turns false two seconds before the controller fences it.
+    pub(crate) fn hears_controller(&self) -> bool {
+        let limit = self.interval() * 2 + self.answer_max();
+        self.answered_at.lock().is_some_and(|at| self.env.now() - at <= limit)
     }
 
     /// Whether to ask for a fence because a disk call hangs and there are other brokers that can lead.

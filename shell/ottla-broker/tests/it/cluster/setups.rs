@@ -10,6 +10,9 @@ use tokio::sync::oneshot;
 
 use super::{Cluster, FORMING_MAX, create, metadata};
 
+/// Simulated time in which a controller asks several times to become a voter, if it asks at all.
+const QUIET: Duration = Duration::from_secs(8);
+
 impl Cluster {
     fn admin_at(&self, at: usize) -> Admin<SimEnv> {
         let options = ClientOptions::new(&format!("{}:9092", self.seats[at].env().ip()));
@@ -56,15 +59,15 @@ fn listed_controllers_become_voters_and_can_be_removed() {
             let admin = cluster.admin_at(0);
             let voters = async || admin.describe_quorum().await.unwrap().voters;
             cluster.until_true("three voters", async || voters().await.len() == 3).await;
-            cluster.client.sleep(FORMING_MAX).await;
+            cluster.client.sleep(QUIET).await;
             let third = voters().await.into_iter().find(|voter| voter.id == 3).unwrap();
             admin.remove_voter(3, third.directory_id).await.unwrap();
-            cluster.client.sleep(FORMING_MAX).await;
+            cluster.client.sleep(QUIET).await;
             assert_eq!(voters().await.len(), 2, "{key}");
             cluster.kill(2);
             cluster.revive(2);
             cluster.begin_with_only(2, key, &list).await.unwrap();
-            cluster.client.sleep(FORMING_MAX).await;
+            cluster.client.sleep(QUIET).await;
             assert_eq!(voters().await.len(), 2 + usize::from(rejoins), "{key}");
         });
     }
@@ -102,7 +105,7 @@ fn a_broker_with_an_empty_disk_names_the_cure() {
             create(&mut cluster.connect(&nodes[0]).await, "t", 2, 1).await.topics[0].error_code,
             0
         );
-        cluster.client.sleep(FORMING_MAX).await;
+        cluster.client.sleep(QUIET).await;
         nodes.remove(0).broker.shutdown().await;
         cluster.kill(0);
         cluster.revive(0);
