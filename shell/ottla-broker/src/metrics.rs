@@ -140,7 +140,11 @@ impl<E: Env> Monitor<E> {
             reports.iter().flat_map(|report| report.series.iter().map(move |one| (one, report)));
         let mut series: Vec<_> = series.collect();
         series.sort_by_key(|(((name, _), _), _)| name);
+        let mut last = None;
         for (((name, labels), value), report) in series {
+            if last.replace(name) != Some(name) {
+                page.help(["kafka_client_", name], "Pushed by clients.");
+            }
             let labels = report.labels.iter().chain(labels);
             let labels = labels.map(|(label, text)| (label.as_str(), text as &dyn PageText));
             page.line(["kafka_client_", name], labels, value);

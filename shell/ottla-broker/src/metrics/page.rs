@@ -154,6 +154,11 @@ impl<'a> MetricsPage<'a> {
         self.line([self.name, suffix], labels.chain(more), value);
     }
 
+    /// The first line of a family that is not in the catalogue.
+    pub(super) fn help(&mut self, [prefix, name]: [&str; 2], text: &str) {
+        let _in_memory = writeln!(self.piece, "# HELP {prefix}{name} {text}");
+    }
+
     /// Any series. The caller sees to valid names; the values of labels may be any text.
     pub(super) fn line<'t>(
         &mut self,

@@ -33,7 +33,8 @@ fn subscribed_metrics_are_shown_and_their_text_stays_text() {
     );
     assert_eq!(push(&node, &request), ErrorCode::None);
     let expected = format!(
-        "kafka_client_x_y_z{{client_id=\"c\",client_instance_id=\"{}\",\
+        "# HELP kafka_client_x_y_z Pushed by clients.\n\
+         kafka_client_x_y_z{{client_id=\"c\",client_instance_id=\"{}\",\
          client_software_name=\"unknown\",client_software_version=\"unknown\",\
          user=\"ANONYMOUS\",a_b=\"\\\"\\n\"}} 1.5\n",
         request.client_instance_id
@@ -67,7 +68,8 @@ fn damaged_and_large_payloads_cost_no_more_than_the_limits() {
     assert_eq!(send(&vec![0; 2 << 20], 0), ErrorCode::TelemetryTooLarge);
     let many: Vec<u8> = (0..2000).flat_map(|at| gauge(&format!("m{at}"), &[("a", "b")])).collect();
     (0..70).for_each(|_| assert_eq!(send(&many, 0), ErrorCode::None));
-    let (page, shown) = (node.get("/metrics"), node.get("/metrics/clients").lines().count());
+    let (page, of_clients) = (node.get("/metrics"), node.get("/metrics/clients"));
+    let shown = of_clients.lines().filter(|line| !line.starts_with('#')).count();
     assert_eq!(value(&page, "ottla_client_metrics_dropped_total") as usize + shown, 70 * 2000);
     assert_eq!(value(&page, r#"ottla_memory_bytes{purpose="client_metrics"}"#) as usize >> 20, 15);
 }
