@@ -29,6 +29,8 @@ impl<E: Env> LifecycleDriver<E> {
             let applied = self.metadata.applied_to(epoch + 1).await;
             applied.map_err(LifecycleError::Metadata)?;
             if self.is_unfenced() {
+                // A single node is unfenced with its registration, before any heartbeat.
+                *self.answered_at.lock() = Some(self.env.now());
                 return Ok(());
             }
             match self.send_heartbeat(false).await {
