@@ -25,6 +25,7 @@ mod requests;
 mod survey;
 
 mod history;
+mod synced;
 
 pub use page::{Dialects, PageOptions};
 use page::{MetricsPage, PageSink, PageText};
@@ -75,8 +76,7 @@ impl<E: Env> Monitor<E> {
         }
     }
 
-    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0, so
-    /// that a load which slows all followers takes no broker from its clients.
+    /// The number of replicas that have yet to join the in-sync replicas after the start. Once it is 0 it stays 0.
     ///
     /// A replica without a leader cannot catch up, and the new replica of a reassignment replaces none. Neither counts.
     pub fn replicas_catching_up(&self) -> usize {
@@ -99,6 +99,14 @@ impl<E: Env> Monitor<E> {
     /// False on a node that is only a controller.
     pub fn is_broker(&self) -> bool {
         self.node.config.get().is_broker()
+    }
+
+    /// Whether this node gives the cluster's page to a scraper that asks all nodes, and wants it once. That is the live
+    /// broker with the lowest id. Without a controller nobody notices that it is gone, so then each broker does.
+    pub fn speaks_for_cluster(&self) -> bool {
+        let first = self.node.metadata.image().live_brokers().next().map(|broker| broker.id);
+        let has_controller = self.node.lifecycle.hears_controller();
+        self.is_broker() && (first == Some(self.node.identity.node_id) || !has_controller)
     }
 
     /// Writes the metrics of this node.
@@ -131,7 +139,11 @@ impl<E: Env> Monitor<E> {
             reports.iter().flat_map(|report| report.series.iter().map(move |one| (one, report)));
         let mut series: Vec<_> = series.collect();
         series.sort_by_key(|(((name, _), _), _)| name);
+        let mut last = None;
         for (((name, labels), value), report) in series {
+            if last.replace(name) != Some(name) {
+                page.help(["kafka_client_", name], "Pushed by clients.");
+            }
             let labels = report.labels.iter().chain(labels);
             let labels = labels.map(|(label, text)| (label.as_str(), text as &dyn PageText));
             page.line(["kafka_client_", name], labels, value);

@@ -8,6 +8,7 @@ use ottla_protocol::Str;
 use super::catalogue::{Metric, MetricKind};
 
 const PIECE_BYTES: usize = 64 << 10;
+const RESERVED_ENDS: [&str; 2] = ["_count", "_sum"];
 /// As the JMX exporter's usual rules spell them.
 const QUANTILES: [(&str, u64); 6] =
     [("0.50", 500), ("0.75", 750), ("0.95", 950), ("0.98", 980), ("0.99", 990), ("0.999", 999)];
@@ -62,6 +63,10 @@ impl<'a> MetricsPage<'a> {
         for name in names {
             let kind = match metric.kind {
                 MetricKind::Counter if name.ends_with("_total") => "counter",
+                // Dashboards rely on these names, and Prometheus keeps their endings for other types.
+                MetricKind::Gauge if RESERVED_ENDS.iter().any(|end| name.ends_with(end)) => {
+                    "untyped"
+                }
                 MetricKind::Gauge => "gauge",
                 MetricKind::Summary => "summary",
                 MetricKind::Histogram => "histogram",
@@ -147,6 +152,11 @@ impl<'a> MetricsPage<'a> {
         debug_assert_eq!(values.len(), self.labels.len(), "labels of {}", self.name);
         let labels = self.labels.iter().copied().zip(values.iter().copied());
         self.line([self.name, suffix], labels.chain(more), value);
+    }
+
+    /// The first line of a family that is not in the catalogue.
+    pub(super) fn help(&mut self, [prefix, name]: [&str; 2], text: &str) {
+        let _in_memory = writeln!(self.piece, "# HELP {prefix}{name} {text}");
     }
 
     /// Any series. The caller sees to valid names; the values of labels may be any text.
