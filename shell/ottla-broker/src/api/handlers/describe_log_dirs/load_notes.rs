@@ -11,7 +11,7 @@ use crate::partition::registry::HostedTopic;
 
 pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNotes {
     let dirs = &node.data_dirs;
-    let lacking = dirs.losses().into_iter().chain(dirs.unshared()).map(|loss| loss.id);
+    let lacking = dirs.losses().into_iter().map(|loss| loss.id);
     let damaged = dirs.damage().into_iter().map(|damage| damage.id).chain(lacking);
     let mut damaged: Vec<_> = damaged.map(|id| (id.topic.to_string(), id.partition)).collect();
     damaged.dedup();
