@@ -23,6 +23,8 @@ pub(super) enum CellReading {
     Number,
     /// Text, because it is another number with each decimal mark.
     Ambiguous,
+    /// Text that looks like a date, but is none in the named order, or has a short year.
+    BadDate,
     /// Any other text, and digits that a number would lose.
     Text,
     Boolean,
@@ -52,9 +54,27 @@ impl CellRules {
             Some(Err(_)) => CellReading::Ambiguous,
             _ => CellReading::Text,
         };
-        let date = self.dates.filter(|_| is_numeric).and_then(|_| self.date(cell).ok().flatten());
-        json::push_string(out, date.as_deref().unwrap_or(cell));
-        reading
+        let date = if is_numeric && self.dates.is_some() { self.date(cell) } else { Ok(None) };
+        let is_bad_date = date.is_err() && reading == CellReading::Text;
+        json::push_string(out, date.ok().flatten().as_deref().unwrap_or(cell));
+        if is_bad_date { CellReading::BadDate } else { reading }
+    }
+
+    /// A bad date that fits the other order shows that the other dates get their day and month swapped.
+    pub(super) fn check_date_order(&self, cell: &str) -> Result<(), String> {
+        let (order, name) = match self.dates {
+            Some(DateOrder::DayFirst) => (DateOrder::MonthFirst, "mdy"),
+            _ => (DateOrder::DayFirst, "dmy"),
+        };
+        let other = CellRules { dates: Some(order), utc_offset: None, ..*self };
+        match other.date(cell) {
+            Ok(Some(_)) => Err(format!(
+                "{} is a date only with --dates {name}, so earlier dates may have day and month swapped; \
+                --text-field keeps a column as it is",
+                quoted(cell)
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Writes a cell as the schema wants it. A text that is not of that kind stays text, and the schema refuses it.

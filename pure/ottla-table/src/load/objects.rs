@@ -23,6 +23,7 @@ struct SheetColumn {
     /// The row and the text of the first cell of that reading.
     first_text: Option<(u64, String)>,
     first_ambiguous: Option<(u64, String)>,
+    first_bad_date: Option<(u64, String)>,
 }
 
 struct RowField {
@@ -86,6 +87,7 @@ impl RowShape {
                 has_numbers: false,
                 first_text: None,
                 first_ambiguous: None,
+                first_bad_date: None,
             });
         }
         options.text_fields.iter().try_for_each(|name| shape.position(name).map(drop))?;
@@ -175,7 +177,10 @@ impl RowShape {
             let mixed = column.first_text.as_ref().filter(|_| column.has_numbers).map(|(row, cell)| {
                 format!("column {name} has numbers, and texts such as {cell} in row {row}; --text-field {name} keeps all as text")
             });
-            ambiguous.into_iter().chain(mixed)
+            let bad_date = column.first_bad_date.as_ref().map(|(row, cell)| {
+                format!("column {name}: cells such as {cell} in row {row} stay as they are; --dates needs a day of the calendar and a year of four digits")
+            });
+            ambiguous.into_iter().chain(mixed).chain(bad_date)
         })
     }
 }
@@ -243,6 +248,10 @@ impl SheetColumn {
         let first = match rules.write_any(out, cell) {
             CellReading::Text => &mut self.first_text,
             CellReading::Ambiguous => &mut self.first_ambiguous,
+            CellReading::BadDate => {
+                rules.check_date_order(cell).map_err(|problem| self.refusal(&problem))?;
+                &mut self.first_bad_date
+            }
             reading => {
                 self.has_numbers |= reading == CellReading::Number;
                 return Ok(());

@@ -257,3 +257,17 @@ fn a_schema_decides_the_type_of_each_cell() {
         }
     }
 }
+
+#[test]
+fn a_date_in_the_other_order_is_refused_and_a_short_year_is_told() {
+    let mut loader = TableLoader::new(LoadOptions { dates: Some(DateOrder::MonthFirst), ..csv() });
+    loader.push(b"id;day\n1;03/04/26\n2;25/04/2026\n");
+    loader.push(b"");
+    let mut next = || loader.next_row(LoadSchemas::default()).unwrap();
+    assert_eq!(next().unwrap().value, r#"{"id":1,"day":"03/04/26"}"#);
+    let refusal = next().unwrap_err();
+    let wanted = r#"row 3: column "day": "25/04/2026" is a date only with --dates dmy"#;
+    assert!(refusal.starts_with(wanted), "{refusal}");
+    let notes = loader.notes();
+    assert!(notes.len() == 1 && notes[0].contains(r#""03/04/26" in row 2"#), "{notes:?}");
+}
