@@ -33,6 +33,8 @@ pub(super) enum CellReading {
 /// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 const EXACT_DIGITS_MAX: usize = 15;
+/// In 1973. A schema counts milliseconds or less, so a smaller number most likely has another unit.
+const USUAL_MILLIS_MIN: i64 = 100_000_000_000;
 
 impl CellRules {
     /// Writes a cell that no schema describes.
@@ -151,8 +153,20 @@ impl CellRules {
 
     fn write_time(&self, out: &mut String, cell: &str, kind: FieldKind) -> Result<(), String> {
         // A spreadsheet counts days from 1900, and a schema from 1970.
-        if cell.parse::<i64>().is_ok() && kind == FieldKind::Date {
-            return Err(format!("{} is a number; write a date such as 2026-12-13", quoted(cell)));
+        match cell.parse::<i64>() {
+            Ok(_) if kind == FieldKind::Date => {
+                return Err(format!(
+                    "{} is a number; write a date such as 2026-12-13",
+                    quoted(cell)
+                ));
+            }
+            Ok(1..USUAL_MILLIS_MIN) => {
+                return Err(format!(
+                    "{} seems to count days or seconds; write a time such as 2026-12-13T10:00:00Z",
+                    quoted(cell)
+                ));
+            }
+            _ => {}
         }
         let mut text = self.date(cell)?.unwrap_or_else(|| cell.to_owned());
         let time = text.split_once('T').map(|(_, time)| time);

@@ -271,3 +271,17 @@ fn a_date_in_the_other_order_is_refused_and_a_short_year_is_told() {
     let notes = loader.notes();
     assert!(notes.len() == 1 && notes[0].contains(r#""03/04/26" in row 2"#), "{notes:?}");
 }
+
+#[test]
+fn a_count_of_days_or_seconds_is_no_timestamp() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"id","type":"long"},
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}}]}"#;
+    let schema = ParsedSchema::parse(SchemaFormat::Avro, avro, &[]).unwrap();
+    let schemas = LoadSchemas { key: None, value: Some(TargetSchema(&schema, &[])) };
+    for (cell, is_refused) in
+        [("46023", true), ("1767225600", true), ("1767225600000", false), ("0", false)]
+    {
+        let row = load_for(format!("id,at\n1,{cell}").as_bytes(), &csv(), schemas).remove(0);
+        assert_eq!(row.contains("seems to count days or seconds"), is_refused, "{row}");
+    }
+}
