@@ -40,14 +40,21 @@ impl<'a> PartView<'a> {
     }
 
     /// Without a byte order mark. `None` for null, and for bytes that are not UTF-8. Numbers in big-endian are often
-    /// valid UTF-8, so a zero byte at the start means binary.
+    /// valid UTF-8, so a zero byte at the start means binary, and so does a control byte in 2, 4 or 8 bytes.
     pub(crate) fn text(self) -> Option<&'a str> {
         match self {
             Self::Null | Self::Bytes([0, ..]) => None,
+            Self::Bytes(bytes) if looks_like_integer(bytes) => None,
             Self::Bytes(bytes) => {
                 std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok()
             }
             Self::Decoded(json) => Some(json),
         }
     }
+}
+
+/// The console shows the same bytes as a number.
+fn looks_like_integer(bytes: &[u8]) -> bool {
+    matches!(bytes.len(), 2 | 4 | 8)
+        && bytes.iter().any(|byte| *byte < b' ' && !b"\t\n\r\x1b".contains(byte))
 }

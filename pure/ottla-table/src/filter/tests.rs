@@ -145,3 +145,9 @@ fn no_filter_and_no_record_overflows_the_stack() {
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(check).unwrap().join().unwrap();
 }
+
+#[test]
+fn an_integer_key_is_a_number_also_if_its_bytes_are_utf8() {
+    let key = 20_000_000_i32.to_be_bytes();
+    assert_eq!(judge("key == 20000000", PartView::Bytes(&key), PartView::Null), Ok(Match));
+}
