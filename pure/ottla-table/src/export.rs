@@ -144,14 +144,22 @@ impl ExportColumns {
     /// With its line end.
     ///
     /// # Errors
-    /// The record has a field that the first pass has not seen.
+    /// The record has a field that the first pass has not seen, or bytes where a chosen column takes only text.
     pub fn row(&self, record: &RecordView<'_>) -> Result<String, String> {
-        let (mut cells, mut unknown) = (vec![String::new(); self.names.len()], None);
+        let (mut cells, mut fault) = (vec![String::new(); self.names.len()], None);
         let mut put = |name: &str, source: CellSource<'_>| match (self.positions.get(name), source)
         {
             (Some(at), CellSource::Json(json)) => cells[*at] = json_cell(json),
             (Some(at), CellSource::Text(text)) => cells[*at] = text_cell(text),
-            (None, _) if self.scope.wants(name, source) => unknown = Some(name.to_owned()),
+            (None, _) if self.scope.wants(name, source) => {
+                fault = Some(format!("the field {name} has appeared during the export; try again"));
+            }
+            (None, _) if self.has_only_text_for(name) => {
+                let (offset, partition) = (record.offset, record.partition);
+                fault = Some(format!(
+                    "offset {offset} of partition {partition} has bytes that are not text; add {name} to --columns"
+                ));
+            }
             (None, _) => {}
         };
         visit(record, self.scope == ColumnScope::Chosen, &mut put);
@@ -166,14 +174,20 @@ impl ExportColumns {
                 cells[*at] = cell;
             }
         }
-        match (unknown, &cells[..]) {
-            (Some(name), _) => {
-                Err(format!("the field {name} has appeared during the export; try again"))
-            }
+        match (fault, &cells[..]) {
+            (Some(fault), _) => Err(fault),
             // Readers skip an empty line.
             (None, [only]) if only.is_empty() => Ok("\"\"\r\n".to_owned()),
             (None, _) => Ok(line(cells)),
         }
+    }
+
+    /// Whether `key` is chosen where the cell is `key_base64`, and the like. The chosen cell would stay empty.
+    fn has_only_text_for(&self, name: &str) -> bool {
+        let Some((part @ ("key" | "value" | "headers"), rest)) = name.split_once("_base64") else {
+            return false;
+        };
+        self.scope == ColumnScope::Chosen && self.positions.contains_key(&format!("{part}{rest}"))
     }
 }
 

@@ -60,3 +60,15 @@ fn an_export_fails_rather_than_lose_a_field() {
     let wide: Vec<String> = (0..COLUMNS_MAX).map(|number| format!(r#""{number}":0"#)).collect();
     assert!(columns.learn(&with_value(&format!("{{{}}}", wide.join(",")))).is_err());
 }
+
+#[test]
+fn a_chosen_column_does_not_hide_bytes_that_are_not_text() {
+    let record = RecordView { key: PartView::Bytes(&[0, 0, 0, 7]), ..with_value("v") };
+    let row = |names: &str| {
+        let names: Vec<String> = names.split(',').map(str::to_owned).collect();
+        ExportColumns::chosen(&names).unwrap().row(&record)
+    };
+    assert!(row("key,value").unwrap_err().ends_with("add key_base64 to --columns"));
+    assert_eq!(row("key,key_base64").unwrap(), ",\"AAAABw==\"\r\n");
+    assert_eq!(row("value").unwrap(), "\"v\"\r\n");
+}
