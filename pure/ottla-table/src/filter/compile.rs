@@ -245,6 +245,11 @@ impl FilterCompiler<'_> {
                 if is_numeric && !is_container { FieldUse::Number } else { FieldUse::Value },
             )?;
         }
+        // Each piece takes many times the memory of its text, so the result pays too.
+        if name == "split" {
+            let args = vec![IdedExpr { id, expr: Expr::Call(std::mem::take(call)) }];
+            *call = CallExpr { func_name: SPEND.to_owned(), target: None, args };
+        }
         Ok(())
     }
 

@@ -151,3 +151,12 @@ fn an_integer_key_is_a_number_also_if_its_bytes_are_utf8() {
     let key = 20_000_000_i32.to_be_bytes();
     assert_eq!(judge("key == 20000000", PartView::Bytes(&key), PartView::Null), Ok(Match));
 }
+
+#[test]
+fn the_pieces_of_a_split_count_as_steps() {
+    let text = "a".repeat(10_000);
+    let on_text = |filter: &str| judge(filter, PartView::Null, PartView::Bytes(text.as_bytes()));
+    assert_eq!(on_text("size(value.split('')) == 10000"), Ok(Match));
+    let many = format!("size([{}0].map(x, value.split(''))) > 0", "0,".repeat(50));
+    assert!(on_text(&many).unwrap_err().contains("steps"));
+}
