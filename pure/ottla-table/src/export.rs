@@ -31,6 +31,8 @@ pub struct ExportColumns {
     names: Vec<String>,
     positions: BTreeMap<String, usize>,
     names_bytes: usize,
+    /// The chosen fields that no record has had so far.
+    unmet: Vec<String>,
     /// Whether a record has more than ASCII, so that the file needs its [`BYTE_ORDER_MARK`].
     pub needs_mark: bool,
 }
@@ -78,8 +80,12 @@ impl ExportColumns {
                 "{name:?} is no column; write one such as offset, key, value.{name} or headers.{name}"
             ));
         }
-        let columns =
-            ExportColumns { needs_mark: true, ..ExportColumns::named(ColumnScope::Chosen, names) };
+        let unmet = names.iter().filter(|name| name.contains(['.', '['])).cloned().collect();
+        let columns = ExportColumns {
+            needs_mark: true,
+            unmet,
+            ..ExportColumns::named(ColumnScope::Chosen, names)
+        };
         (columns.positions.len() == names.len())
             .then_some(columns)
             .ok_or("a column is named twice".to_owned())
@@ -115,6 +121,18 @@ impl ExportColumns {
             )),
             false => Ok(()),
         }
+    }
+
+    /// Notes which of the chosen fields a record has.
+    pub fn meet(&mut self, record: &RecordView<'_>) {
+        if !self.unmet.is_empty() {
+            visit(record, true, &mut |name, _| self.unmet.retain(|unmet| unmet != name));
+        }
+    }
+
+    /// The chosen fields that no record has had. Their names may be misspelt.
+    pub fn unmet(&self) -> &[String] {
+        &self.unmet
     }
 
     /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.

@@ -72,3 +72,14 @@ fn a_chosen_column_does_not_hide_bytes_that_are_not_text() {
     assert_eq!(row("key,key_base64").unwrap(), ",\"AAAABw==\"\r\n");
     assert_eq!(row("value").unwrap(), "\"v\"\r\n");
 }
+
+#[test]
+fn a_chosen_field_that_no_record_has_is_named() {
+    let mut columns =
+        ExportColumns::chosen(&["offset", "value.city", "value.ctiy"].map(str::to_owned)).unwrap();
+    columns.meet(&RecordView {
+        value: PartView::Bytes(br#"{"city":"Bonn"}"#),
+        ..RecordView::default()
+    });
+    assert_eq!(columns.unmet(), ["value.ctiy"]);
+}

@@ -272,10 +272,13 @@ impl FilterCompiler<'_> {
                 let reason = reason.rsplit("error: ").next().unwrap_or_default();
                 self.mistake(id, "", format!("this is not a regular expression: {reason}"))
             })?;
+        let steps = cost::pattern_steps(source);
         self.patterns += 1;
         let name = format!("@matches{}", self.patterns);
         let added = self.env.add_overload_with(&name, &name, vec![STRING_TYPE], move |arguments| {
-            let is_match = first_text(&arguments).is_some_and(|text| pattern.is_match(text));
+            let is_match = first_text(&arguments).is_some_and(|text| {
+                cost::spend(steps.saturating_mul(text.len())) && pattern.is_match(text)
+            });
             Ok(CowVal::owned(CelBool::from(is_match)))
         });
         added.map_err(|error| self.mistake(id, "", error.to_string()))?;

@@ -12,6 +12,9 @@ use crate::record::RecordView;
 
 const STEPS_PER_RECORD: usize = 50_000;
 const STEPS_PER_BYTE: usize = 200;
+/// A large record gets so many steps, and a few for each byte.
+const STEPS_MAX: usize = 32 << 20;
+const STEPS_PER_BYTE_OF_LARGE: usize = 8;
 /// For a value without its text, and for a node of the expression.
 pub(super) const NODE_STEPS: usize = 8;
 
@@ -26,6 +29,7 @@ pub(super) fn begin(record: &RecordView<'_>) -> usize {
         record.headers.iter().map(|(name, value)| 1 + name.len() + value.map_or(0, <[u8]>::len));
     let bytes = record.key.bytes().len() + record.value.bytes().len() + headers.sum::<usize>();
     let steps = bytes.saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_PER_RECORD);
+    let steps = steps.min(bytes.saturating_mul(STEPS_PER_BYTE_OF_LARGE).saturating_add(STEPS_MAX));
     STEPS_LEFT.set(Some(steps));
     steps
 }
@@ -35,6 +39,21 @@ pub(super) fn spend(steps: usize) -> bool {
     let left = STEPS_LEFT.get().and_then(|left| left.checked_sub(steps));
     STEPS_LEFT.set(left);
     left.is_some()
+}
+
+/// The steps of a regular expression for each byte of a text. At worst it tries all of its places at once, and a counted
+/// repetition has one for each count.
+pub(super) fn pattern_steps(source: &str) -> usize {
+    let mut places = source.len();
+    for (at, _) in source.match_indices('{') {
+        let counts = source[at + 1..].split('}').next().unwrap_or_default().split(',');
+        let count = counts.filter_map(|count| count.trim().parse().ok()).max().unwrap_or(1_usize);
+        places = match source[..at].ends_with(')') {
+            true => places.saturating_mul(count.max(1)),
+            false => places.saturating_add(count),
+        };
+    }
+    places / NODE_STEPS
 }
 
 pub(super) fn size_of(value: &dyn Val) -> usize {

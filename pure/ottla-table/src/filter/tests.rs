@@ -160,3 +160,11 @@ fn the_pieces_of_a_split_count_as_steps() {
     let many = format!("size([{}0].map(x, value.split(''))) > 0", "0,".repeat(50));
     assert!(on_text(&many).unwrap_err().contains("steps"));
 }
+
+#[test]
+fn a_pattern_pays_for_its_repetitions() {
+    let text = "ab".repeat(10_000);
+    let on_text = |filter: &str| judge(filter, PartView::Null, PartView::Bytes(text.as_bytes()));
+    assert_eq!(on_text("value.matches('^(ab){3}[ab]{100}')"), Ok(Match));
+    assert!(on_text("value.matches('a[ab]{1000}[ab]{1000}c')").unwrap_err().contains("steps"));
+}

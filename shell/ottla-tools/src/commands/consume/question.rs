@@ -143,6 +143,7 @@ impl<'a> RecordQuestion<'a> {
         let Some(columns) = &mut self.columns else { return Ok(self.flags.count) };
         let taken = viewed(record, parts, |view| match self.pass {
             ReadingPass::Answer => {
+                columns.meet(view);
                 columns.row(view).map(|row| out.extend_from_slice(row.as_bytes()))
             }
             _ => columns.learn(view),
@@ -172,6 +173,11 @@ impl<'a> RecordQuestion<'a> {
 
     /// Tells about the records that were left out without being judged.
     pub(super) fn tell(&self) {
+        for name in self.columns.iter().flat_map(ExportColumns::unmet) {
+            output::complain(&format!(
+                "note: the column {name} is empty: no record has that field"
+            ));
+        }
         let keyless = self.last.as_ref().map_or(0, |last| last.keyless);
         let unfit = format!(
             "the filter fails, first on {}",
