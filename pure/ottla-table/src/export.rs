@@ -31,6 +31,8 @@ pub struct ExportColumns {
     names: Vec<String>,
     positions: BTreeMap<String, usize>,
     names_bytes: usize,
+    /// The chosen fields that no record has had so far.
+    unmet: Vec<String>,
     /// Whether a record has more than ASCII, so that the file needs its [`BYTE_ORDER_MARK`].
     pub needs_mark: bool,
 }
@@ -78,8 +80,12 @@ impl ExportColumns {
                 "{name:?} is no column; write one such as offset, key, value.{name} or headers.{name}"
             ));
         }
-        let columns =
-            ExportColumns { needs_mark: true, ..ExportColumns::named(ColumnScope::Chosen, names) };
+        let unmet = names.iter().filter(|name| name.contains(['.', '['])).cloned().collect();
+        let columns = ExportColumns {
+            needs_mark: true,
+            unmet,
+            ..ExportColumns::named(ColumnScope::Chosen, names)
+        };
         (columns.positions.len() == names.len())
             .then_some(columns)
             .ok_or("a column is named twice".to_owned())
@@ -117,6 +123,18 @@ impl ExportColumns {
         }
     }
 
+    /// Notes which of the chosen fields a record has.
+    pub fn meet(&mut self, record: &RecordView<'_>) {
+        if !self.unmet.is_empty() {
+            visit(record, true, &mut |name, _| self.unmet.retain(|unmet| unmet != name));
+        }
+    }
+
+    /// The chosen fields that no record has had. Their names may be misspelt.
+    pub fn unmet(&self) -> &[String] {
+        &self.unmet
+    }
+
     /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.
     pub fn sort(&mut self) {
         let rank = |name: &String| {
@@ -144,14 +162,22 @@ impl ExportColumns {
     /// With its line end.
     ///
     /// # Errors
-    /// The record has a field that the first pass has not seen.
+    /// The record has a field that the first pass has not seen, or bytes where a chosen column takes only text.
     pub fn row(&self, record: &RecordView<'_>) -> Result<String, String> {
-        let (mut cells, mut unknown) = (vec![String::new(); self.names.len()], None);
+        let (mut cells, mut fault) = (vec![String::new(); self.names.len()], None);
         let mut put = |name: &str, source: CellSource<'_>| match (self.positions.get(name), source)
         {
             (Some(at), CellSource::Json(json)) => cells[*at] = json_cell(json),
             (Some(at), CellSource::Text(text)) => cells[*at] = text_cell(text),
-            (None, _) if self.scope.wants(name, source) => unknown = Some(name.to_owned()),
+            (None, _) if self.scope.wants(name, source) => {
+                fault = Some(format!("the field {name} has appeared during the export; try again"));
+            }
+            (None, _) if self.has_only_text_for(name) => {
+                let (offset, partition) = (record.offset, record.partition);
+                fault = Some(format!(
+                    "offset {offset} of partition {partition} has bytes that are not text; add {name} to --columns"
+                ));
+            }
             (None, _) => {}
         };
         visit(record, self.scope == ColumnScope::Chosen, &mut put);
@@ -166,14 +192,20 @@ impl ExportColumns {
                 cells[*at] = cell;
             }
         }
-        match (unknown, &cells[..]) {
-            (Some(name), _) => {
-                Err(format!("the field {name} has appeared during the export; try again"))
-            }
+        match (fault, &cells[..]) {
+            (Some(fault), _) => Err(fault),
             // Readers skip an empty line.
             (None, [only]) if only.is_empty() => Ok("\"\"\r\n".to_owned()),
             (None, _) => Ok(line(cells)),
         }
+    }
+
+    /// Whether `key` is chosen where the cell is `key_base64`, and the like. The chosen cell would stay empty.
+    fn has_only_text_for(&self, name: &str) -> bool {
+        let Some((part @ ("key" | "value" | "headers"), rest)) = name.split_once("_base64") else {
+            return false;
+        };
+        self.scope == ColumnScope::Chosen && self.positions.contains_key(&format!("{part}{rest}"))
     }
 }
 

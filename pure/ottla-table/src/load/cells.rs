@@ -23,6 +23,8 @@ pub(super) enum CellReading {
     Number,
     /// Text, because it is another number with each decimal mark.
     Ambiguous,
+    /// Text that looks like a date, but is none in the named order, or has a short year.
+    BadDate,
     /// Any other text, and digits that a number would lose.
     Text,
     Boolean,
@@ -31,6 +33,8 @@ pub(super) enum CellReading {
 /// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 const EXACT_DIGITS_MAX: usize = 15;
+/// In 1973. A schema counts milliseconds or less, so a smaller number most likely has another unit.
+const USUAL_MILLIS_MIN: i64 = 100_000_000_000;
 
 impl CellRules {
     /// Writes a cell that no schema describes.
@@ -52,9 +56,27 @@ impl CellRules {
             Some(Err(_)) => CellReading::Ambiguous,
             _ => CellReading::Text,
         };
-        let date = self.dates.filter(|_| is_numeric).and_then(|_| self.date(cell).ok().flatten());
-        json::push_string(out, date.as_deref().unwrap_or(cell));
-        reading
+        let date = if is_numeric && self.dates.is_some() { self.date(cell) } else { Ok(None) };
+        let is_bad_date = date.is_err() && reading == CellReading::Text;
+        json::push_string(out, date.ok().flatten().as_deref().unwrap_or(cell));
+        if is_bad_date { CellReading::BadDate } else { reading }
+    }
+
+    /// A bad date that fits the other order shows that the other dates get their day and month swapped.
+    pub(super) fn check_date_order(&self, cell: &str) -> Result<(), String> {
+        let (order, name) = match self.dates {
+            Some(DateOrder::DayFirst) => (DateOrder::MonthFirst, "mdy"),
+            _ => (DateOrder::DayFirst, "dmy"),
+        };
+        let other = CellRules { dates: Some(order), utc_offset: None, ..*self };
+        match other.date(cell) {
+            Ok(Some(_)) => Err(format!(
+                "{} is a date only with --dates {name}, so earlier dates may have day and month swapped; \
+                --text-field keeps a column as it is",
+                quoted(cell)
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Writes a cell as the schema wants it. A text that is not of that kind stays text, and the schema refuses it.
@@ -131,8 +153,20 @@ impl CellRules {
 
     fn write_time(&self, out: &mut String, cell: &str, kind: FieldKind) -> Result<(), String> {
         // A spreadsheet counts days from 1900, and a schema from 1970.
-        if cell.parse::<i64>().is_ok() && kind == FieldKind::Date {
-            return Err(format!("{} is a number; write a date such as 2026-12-13", quoted(cell)));
+        match cell.parse::<i64>() {
+            Ok(_) if kind == FieldKind::Date => {
+                return Err(format!(
+                    "{} is a number; write a date such as 2026-12-13",
+                    quoted(cell)
+                ));
+            }
+            Ok(1..USUAL_MILLIS_MIN) => {
+                return Err(format!(
+                    "{} seems to count days or seconds; write a time such as 2026-12-13T10:00:00Z",
+                    quoted(cell)
+                ));
+            }
+            _ => {}
         }
         let mut text = self.date(cell)?.unwrap_or_else(|| cell.to_owned());
         let time = text.split_once('T').map(|(_, time)| time);
