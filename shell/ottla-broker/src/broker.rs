@@ -158,13 +158,8 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         tasks.drivers.extend(cleaner::start(&node.handles()));
-        let replicas = node.partitions.node_wide();
-        tasks.drivers.extend(repair::start(
-            &node.handles(),
-            &node.metadata,
-            &node.channel,
-            replicas,
-        ));
+        let (handles, replicas) = (node.handles(), node.partitions.node_wide());
+        tasks.drivers.extend(repair::start(&handles, &node.metadata, &node.channel, replicas));
         // The metadata may name other stores than the settings of the start.
         node.config.refresh_keyring(&env).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));

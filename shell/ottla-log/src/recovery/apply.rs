@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use ottla_env::{Disk, Env, File, FileKind};
 use ottla_plant::{Plant, planted};
 
-use crate::checkpoint::{Builder, CheckpointError, CheckpointHeader, decode_name};
+use crate::checkpoint::{Builder, CheckpointError, CheckpointHeader, PartitionRecord, decode_name};
 use crate::config::LogConfig;
 use crate::error::{DiskError, if_there};
 use crate::fault::OpenError;
@@ -68,15 +68,8 @@ pub(crate) fn apply<E: Env>(
         checkpoint, files, groups: found, stored, aside, ended, lists_ended, entries, ..
     } = survey;
     volume.shelf.fill(aside.iter().map(|note| note.log.clone()));
-    for record in checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default() {
-        let name = record.id.to_string();
-        let partition = PartitionLog::restore(record, volume.clone()).ok_or_else(|| {
-            let what = format!("the leader epochs of {name} are out of order");
-            OpenError::Corrupt { path: volume.path().to_path_buf(), what }
-        })?;
-        registry.insert(partition);
-    }
-    mark_absent(registry, &findings.marked);
+    let records = checkpoint.map(|checkpoint| checkpoint.partitions).unwrap_or_default();
+    restore(volume, registry, records, &findings.marked)?;
     let mut replay = Replay {
         volume,
         registry,
@@ -120,10 +113,25 @@ pub(crate) fn apply<E: Env>(
     Ok(recovered)
 }
 
-fn mark_absent<E: Env>(registry: &LogRegistry<E>, marked: &[(u64, Range<i64>)]) {
+/// Makes the logs of the checkpoint, with marks on the segments whose files lack bytes.
+fn restore<E: Env>(
+    volume: &Arc<Volume<E>>,
+    registry: &LogRegistry<E>,
+    records: Vec<PartitionRecord>,
+    marked: &[(u64, Range<i64>)],
+) -> Result<(), OpenError> {
+    for record in records {
+        let name = record.id.to_string();
+        let partition = PartitionLog::restore(record, volume.clone()).ok_or_else(|| {
+            let what = format!("the leader epochs of {name} are out of order");
+            OpenError::Corrupt { path: volume.path().to_path_buf(), what }
+        })?;
+        registry.insert(partition);
+    }
     for (number, offsets) in marked {
         registry.by_number(*number).into_iter().for_each(|log| log.mark_absent(offsets.clone()));
     }
+    Ok(())
 }
 
 /// Names each log in its folder. A person may move a folder, and one without a name would pass for that of a copy or of a

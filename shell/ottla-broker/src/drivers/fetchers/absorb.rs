@@ -49,10 +49,8 @@ pub(super) async fn absorb<E: Env>(
                 continue;
             };
             lag = lag.max(answer.high_watermark.saturating_sub(due.point.offset));
-            fetchers
-                .meters
-                .replicated_in
-                .add(answer.records.as_ref().map_or(0, |records| records.len()));
+            let bytes = answer.records.as_ref().map_or(0, |records| records.len());
+            fetchers.meters.replicated_in.add(bytes);
             let (gaps, mut found) = (gap_field::read(&answer.unknown_tagged_fields), found(answer));
             if let PartitionFetchResponse::Records { records, .. } = &found
                 && due.partition.fetches_throttled()
