@@ -133,6 +133,8 @@ def the_chart_applies_its_values_or_refuses_them(_scratch: Path) -> None:
         raise Skipped("helm is not installed")
     for values, expected in [
         ("settings.log.retention.hours=720", "\n    log.retention.hours=720\n"),
+        ("settings.ottla.balance=false", "\n    ottla.balance=off\n"),
+        ("settings.ottla.balance=true", "\n    ottla.balance=on\n"),
         ("auth.secretName=a,settings.authorizer.class.name=x", "\n    super.users=User:admin;User:ANONYMOUS\n"),
         ("settings.listener.security.protocol.map=CLIENT:SSL", "CLIENT:SSL,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT\n"),
         ("image.tag=0.3.0", "inter.broker.listener.name=CLIENT\n"),

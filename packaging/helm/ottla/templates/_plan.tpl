@@ -6,6 +6,8 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- $values := .Values | toJson | fromJson }}
 {{- $own := dict }}
 {{- include "ottla.flatten" (list $own "" (.Values.settings | default dict)) }}
+{{- /* YAML reads on and off without quotes as true and false. */}}
+{{- with get (dict "true" "on" "false" "off") (get $own "ottla.balance") }}{{ $_ := set $own "ottla.balance" . }}{{ end }}
 {{- $before := dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
 {{- $auth := dig "auth" "secretName" "" $values }}
 {{- $tls := dig "tls" "secretName" "" $values }}
