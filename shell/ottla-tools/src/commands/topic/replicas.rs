@@ -61,16 +61,13 @@ pub(super) async fn raise(
             admin.alter_reassignments(&next).await?.into_values().try_for_each(|fate| fate)?;
         }
         let is_stuck = |one: &&Partition| {
-            let adding = moving.get(&key(one)).map(|moving| &moving.adding);
-            adding.is_some_and(|adding| {
-                one.leader < 0 || adding.iter().any(|id| one.offline.contains(id))
-            })
+            moving.get(&key(one)).is_some_and(|moving| cannot_end(one, &moving.removing))
         };
         match topic.partitions.iter().find(is_stuck) {
             None => last_able = env.now(),
             Some(stuck) if env.now() - last_able >= admin.client().options().api_timeout => {
                 return Err(Failure::TimedOut(format!(
-                    "{} cannot be copied, because its leader or a new replica is down. The cluster goes on once it is \
+                    "{} cannot get its replicas in sync, because one of them is down. The cluster goes on once it is \
                      back; then run this again",
                     key(stuck)
                 )));
@@ -79,6 +76,11 @@ pub(super) async fn raise(
         }
         env.sleep(LOOK_PAUSE).await;
     }
+}
+
+/// A move ends only when all replicas that stay are in sync, the old ones too.
+fn cannot_end(partition: &Partition, removing: &[i32]) -> bool {
+    partition.leader < 0 || partition.offline.iter().any(|id| !removing.contains(id))
 }
 
 impl ReplicaPlacer {
@@ -143,6 +145,21 @@ impl ReplicaPlacer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_old_replica_that_is_down_holds_a_move_up_unless_it_goes() {
+        let partition = Partition {
+            index: 0,
+            leader: 1,
+            leader_epoch: 0,
+            replicas: vec![1, 2, 3],
+            isr: vec![1, 3],
+            offline: vec![2],
+            error_code: 0,
+        };
+        assert!(cannot_end(&partition, &[]));
+        assert!(!cannot_end(&partition, &[2]));
+    }
 
     #[test]
     fn new_replicas_go_to_other_racks_and_share_the_load() {
