@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_balance::ProposedMove;
-use ottla_client::admin::{ConfigChange, Resource, ThrottledMoves};
+use ottla_client::admin::{ConfigChange, Reassignment, Resource, ThrottledMoves};
 use ottla_client::{Admin, Lane, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -238,12 +238,12 @@ async fn until_done(
     partitions: &[TopicPartition],
     mut report: impl FnMut(usize),
 ) -> CommandResult<()> {
-    let mut before = usize::MAX;
+    let (mut before, mut named) = (usize::MAX, BTreeSet::new());
     loop {
         let moving = admin.list_reassignments().await?;
         let mine = partitions.iter().filter_map(|partition| moving.get(partition));
         let (mut under_way, mut left) = (false, 0);
-        for reassignment in mine {
+        for reassignment in mine.clone() {
             under_way = true;
             left += reassignment.adding.len();
         }
@@ -254,6 +254,45 @@ async fn until_done(
         if !under_way {
             return Ok(());
         }
+        // The wait goes on, because the broker may only be restarting.
+        let brokers = admin.describe_brokers().await?.brokers;
+        let up: BTreeSet<i32> =
+            brokers.iter().filter(|one| !one.fenced).map(|one| one.id).collect();
+        let down = awaited_brokers(mine, &up);
+        for id in down.difference(&named) {
+            output::complain(&format!(
+                "moves wait for broker {id}, which is down. Start it; if it is gone for good, run `ottla cluster \
+                 decommission {id}`"
+            ));
+        }
+        named = down;
         admin.client().env().sleep(LOOK_PAUSE).await;
+    }
+}
+
+/// The brokers that are down and hold these moves up. A move ends only when all replicas that stay are in sync.
+fn awaited_brokers<'a>(
+    moves: impl Iterator<Item = &'a Reassignment>,
+    up: &BTreeSet<i32>,
+) -> BTreeSet<i32> {
+    let mut down = BTreeSet::new();
+    for Reassignment { replicas, removing, .. } in moves {
+        down.extend(
+            replicas.iter().copied().filter(|id| !removing.contains(id) && !up.contains(id)),
+        );
+    }
+    down
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_waits_for_old_and_new_replicas_but_not_for_those_that_go() {
+        let moving =
+            Reassignment { replicas: vec![1, 2, 4, 3], adding: vec![4], removing: vec![3] };
+        let down = awaited_brokers([&moving].into_iter(), &BTreeSet::from([1]));
+        assert_eq!(down, BTreeSet::from([2, 4]));
     }
 }
