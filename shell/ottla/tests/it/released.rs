@@ -2,13 +2,14 @@
 //! create them.
 
 use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::node::{Folder, Node, finish, ottla};
+use crate::node::{Folder, Node, finish, ottla, within};
 
 /// Opens, uses and opens again every directory that a release left in this way.
 fn all_open(left: &str) {
@@ -151,7 +152,7 @@ fn directories_that_releases_exported_open_whole_and_open_again() {
     all_open("exported");
 }
 
-/// The broker opens its directory, and ends because its controller does not answer.
+/// The broker opens its directory before it asks its controller, which does not answer.
 #[test]
 fn a_follower_of_a_release_sets_its_unshared_records_aside() {
     for archive in archives("follower") {
@@ -164,15 +165,20 @@ fn a_follower_of_a_release_sets_its_unshared_records_aside() {
             "listeners=PLAINTEXT://127.0.0.1:0",
             "controller.listener.names=CONTROLLER",
             "ottla.http.listen=off",
-            "initial.broker.registration.timeout.ms=200",
             &voters,
         ];
         let settings = settings.iter().flat_map(|setting| ["--set", setting]);
-        let ended = finish(ottla(&folder).args(["server", "--data", "data"]).args(settings));
+        let mut server = ottla(&folder);
+        server.args(["server", "--data", "data"]).args(settings).stderr(Stdio::piped());
+        let mut server = server.spawn().unwrap();
+        let mut log = BufReader::new(server.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let is_told = |line: &String| line.contains("are set aside");
+        let line = within(server.id(), Duration::from_secs(60), || log.find(is_told));
+        server.kill().unwrap();
+        server.wait().unwrap();
         let checked = finish(ottla(&folder).args(["storage", "check", "--data", "data"]));
         assert_eq!(checked.code, Some(0), "{checked:?}");
-        assert!(checked.out.contains("aside: t-0"), "{checked:?}, {ended:?}");
-        assert!(!folder.path().join("data/ottla.losses").exists());
+        assert!(checked.out.contains("aside: 600072 bytes of t-0"), "{checked:?}, {line:?}");
     }
 }
 

@@ -21,7 +21,8 @@ type Starting = oneshot::Receiver<Result<Node<SimEnv>, StartError>>;
 impl Cluster {
     /// Creates a topic with three replicas and writes records to it. Then restarts all machines without their nodes.
     async fn fill(&self) -> Vec<String> {
-        let nodes = self.start().await;
+        // With 1, the replica that stays away may be the last in sync, and the partition then waits for it.
+        let nodes = self.start_with(&[("min.insync.replicas", "2")]).await;
         let mut client = self.connect(&nodes[0]).await;
         assert_eq!(create(&mut client, TOPIC, 1, 3).await.topics[0].error_code, 0);
         let leader = self.leader_of_topic(&nodes[0]).await;

@@ -66,6 +66,7 @@ fn a_start_marks_the_missing_segments_of_a_replicated_log_and_a_repair_fills_the
         // The mark outlasts appends and another start.
         let node = Node::start(&disk);
         node.write(end as u8..end as u8 + 1);
+        node.dirs.main().save_marks().unwrap();
         let node = Node::start(&node.stop(stop));
         let marks: Vec<_> = node.log().damage().into_iter().map(|one| one.offsets.end).collect();
         assert_eq!((marks, node.lost()), (vec![base + 3], vec![]), "{base}, {stop:?}, {left:?}");
