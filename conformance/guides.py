@@ -156,7 +156,7 @@ def run_page(binary: Path, name: str) -> bool:
             "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
             "OTTLA_BOOTSTRAP": node.address,
             "OTTLA_REGISTRY": f"http://127.0.0.1:{http}",
-            "OTTLA_URL": f"http://127.0.0.1:{http}",
+            "NODE_URL": f"http://127.0.0.1:{http}",
             "PORT": str(free_port()),
             "XDG_CONFIG_HOME": str(folder),
         }

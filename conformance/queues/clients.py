@@ -88,7 +88,9 @@ def expiry(queue: Queue) -> None:
     queue.stop()
     same(len(queue.events("finished") + queue.events("refused")), 2)
     first, second = queue.events("got")
-    same((first.deliveries, second.deliveries, first.worker == second.worker), (1, 2, False))
+    # Java's consumer fetches on a thread of its own. A fetch that the holder has on its way may take the record once more.
+    counts = (2, 3) if queue.workers.client == "Java" else (2,)
+    same((first.deliveries, second.deliveries in counts, first.worker == second.worker), (1, True, False))
     queue.wait_until_empty()
 
 
