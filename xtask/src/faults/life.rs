@@ -256,8 +256,11 @@ impl FaultedNode {
     }
 }
 
-/// Whether the log names the file whose call failed. Temporary files count under their final name.
+/// Whether the log names the file whose call failed. Temporary files count under their final name, and the files of a
+/// deleted log under its folder, which goes as a whole.
 fn names(log: &Path, failed: Option<&Path>) -> bool {
+    let is_deleted = |folder: &&Path| folder.to_string_lossy().ends_with("-delete");
+    let failed = failed.and_then(Path::parent).filter(is_deleted).or(failed);
     let Some(name) = failed.and_then(Path::file_name) else { return true };
     let name = name.to_string_lossy();
     let text = std::fs::read(log).unwrap_or_default();
