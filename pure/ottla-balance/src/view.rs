@@ -32,9 +32,9 @@ pub struct BrokerView {
 pub enum BrokerFuture {
     #[default]
     Stays,
-    /// It is decommissioned.
+    /// The broker is decommissioned.
     Leaves,
-    /// It has been down for too long.
+    /// The broker has been down for too long.
     Absent,
 }
 
