@@ -105,11 +105,12 @@ async function check(page) {
   await page.setViewportSize(usual)
 }
 
-/** An element may be there before the scripts of its page. */
+/** An element may be there before the scripts of its page, also on the page that the click opens. */
 async function click(element) {
   await element.waitFor()
   await element.page().waitForLoadState()
   await element.click()
+  await element.page().waitForLoadState()
 }
 
 export const press = (place, name) => click(place.getByRole('button', { name, exact: true }))

@@ -25,6 +25,17 @@ consoleTest('topics: search, sort and pages', async ({ page, cluster, open, chec
   await shows(page, 'No topic matches')
 })
 
+consoleTest('topics: a search that is typed before the scripts arrive', { only: 'one' }, async ({ page, cluster }) => {
+  await cluster.ottla(['topic', 'create', 'early.one', 'early.two'])
+  let release
+  const typed = new Promise(resolve => (release = resolve))
+  await page.route('**/console.js', route => typed.then(() => route.continue()))
+  await page.goto(`${cluster.url}/console/topics`, { waitUntil: 'commit' })
+  await page.getByRole('searchbox').fill('early.two')
+  release()
+  await hasTexts(page.locator('tbody a'), ['early.two'])
+})
+
 consoleTest('topics: create', async ({ page, cluster, open, check }) => {
   await open('/console/topics')
   await press(page, 'Create topic')

@@ -53,18 +53,27 @@ function show(search) {
   void refresh()
 }
 
+/** @param {Element} form */
+function search(form) {
+  if (!(form instanceof HTMLFormElement)) return
+  const query = new URLSearchParams(location.search)
+  const values = new FormData(form)
+  query.delete('page')
+  for (const field of all(form, '[name]:not([type=hidden])')) {
+    const name = field.getAttribute('name') ?? ''
+    if (values.get(name)) query.set(name, String(values.get(name)))
+    else query.delete(name)
+  }
+  show(`?${query}`)
+}
+
+/** @param {Element} field */
+const isEdited = field =>
+  field instanceof HTMLInputElement &&
+  (field.type === 'checkbox' ? field.checked !== field.defaultChecked : field.value !== field.defaultValue)
+
 export function startLive() {
-  on('input', 'form[data-search]', form => {
-    if (!(form instanceof HTMLFormElement)) return
-    const [query, values] = [new URLSearchParams(location.search), new FormData(form)]
-    query.delete('page')
-    for (const field of all(form, '[name]:not([type=hidden])')) {
-      const name = field.getAttribute('name') ?? ''
-      if (values.get(name)) query.set(name, String(values.get(name)))
-      else query.delete(name)
-    }
-    show(`?${query}`)
-  })
+  on('input', 'form[data-search]', search)
   on('submit', 'form[data-search]', (_, event) => event.preventDefault())
   on('click', '[data-live] a[data-stay]', (link, event) => {
     if (leavesPage(event) || !(link instanceof HTMLAnchorElement)) return
@@ -75,4 +84,6 @@ export function startLive() {
   document.addEventListener('visibilitychange', refresh)
   // The first numbers may be missing, because the node measures only while somebody looks.
   timer = window.setTimeout(refresh, EVERY_MS / 4)
+  // On a slow link, people type before this script arrives.
+  for (const form of all(document, 'form[data-search]')) if (all(form, 'input').some(isEdited)) search(form)
 }
