@@ -101,6 +101,8 @@ pub(super) struct Accumulator {
     /// The first error of the open transaction: all of its records that are not sent yet fail with it. Always `None` in
     /// a producer without transactions.
     pub(super) failure: Option<Error>,
+    /// The cluster has refused a producer id. The waiting batches fail with this error, and later ones ask again.
+    pub(super) refusal: Option<Error>,
 }
 
 /// Work for the sending task.
@@ -140,6 +142,7 @@ impl Accumulator {
             flushing: 0,
             closed: false,
             failure: None,
+            refusal: None,
         }
     }
 
@@ -204,9 +207,10 @@ impl Accumulator {
         let mut due = DueBatches::default();
         let send_now = self.flushing > 0 || self.closed;
         let may_send = !self.needs_new_id && (!self.idempotent || self.producer.is_some());
+        let refusal = self.refusal.take();
         self.waiting.retain(|partition| {
             let Some(queue) = self.queues.get_mut(partition) else { return false };
-            if let Some(failure) = &self.failure {
+            if let Some(failure) = self.failure.as_ref().or(refusal.as_ref()) {
                 let dropped = queue
                     .take_all()
                     .map(|batch| ProducerBatch { last_error: Some(failure.clone()), ..batch });

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_env::Env;
-use ottla_protocol::Str;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
 use super::accumulator::{DueBatches, ProducerBatch};
@@ -192,8 +192,10 @@ async fn ensure_producer_id<E: Env>(shared: &Arc<ProducerShared<E>>) -> bool {
     };
     if wanted {
         // A failure is not retried here: batches expire only after this function has returned.
-        if let Ok(producer) = init_producer_id(shared).await {
-            shared.state.lock().set_producer_id(producer);
+        match init_producer_id(shared).await {
+            Ok(producer) => shared.state.lock().set_producer_id(producer),
+            Err(error) if error.is_retriable() => {}
+            Err(error) => shared.state.lock().refusal = Some(error),
         }
     }
     true
@@ -209,6 +211,8 @@ async fn init_producer_id<E: Env>(shared: &ProducerShared<E>) -> Result<(i64, i1
     };
     let answer = shared.client.call(Target::Any, shared.lane, &request, std::time::Duration::ZERO);
     let answer = answer.await?;
-    Error::check(answer.error_code, || "get a producer id".to_owned(), None)?;
+    let is_denied = answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
+    let advice = is_denied.then_some("a producer needs WRITE on its topic");
+    Error::check(answer.error_code, || "get a producer id".to_owned(), advice)?;
     Ok((answer.producer_id, answer.producer_epoch))
 }

@@ -1,5 +1,7 @@
 //! `ottla acl` and `ottla quota` against a node: output, effect and exit codes.
 
+use std::fs::File;
+
 use crate::node::{Folder, Node, finish, ottla};
 
 #[test]
@@ -42,6 +44,36 @@ fn acls_are_added_listed_enforced_and_deleted() {
         ("cluster status", 4, &[]),
     ];
     play(&folder, &node, &steps);
+}
+
+/// Goal: a user who may write nowhere gets no producer id, and learns that at once instead of after a timeout.
+#[test]
+fn a_producer_without_any_right_to_write_is_told_so() {
+    let folder = Folder::new();
+    let mut server = ottla(&folder);
+    server.args(["server", "--listen", "127.0.0.1:0", "--data", "data", "--set"]);
+    server.arg("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let node = Node::start(server.args(["--set", "allow.everyone.if.no.acl.found=true"]));
+    let address = node.address.to_string();
+    let run = |words: &str| finish(ottla(&folder).args(words.split(' ')).args(["-b", &address]));
+    for words in [
+        "topic create orders",
+        "acl allow * --operation describe --topic *",
+        "acl allow * --operation describe --cluster",
+    ] {
+        assert_eq!(run(words).code, Some(0), "{words}");
+    }
+    std::fs::write(folder.path().join("one"), "a\n").unwrap();
+    let mut produce = ottla(&folder);
+    produce
+        .args(["produce", "orders", "-b", &address])
+        .stdin(File::open(folder.path().join("one")).unwrap());
+    let ended = produce.output().unwrap();
+    assert_eq!(ended.status.code(), Some(4), "{ended:?}");
+    assert!(
+        String::from_utf8_lossy(&ended.stderr).contains("needs WRITE on its topic"),
+        "{ended:?}"
+    );
 }
 
 #[test]
