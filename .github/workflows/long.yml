@@ -41,7 +41,7 @@ jobs:
       - uses: actions/download-artifact@v4
         with: { name: optimized, path: target/optimized }
       - run: chmod +x target/optimized/ottla
-      - run: LONG_BINARY="$PWD/target/optimized/ottla" .ci/run long:${{ matrix.part }}
+      - run: LONG_BINARY="$PWD/target/optimized/ottla" .ci/run --no-skips long:${{ matrix.part }}
 
   dist:
     uses: ./.github/workflows/dist.yml

@@ -12,12 +12,16 @@ jobs:
         with: { persist-credentials: false }
       - run: .ci/check-tag "$GITHUB_REF_NAME"
 
+  checks:
+    needs: tag
+    uses: ./.github/workflows/ci.yml
+
   dist:
     needs: tag
     uses: ./.github/workflows/dist.yml
 
   publish:
-    needs: dist
+    needs: [checks, dist]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions: { contents: write }
