@@ -72,9 +72,65 @@ pub fn decompress(
         Compression::None => Ok(Bytes::copy_from_slice(input)),
         Compression::Gzip => gzip::decompress(input, max_output).map(Bytes::from),
         Compression::Snappy => snappy::decompress(input, max_output).map(Bytes::from),
-        Compression::Lz4 => lz4::decompress(input, max_output).map(Bytes::from),
-        Compression::Zstd => zstd::decompress(input, max_output).map(Bytes::from),
+        Compression::Lz4 | Compression::Zstd => {
+            let mut unpacker = Unpacker::default();
+            let length = unpacker.fill(codec, input, max_output)?;
+            unpacker.buffer.truncate(length);
+            Ok(unpacker.buffer.into())
+        }
     }
+}
+
+/// Decompresses batches that are read once. It keeps its memory for the next batch: new pages cost more than lz4 does.
+#[derive(Default)]
+pub struct Unpacker {
+    /// Only the first bytes belong to the last batch.
+    buffer: Vec<u8>,
+    zstd: zstd::ZstdContext,
+}
+
+impl Unpacker {
+    /// Memory beyond this many bytes is freed after each batch.
+    const KEPT_MAX: usize = 4 << 20;
+
+    /// Like [`decompress`], but lends the bytes to `read`.
+    pub fn read<T>(
+        &mut self,
+        codec: Compression,
+        input: &[u8],
+        max_output: usize,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<T, BatchError> {
+        if !matches!(codec, Compression::Lz4 | Compression::Zstd) {
+            return decompress(codec, input, max_output).map(|bytes| read(&bytes));
+        }
+        let found = self.fill(codec, input, max_output).map(|length| read(&self.buffer[..length]));
+        if self.buffer.len() > Self::KEPT_MAX {
+            self.buffer = Vec::new();
+        }
+        self.zstd.keep_at_most(Self::KEPT_MAX);
+        found
+    }
+
+    fn fill(
+        &mut self,
+        codec: Compression,
+        input: &[u8],
+        max_output: usize,
+    ) -> Result<usize, BatchError> {
+        match codec {
+            Compression::Lz4 => lz4::decompress(input, max_output, &mut self.buffer),
+            _ => self.zstd.decompress(input, max_output, &mut self.buffer),
+        }
+    }
+}
+
+/// The bytes of `buffer` up to `end`. It grows if it is shorter.
+fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
+    if buffer.len() < end {
+        buffer.resize(end, 0);
+    }
+    &mut buffer[..end]
 }
 
 /// Rejects data that Ottla can decompress but Kafka's consumers cannot: they would never get past it. Reads only the

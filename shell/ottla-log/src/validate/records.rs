@@ -1,9 +1,11 @@
 //! Checks the records of one batch: offsets, keys and timestamps.
 
+use std::cell::RefCell;
+
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{
-    BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, check_for_consumers,
-    decompress, skim,
+    BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, Unpacker,
+    check_for_consumers, skim,
 };
 
 use super::{BatchOrigin, BatchRules, Depth, RecordError, Rejection, UNPACKED_BYTES_MAX};
@@ -39,10 +41,16 @@ pub(super) fn check(
     if codec == Compression::None {
         return check_unpacked(header, packed, rules);
     }
-    let unpacked = check_for_consumers(codec, packed)
-        .and_then(|()| decompress(codec, packed, unpacked_max(rules.config)))
-        .map_err(|error| Rejection::of_records(&error))?;
-    check_unpacked(header, &unpacked, rules)
+    let reject = |error| Rejection::of_records(&error);
+    check_for_consumers(codec, packed).map_err(reject)?;
+    let check = |body: &[u8]| check_unpacked(header, body, rules);
+    UNPACKER
+        .with_borrow_mut(|unpacker| unpacker.read(codec, packed, unpacked_max(rules.config), check))
+        .map_err(reject)?
+}
+
+thread_local! {
+    static UNPACKER: RefCell<Unpacker> = RefCell::default();
 }
 
 fn check_unpacked(

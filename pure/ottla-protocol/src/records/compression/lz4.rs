@@ -12,7 +12,7 @@ use std::io::Write;
 use lz4_flex::block::{decompress_into, decompress_into_with_dict};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
-use super::Compression;
+use super::{Compression, up_to};
 use crate::records::batch_error::BatchError;
 
 const MAGIC: u32 = 0x184D_2204;
@@ -39,16 +39,22 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     encoder.finish().map_err(|_| corrupt())
 }
 
-pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, BatchError> {
+/// Writes to the start of `output`, and returns the number of bytes.
+pub(super) fn decompress(
+    input: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+) -> Result<usize, BatchError> {
     let Lz4FrameHead { flags, block_max, start } =
         Lz4FrameHead::parse(input).ok_or_else(corrupt)?;
-    let (mut output, mut rest) = (Vec::new(), &input[start..]);
+    let mut rest = &input[start..];
+    let mut done = 0;
     loop {
         let size = take_u32(&mut rest)?;
         if size == 0 {
             let checksum = if flags & CONTENT_CHECKSUM != 0 { 4 } else { 0 };
             // Bytes after the first frame are ignored.
-            return if rest.len() >= checksum { Ok(output) } else { Err(corrupt()) };
+            return if rest.len() >= checksum { Ok(done) } else { Err(corrupt()) };
         }
         let length = (size & !STORED) as usize;
         if length > block_max || length > rest.len() {
@@ -59,12 +65,13 @@ pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, Bat
         if flags & BLOCK_CHECKSUM != 0 && take_u32(&mut rest)? != xxh32(block) {
             return Err(corrupt());
         }
-        let free = block_max.min(max_output - output.len());
-        if size & STORED == 0 {
-            unpack(block, free, flags & INDEPENDENT != 0, &mut output)
+        let free = block_max.min(max_output - done);
+        done += if size & STORED == 0 {
+            let end = done + free.min(block.len().saturating_mul(RATIO_MAX));
+            unpack(block, flags & INDEPENDENT != 0, up_to(output, end), done)
         } else if length <= free {
-            output.extend_from_slice(block);
-            Ok(())
+            up_to(output, done + length)[done..].copy_from_slice(block);
+            Ok(length)
         } else {
             Err(corrupt())
         }
@@ -75,22 +82,19 @@ pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, Bat
     }
 }
 
-/// Decompresses a block and appends the result to the output, at most `free` bytes.
+/// Decompresses a block into `output` from `start` on. Returns the number of bytes.
 fn unpack(
     block: &[u8],
-    free: usize,
     stands_alone: bool,
-    output: &mut Vec<u8>,
-) -> Result<(), BatchError> {
-    let start = output.len();
-    output.resize(start + free.min(block.len().saturating_mul(RATIO_MAX)), 0);
+    output: &mut [u8],
+    start: usize,
+) -> Result<usize, BatchError> {
     let (before, into) = output.split_at_mut(start);
     let written = match stands_alone {
         true => decompress_into(block, into),
         false => decompress_into_with_dict(block, into, &before[start.saturating_sub(WINDOW)..]),
     };
-    output.truncate(start + written.map_err(|_| corrupt())?);
-    Ok(())
+    written.map_err(|_| corrupt())
 }
 
 /// Whether the frame's blocks refer to earlier ones. Reads only the header.

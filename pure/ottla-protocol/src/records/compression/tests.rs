@@ -1,6 +1,8 @@
 use proptest::prelude::*;
 
-use super::{Compression, check_for_consumers, compress, decompress, repair_header_checksum};
+use super::{
+    Compression, Unpacker, check_for_consumers, compress, decompress, repair_header_checksum,
+};
 use crate::records::batch_error::BatchError;
 use crate::records::builder::{BatchBuilder, BatchOptions};
 use crate::records::header::BatchHeader;
@@ -39,6 +41,37 @@ proptest! {
         let _ = decompress(codec, &packed, LIMIT);
         let _ = decompress(codec, &input, LIMIT);
     }
+}
+
+/// Goal: no batch changes the result for the next one, whether it is larger, damaged or above the limit.
+#[test]
+fn an_unpacker_that_is_used_again_gives_the_same_results() {
+    let mut unpacker = Unpacker::default();
+    for length in [200_000, 10, 16_384, 0, 5_000_000, 70_000] {
+        let input: Vec<u8> = b"seven letters".iter().copied().cycle().take(length).collect();
+        for codec in [Compression::Lz4, Compression::Zstd] {
+            let packed = compress(codec, None, &input).expect("compresses");
+            let mut read =
+                |bytes: &[u8], limit| unpacker.read(codec, bytes, limit, |all| all == input);
+            assert_eq!(read(&packed[..packed.len() - 5], LIMIT), Err(BatchError::Corrupt(codec)));
+            assert_eq!(read(&packed, length), Ok(true));
+            if let Some(max_output) = length.checked_sub(1) {
+                assert_eq!(read(&packed, max_output), Err(BatchError::TooLarge { max_output }));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_small_zstd_frame_with_a_window_above_the_limit_is_an_error() {
+    // The flags, the window, a content size of four bytes, and one raw block with one byte.
+    let frame = |window: u8| [0x28, 0xb5, 0x2f, 0xfd, 0x80, window, 1, 0, 0, 0, 9, 0, 0, b'a'];
+    assert_eq!(decompress(Compression::Zstd, &frame(17 << 3), LIMIT).as_deref(), Ok(&b"a"[..]));
+    let both = [frame(0), frame((17 << 3) + 1)].concat();
+    assert_eq!(
+        decompress(Compression::Zstd, &both, LIMIT),
+        Err(BatchError::Corrupt(Compression::Zstd))
+    );
 }
 
 #[test]

@@ -1,12 +1,17 @@
 //! zstd, decompressed as a stream, so that the announced size of a frame does not matter.
 
-use zstd::stream::read::Decoder;
+use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
-use super::{Compression, read_limited};
+use super::{Compression, up_to};
 use crate::records::batch_error::BatchError;
 
 /// Largest window of a frame, as a power of two: the format's own limit for decoders, and also Kafka's.
 const WINDOW_LOG_MAX: u32 = 27;
+const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// Bit of a frame's flags: its window is its content.
+const SINGLE_SEGMENT: u8 = 0x20;
+/// The output grows by at least this many bytes.
+const STEP_MIN: usize = 16 << 10;
 
 pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, BatchError> {
     let range = zstd::compression_level_range();
@@ -15,9 +20,56 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, Batc
     zstd::bulk::compress(input, level).map_err(|_| BatchError::Corrupt(Compression::Zstd))
 }
 
-pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, BatchError> {
-    let corrupt = |_| BatchError::Corrupt(Compression::Zstd);
-    let mut decoder = Decoder::with_buffer(input).map_err(corrupt)?;
-    decoder.window_log_max(WINDOW_LOG_MAX).map_err(corrupt)?;
-    read_limited(Compression::Zstd, decoder, input.len(), max_output)
+/// The state of the decoder, which is made for the first batch.
+#[derive(Default)]
+pub(super) struct ZstdContext(Option<DCtx<'static>>);
+
+impl ZstdContext {
+    /// Writes all frames to the start of `output`, and returns the number of bytes.
+    pub(super) fn decompress(
+        &mut self,
+        input: &[u8],
+        max_output: usize,
+        output: &mut Vec<u8>,
+    ) -> Result<usize, BatchError> {
+        let corrupt = BatchError::Corrupt(Compression::Zstd);
+        let context = self.0.get_or_insert_with(DCtx::create);
+        let begun = context.reset(ResetDirective::SessionOnly);
+        if begun.and(context.set_parameter(DParameter::WindowLogMax(WINDOW_LOG_MAX))).is_err() {
+            return Err(corrupt);
+        }
+        let mut from = InBuffer::around(input);
+        let mut done = 0;
+        let mut begins_frame = true;
+        loop {
+            if begins_frame && has_large_window(&input[from.pos()..]) {
+                return Err(corrupt);
+            }
+            let end = if done < output.len() { output.len() } else { done + done.max(STEP_MIN) };
+            let end = end.min(max_output.saturating_add(1));
+            let mut into = OutBuffer::around_pos(up_to(output, end), done);
+            let Ok(wanted) = context.decompress_stream(&mut into, &mut from) else {
+                return Err(corrupt);
+            };
+            done = into.pos();
+            begins_frame = wanted == 0;
+            match from.pos() == input.len() {
+                _ if done > max_output => return Err(BatchError::TooLarge { max_output }),
+                true if begins_frame => return Ok(done),
+                true if done < end => return Err(corrupt),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn keep_at_most(&mut self, bytes: usize) {
+        self.0.take_if(|context| context.sizeof() > bytes);
+    }
+}
+
+/// The decoder skips its own check if a frame fits the output. Consumers have smaller buffers, and would fail.
+fn has_large_window(frame: &[u8]) -> bool {
+    let Some([flags, window, ..]) = frame.strip_prefix(&MAGIC) else { return false };
+    // The upper five bits are the power of two, less ten. The lower three add eighths.
+    flags & SINGLE_SEGMENT == 0 && u32::from(*window) > (WINDOW_LOG_MAX - 10) << 3
 }
