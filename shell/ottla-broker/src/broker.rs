@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
+use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector};
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
 use ottla_registry::SchemaRegistry;
@@ -402,6 +402,7 @@ fn data_dir_options(
         is_broker: config.is_broker(),
         lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
+        serves_from_followers: config.replication.replica_selector != ReplicaSelector::Leader,
         wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use ottla_env::{Env, MonoTime, Stream, Task, contained};
 use ottla_protocol::messages::{RequestHeader, ResponseHeader};
 use ottla_protocol::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
@@ -557,7 +557,8 @@ async fn read_frame<R: AsyncRead + Unpin>(
     address: &Arc<str>,
     arrived_bytes: &AtomicUsize,
 ) -> Result<(i32, Bytes)> {
-    const STEP: usize = 1 << 20;
+    // A follower's largest fetch fits one step, so its records are not copied to a larger buffer.
+    const STEP: usize = 16 << 20;
     let lost = |error| connection_lost(address, &error);
     let length = reader.read_i32().await.map_err(lost)?;
     let length = match usize::try_from(length) {
@@ -570,16 +571,15 @@ async fn read_frame<R: AsyncRead + Unpin>(
     // Memory grows with the bytes received, not with the announced length.
     let mut body = BytesMut::with_capacity(length.min(STEP));
     while body.len() < length {
-        let mut have = body.len();
-        body.resize(have + (length - have).min(STEP), 0);
-        while have < body.len() {
-            let count = reader.read(&mut body[have..]).await.map_err(lost)?;
-            if count == 0 {
-                return Err(lost(std::io::ErrorKind::UnexpectedEof.into()));
-            }
-            arrived_bytes.fetch_add(count, Ordering::Relaxed);
-            have += count;
+        let left = length - body.len();
+        if body.len() == body.capacity() {
+            body.reserve(left.min(STEP));
         }
+        let count = reader.read_buf(&mut (&mut body).limit(left)).await.map_err(lost)?;
+        if count == 0 {
+            return Err(lost(std::io::ErrorKind::UnexpectedEof.into()));
+        }
+        arrived_bytes.fetch_add(count, Ordering::Relaxed);
     }
     let correlation = i32::from_be_bytes([body[0], body[1], body[2], body[3]]);
     Ok((correlation, body.freeze()))

@@ -298,6 +298,14 @@ pub trait File: Send + Sync + 'static {
     /// # Errors
     /// Those of pwritev(2). Some of the bytes may have been written.
     fn write_all_vectored_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()>;
+    /// Like [`File::write_all_vectored_at`], for bytes that nobody will read soon. The page cache may drop them once they are
+    /// on the disk, and use their pages again.
+    ///
+    /// # Errors
+    /// Those of pwritev(2). Some of the bytes may have been written.
+    fn write_all_uncached_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
+        self.write_all_vectored_at(slices, position)
+    }
     /// Makes all written bytes durable, and the length needed to read them.
     ///
     /// # Errors

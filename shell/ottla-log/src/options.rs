@@ -85,6 +85,8 @@ pub struct DataDirOptions {
     pub lost_directories: Vec<String>,
     /// Keeps Apache Kafka from starting on the directory, and looks for its traces; see `handover`.
     pub expects_kafka: bool,
+    /// Consumers may read from followers, so their records stay in the page cache like those of a leader.
+    pub serves_from_followers: bool,
     /// Size of one preallocated file of the write-ahead log.
     pub wal_file_bytes: u64,
     /// Limit for all files of the write-ahead log. Appends are refused as busy before it is reached.
@@ -138,6 +140,7 @@ impl DataDirOptions {
             is_broker: true,
             lost_directories: Vec::new(),
             expects_kafka: false,
+            serves_from_followers: false,
             wal_file_bytes: 64 << 20,
             wal_cap_bytes: 1 << 30,
             is_wal_cap_fixed: false,

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,6 +50,9 @@ pub struct OsFile {
     /// See [`linux_file::hides_its_pages`]. Asked only when the usual calls find no pages.
     #[cfg(target_os = "linux")]
     hides_its_pages: std::sync::OnceLock<bool>,
+    /// Until the kernel has refused RWF_DONTCACHE for this file.
+    #[cfg(target_os = "linux")]
+    may_drop_pages: AtomicBool,
 }
 
 impl OsFile {
@@ -59,6 +63,8 @@ impl OsFile {
             syncs_after,
             #[cfg(target_os = "linux")]
             hides_its_pages: std::sync::OnceLock::new(),
+            #[cfg(target_os = "linux")]
+            may_drop_pages: AtomicBool::new(true),
         }
     }
 
@@ -98,20 +104,40 @@ impl OsFile {
         Ok(())
     }
 
-    /// Calls pwritev(2) once with as many slices as it accepts, leaving out the first `skip` bytes.
-    fn write_some(&self, slices: &[&[u8]], skip: usize, position: u64) -> io::Result<usize> {
-        let mut vector = Vec::with_capacity(slices.len().min(SLICES_MAX));
-        for (index, slice) in slices.iter().take(SLICES_MAX).enumerate() {
-            vector.push(IoSlice::new(if index == 0 { &slice[skip..] } else { slice }));
-        }
-        loop {
-            match watched(|| pwritev(&self.file, &vector, position)) {
+    /// Writes a range of the bytes of `slices`, whose first byte belongs at `position`. `call` is pwritev(2).
+    fn write_slices(
+        slices: &[&[u8]],
+        range: Range<usize>,
+        position: u64,
+        call: impl Fn(&[IoSlice<'_>], u64) -> rustix::io::Result<usize>,
+    ) -> io::Result<()> {
+        let mut vector = within(slices, range.clone());
+        let mut rest = &mut vector[..];
+        let mut position = position + range.start as u64;
+        while !rest.is_empty() {
+            match watched(|| call(&rest[..rest.len().min(SLICES_MAX)], position)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(count) => return Ok(count),
+                Ok(count) => {
+                    IoSlice::advance_slices(&mut rest, count);
+                    position += count as u64;
+                }
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
         }
+        Ok(())
+    }
+
+    /// Without RWF_DONTCACHE (Linux 6.14, and not on each file system), this is a usual write.
+    #[cfg(target_os = "linux")]
+    fn write_uncached(&self, vector: &[IoSlice<'_>], position: u64) -> rustix::io::Result<usize> {
+        if self.may_drop_pages.load(Ordering::Relaxed) {
+            match linux_file::write_uncached(&self.file, vector, position) {
+                Some(written) => return written,
+                None => self.may_drop_pages.store(false, Ordering::Relaxed),
+            }
+        }
+        pwritev(&self.file, vector, position)
     }
 
     /// Sends a range to a non-blocking socket.
@@ -204,25 +230,27 @@ impl File for OsFile {
     }
 
     fn write_all_vectored_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
-        let (mut rest, mut skip, mut position) = (slices, 0, position);
-        loop {
-            // An empty write would return 0, which is treated as an error.
-            while rest.first().is_some_and(|slice| slice.len() == skip) {
-                (rest, skip) = (&rest[1..], 0);
-            }
-            if rest.is_empty() {
-                return self.end_write();
-            }
-            let mut count = self.write_some(rest, skip, position)?;
-            position += count as u64;
-            while count > 0 {
-                let step = count.min(rest[0].len() - skip);
-                (skip, count) = (skip + step, count - step);
-                if skip == rest[0].len() {
-                    (rest, skip) = (&rest[1..], 0);
-                }
-            }
+        let write = |vector: &[IoSlice<'_>], at| pwritev(&self.file, vector, at);
+        OsFile::write_slices(slices, 0..usize::MAX, position, write)?;
+        self.end_write()
+    }
+
+    /// A last page that is not full stays in the cache. The next append would have to read it from the disk.
+    #[cfg(target_os = "linux")]
+    fn write_all_uncached_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
+        if portable::is_on() || !self.may_drop_pages.load(Ordering::Relaxed) {
+            return self.write_all_vectored_at(slices, position);
         }
+        let len: usize = slices.iter().map(|slice| slice.len()).sum();
+        let in_last_page = (position + len as u64) % rustix::param::page_size() as u64;
+        let whole = len.saturating_sub(usize::try_from(in_last_page).unwrap_or(len));
+        OsFile::write_slices(slices, 0..whole, position, |vector, at| {
+            self.write_uncached(vector, at)
+        })?;
+        OsFile::write_slices(slices, whole..len, position, |vector, at| {
+            pwritev(&self.file, vector, at)
+        })?;
+        self.end_write()
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -286,6 +314,21 @@ impl File for OsFile {
     }
 }
 
+/// A range of the bytes of `slices`. No part is empty: an empty write would return 0, which counts as an error.
+fn within<'a>(slices: &[&'a [u8]], range: Range<usize>) -> Vec<IoSlice<'a>> {
+    let mut parts = Vec::with_capacity(slices.len());
+    let mut start = 0;
+    for slice in slices {
+        let inside = |at: usize| at.saturating_sub(start).min(slice.len());
+        let part = &slice[inside(range.start)..inside(range.end)];
+        if !part.is_empty() {
+            parts.push(IoSlice::new(part));
+        }
+        start += slice.len();
+    }
+    parts
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -328,6 +371,26 @@ mod tests {
             let file = OsFile::new(null, false, syncs_after);
             let writes = [file.write_all_at(b"a", 0), file.write_all_vectored_at(&[b"a"], 0)];
             assert_eq!(writes.map(|write| write.is_err()), [syncs_after; 2]);
+        }
+    }
+
+    /// Goal: the bytes arrive whole, wherever a write meets the end of a page, also on a tmpfs, which refuses the flag.
+    #[test]
+    fn uncached_writes_leave_the_same_bytes() {
+        let mut folders = vec![std::env::temp_dir()];
+        folders.extend(cfg!(target_os = "linux").then(|| "/dev/shm".into()));
+        let bytes: Vec<u8> = (0..300_000_u32).map(|at| at.to_le_bytes()[0] % 251).collect();
+        for folder in folders {
+            let file = unnamed(&folder, "uncached", &OpenOptions::read_write_create());
+            for cuts in [0, 100, 4096, 4096, 8193, 12_288, 300_000].windows(2) {
+                let slices: Vec<&[u8]> =
+                    bytes[cuts[0]..cuts[1]].chunks(97).chain([&[][..]]).collect();
+                file.write_all_uncached_at(&slices, cuts[0] as u64).unwrap();
+            }
+            file.sync_data().unwrap();
+            let mut read = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
+            file.read_exact_at(&mut read, 0).unwrap();
+            assert!(read == bytes, "{folder:?}");
         }
     }
 

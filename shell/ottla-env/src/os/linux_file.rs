@@ -3,13 +3,13 @@
 #![allow(clippy::disallowed_types)]
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{fadvise, fstatfs, sendfile};
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2};
 use rustix::param::page_size;
 
 use super::calls::watched;
@@ -48,6 +48,21 @@ pub(super) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> Option<
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => return None,
             answer => return Some(answer.map_err(Into::into)),
         }
+    }
+}
+
+/// Writes pages that the cache drops after their writeback. `None` if the kernel or the file system cannot do that.
+pub(super) fn write_uncached(
+    file: &File,
+    vector: &[IoSlice<'_>],
+    position: u64,
+) -> Option<rustix::io::Result<usize>> {
+    /// RWF_DONTCACHE, which rustix has no name for.
+    const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
+    match pwritev2(file, vector, position, DONT_CACHE) {
+        // A sandbox that does not know the call answers with EPERM.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => None,
+        written => Some(written),
     }
 }
 

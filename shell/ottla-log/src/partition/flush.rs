@@ -16,6 +16,7 @@ use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
 
 use super::cold::SegmentView;
+use super::role::AppendSource;
 use super::{LogState, PartitionLog};
 use crate::checkpoint::{Builder, PartitionRecord, SegmentRecord};
 use crate::error::DiskError;
@@ -68,6 +69,8 @@ struct Chunk {
     fresh: bool,
     /// Cut the file at `position` first.
     cut: bool,
+    /// Nobody is likely to read these batches soon.
+    is_unread: bool,
     /// The buffers that hold the batches; then, for each batch, the index of its buffer and its range there.
     buffers: SmallVec<[TailBytes; 4]>,
     batches: Vec<(usize, Range<usize>)>,
@@ -248,13 +251,21 @@ impl<E: Env> PartitionLog<E> {
             if !self.is_last_damaged(state)
                 && let Some(chunk) = gather(state, end, now_ms)
             {
-                return Ok(Some(chunk));
+                return Ok(Some(Chunk { is_unread: self.is_unread(state), ..chunk }));
             }
             drop(guard);
             // A recovery finds a segment by the end of the one before, unless its index could not span the gap.
             let base_offset = if is_out_of_reach(flushed_end, last) { first } else { flushed_end };
             self.roll(base_offset, now_ms, written)?;
         }
+    }
+
+    /// Whether this log only keeps a copy. The cleaner reads a compacted log, and a coordinator loads its log after an election.
+    fn is_unread(&self, state: &LogState) -> bool {
+        matches!(state.role.source, AppendSource::Following(_))
+            && !self.volume.options.serves_from_followers
+            && !state.config.cleanup_policy.compact
+            && !self.id.topic.starts_with("__")
     }
 
     fn write_chunk(&self, chunk: Chunk, written: &mut Lazy<Unsynced>) -> Result<u64, FlushError> {
@@ -272,8 +283,8 @@ impl<E: Env> PartitionLog<E> {
         }
         let path = || self.log_path(chunk.base_offset);
         let failed = |error| DiskError::at("write", &path())(error);
-        write_cached(&file, &slices, chunk.position..chunk.position + length as u64)
-            .map_err(failed)?;
+        let range = chunk.position..chunk.position + length as u64;
+        write_cached(&file, &slices, range, chunk.is_unread).map_err(failed)?;
         if !is_known {
             written.note_file(&path());
             let recent = RecentFile { base_offset: chunk.base_offset, file: Arc::downgrade(&file) };
@@ -431,7 +442,15 @@ fn write_cached<F: File>(
     file: &OpenFile<F>,
     slices: &[&[u8]],
     range: Range<u64>,
+    is_unread: bool,
 ) -> io::Result<()> {
+    // Such a write starts its writeback at once, which a small one is not worth.
+    if is_unread && range.end - range.start >= WRITE_BYTES_MAX as u64 / 4 {
+        // The range is not marked as checked: its first reader gets it from the disk.
+        file.write_all_uncached_at(slices, range.start)?;
+        let _ = file.start_writeback(range.start, range.end - range.start);
+        return Ok(());
+    }
     file.write_all_vectored_at(slices, range.start)?;
     file.mark_checked(range.clone());
     // This only smooths the load on the disk. The sync before the checkpoint makes the bytes durable.
@@ -496,7 +515,17 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
     }
     let (base_offset, fresh, cut) =
         (facts.base_offset, position == 0, state.file_work.must_cut && position > 0);
-    let chunk = Chunk { base_offset, position, fresh, cut, buffers, batches, facts, next_offset };
+    let chunk = Chunk {
+        base_offset,
+        position,
+        fresh,
+        cut,
+        is_unread: false,
+        buffers,
+        batches,
+        facts,
+        next_offset,
+    };
     (!chunk.batches.is_empty()).then_some(chunk)
 }
 
