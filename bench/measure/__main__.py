@@ -4,7 +4,7 @@ usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.j
        python3 bench/measure render FILE.json       rewrites the figures in docs/benchmarks
 
 Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
-and for the cell `cut` network namespaces of its own, which need root.
+and for the cells `cut` and `follower_cut` network namespaces of its own, which need root. `follower_slow` needs strace.
 """
 from __future__ import annotations
 
@@ -34,16 +34,17 @@ def parse() -> argparse.Namespace:
     add, home = parser.add_argument, ROOT / "target/measure"
     add("what", nargs="?", choices=["render"])
     add("file", nargs="?", type=path, help="for render: the raw data")
-    add("--cells", type=lambda text: text.split(","), default=plan.CELLS, help=f"only these of {', '.join(plan.CELLS)}")
+    add("--cells", type=lambda text: text.split(","), default=[cell for cell in plan.CELLS if cell not in plan.LONG],
+        help=f"only these of {', '.join(plan.CELLS)}; {' and '.join(plan.LONG)} run only if they are named")
     add("--variants", default="KFOL", help="K Kafka, F Kafka with flush.messages=1, O Ottla, L the limit")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=34.5, help="end within this time; further rounds are left out first")
+    add("--minutes", type=float, default=100, help="end within this time; further rounds are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")
     add("--kafka", type=path, default=os.environ.get("KAFKA_LIBS"), help="folder of Kafka or of its jars; without it, Maven fetches them")
     add("--tools", type=path, default=home / "tools", help="folder in which the clients are built and kept")
     add("--data", type=path, default=home, help="folder for the nodes' data, on the file system to measure")
-    add("--port", type=int, default=26_100, help="the first of 90 ports")
+    add("--port", type=int, default=26_100, help="the first of 120 ports")
     add("--out", type=path, default=home / "run.json", help="file for the raw data; logs of failed samples go beside it")
     # For together.py, which starts a run for each of its samples.
     add("--alone", action="store_true", help=argparse.SUPPRESS)

@@ -179,12 +179,12 @@ class Cluster:
         return sum(ends.values()) if len(ends) == partitions else None
 
     def drop_topics(self) -> None:
-        """Deletes the topics of the last sample, and gives the nodes some time to remove their files."""
+        """Deletes the topics of the last sample, and waits until the nodes have freed their files."""
         topics, self.topics = self.topics, []
         for topic in topics:
             with self.nodes[0].connect() as sock:
                 raw.delete_topic(sock, topic)
-        wait(lambda: not any(node.holds(topic) for node in self.nodes for topic in topics), 8)
+        wait(lambda: not any(node.holds(topic) for node in self.nodes for topic in topics))
 
     def remove(self) -> None:
         for node in self.nodes:

@@ -16,7 +16,7 @@ from typing import Any
 import brokers
 import machine
 from brokers import Cluster
-from tools import Tools, output
+from tools import HERE, Tools, output
 
 Figures = dict[str, float]
 RECORD_BYTES = 1024
@@ -119,6 +119,12 @@ class Clients:
             raise RuntimeError(f"rdkafka_performance ended after {done} of {count} records")
         return {**per_gigabyte(used, gigabytes), "mb_per_s": gigabytes * 1e6 / max(int(milliseconds), 1),
                 "wall_mb_per_s": gigabytes * 1e3 / used["seconds"]}
+
+    def python(self, cluster: Cluster, load: str, *words: object) -> Figures:
+        """Runs a load of producers.py."""
+        found: Figures = json.loads(output("env", f"PYTHONPATH={self.tools.python}", sys.executable, HERE / "producers.py", load,
+                                           cluster.addresses, *words))
+        return found
 
     def java(self, cluster: Cluster, load: str, topic: str, partitions: int, number: int = 0, seconds: float = 0) -> Figures:
         """Runs a load of Loads.java."""

@@ -14,6 +14,8 @@ from brokers import Cluster
 from clients import Clients, Figures
 
 PAGE, PAGES = 4096, 2048
+# The disk has stalled if one synced write of a probe takes longer.
+STALL_MS, PROBE_WRITES = 50, 40
 
 
 def alone(clients: Clients, _: Cluster) -> Figures:
@@ -31,6 +33,20 @@ def alone(clients: Clients, _: Cluster) -> Figures:
         os.close(file)
         for path in log, other:
             path.unlink(missing_ok=True)
+
+
+def probe_ms(folder: pathlib.Path) -> float:
+    """The longest of some synced writes."""
+    file, page, longest = os.open(folder / "probe", os.O_RDWR | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), mmap.mmap(-1, PAGE), 0.0
+    try:
+        for _ in range(PROBE_WRITES):
+            time.sleep(0.005)
+            begin = time.monotonic()
+            os.pwrite(file, page, 0)
+            longest = max(longest, time.monotonic() - begin)
+    finally:
+        os.close(file)
+    return longest * 1e3
 
 
 def p99_ms(file: int, work: Callable[[], object]) -> float:

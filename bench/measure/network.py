@@ -39,6 +39,10 @@ def unplug(node: int) -> None:
     ip(f"link set v{node} down")
 
 
+def plug(node: int) -> None:
+    ip(f"link set v{node} up")
+
+
 def ip(*commands: str) -> None:
     for command in commands:
         output("ip", *command.split())

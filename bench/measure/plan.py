@@ -8,6 +8,7 @@ from typing import NamedTuple
 import background
 import disk
 import failover
+import followers
 import messaging
 import scale
 import throughput
@@ -18,9 +19,14 @@ from clients import Clients, Figures
 NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "three nodes"
 # Three new nodes for each sample. These samples mostly wait, so they all run at the same time, at the end, and share their `seconds`.
 WAITING = DEFAULTS, SHORT_SESSION, NAMESPACES = "three new nodes", "a short session", "network namespaces"
+SOAK = "three new nodes for the soak"
 # A run that is short of time leaves out the steps of the last rank first.
 NEEDED, WANTED, SPARE = range(3)
 WARM_UP = "warm_up"
+# Rounds of a cell that measures latency or compares the cost of bytes.
+ROUNDS = 5
+# These cells run only if `--cells` names them.
+LONG = ("unbroken", "soak")
 
 
 class Step(NamedTuple):
@@ -40,61 +46,69 @@ def messaging_steps(nodes: str, suffix: str) -> list[Step]:
     fixed = {count: functools.partial(messaging.fixed, partitions=count) for count in (1, 16, 100)}
     return [Step(nodes, f"highest{suffix}", messaging.highest, "K", 13, WANTED, counts=False),
             Step(nodes, f"fixed_16{suffix}", fixed[16], "KO", 17, WANTED, counts=False),
-            Step(nodes, f"fixed_16{suffix}", fixed[16], "KFO", 26, WANTED),
+            *[Step(nodes, f"fixed_16{suffix}", fixed[16], "KFO", 26, WANTED)] * ROUNDS,
             Step(nodes, f"highest{suffix}", messaging.highest, "KFO", 32, WANTED),
             Step(nodes, f"drain{suffix}", messaging.drain, "KFO", 28, WANTED),
-            Step(nodes, f"fixed_1{suffix}", fixed[1], "KFO", 26, WANTED),
-            Step(nodes, f"fixed_100{suffix}", fixed[100], "KFO", 29, WANTED)]
+            *[Step(nodes, f"fixed_1{suffix}", fixed[1], "KFO", 26, WANTED),
+              Step(nodes, f"fixed_100{suffix}", fixed[100], "KFO", 29, WANTED)] * ROUNDS]
+
+
+def hiccup(nodes: str, cell: str, fault: followers.Fault, variants: str, leads_quorum: bool = False) -> Step:
+    return Step(nodes, cell, functools.partial(followers.hiccup, fault=fault, leads_quorum=leads_quorum), variants, 28 * len(variants))
 
 
 STEPS = [
     Step(NEW, "start", scale.start, "KO", 18),
     *[Step(NEW, "start", scale.start, "O", 4)] * 2,
     Step(NEW, "recovery", scale.recovery, "KO", 70),
-    Step(NEW, "partitions", scale.partitions, "O", 40),
+    *[Step(NEW, "partitions", scale.partitions, "O", 40)] * ROUNDS,
     *[Step(NEW, "disk", disk.alone, "L", 25)] * 2,
 
     Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
     Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
     Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, counts=False),
-    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * 3,
-    *[Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11), Step(ONE, "produce_100", throughput.produce_100, "KO", 10)] * 2,
-    Step(ONE, "requests", throughput.requests, "KO", 8),
-    Step(ONE, "latency", throughput.latency, "KO", 23),
-    Step(ONE, "tls", throughput.tls, "K", 12, counts=False),
-    Step(ONE, "tls", throughput.tls, "KO", 18),
+    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * ROUNDS,
+    *[Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11), Step(ONE, "produce_100", throughput.produce_100, "KO", 10),
+      Step(ONE, "requests", throughput.requests, "KO", 8), Step(ONE, "latency", throughput.latency, "KO", 23)] * ROUNDS,
+    *[Step(ONE, cell, measure, variants, seconds, counts=variants == "KO")
+      for cell, measure, seconds in (("tls", throughput.tls, 18), ("lz4", functools.partial(throughput.compressed, codec="lz4"), 16),
+                                     ("zstd", functools.partial(throughput.compressed, codec="zstd"), 20),
+                                     ("transactions", throughput.transactions, 16), ("fan_out", throughput.fan_out, 16))
+      for variants in ("K", *["KO"] * ROUNDS)],
     *messaging_steps(ONE, ""),
-    Step(ONE, "produce_1k", throughput.produce_1k, "KO", 11, SPARE),
-    Step(ONE, "produce_100", throughput.produce_100, "KO", 10, SPARE),
-    *[Step(ONE, "tls", throughput.tls, "KO", 18, SPARE)] * 2,
-    Step(ONE, "logged_in", scale.logged_in, "KO", 62),
+    *[Step(ONE, "logged_in", scale.logged_in, "KO", 62)] * ROUNDS,
 
     Step(TWO_DIRECTORIES, WARM_UP, throughput.warm_up, "KO", 30),
-    Step(TWO_DIRECTORIES, "quiet", background.quiet, "KO", 26),
-    Step(TWO_DIRECTORIES, "compaction", background.compaction, "KO", 55),
-    Step(TWO_DIRECTORIES, "cold_read", background.cold_read, "KO", 36),
-    Step(TWO_DIRECTORIES, "move", background.move, "KO", 42),
-    Step(TWO_DIRECTORIES, "deletion", background.deletion, "KO", 38),
+    *[Step(TWO_DIRECTORIES, "quiet", background.quiet, "KO", 26),
+      Step(TWO_DIRECTORIES, "compaction", background.compaction, "KO", 55),
+      Step(TWO_DIRECTORIES, "cold_read", background.cold_read, "KO", 36),
+      Step(TWO_DIRECTORIES, "move", background.move, "KO", 42),
+      Step(TWO_DIRECTORIES, "deletion", background.deletion, "KO", 38)] * ROUNDS,
 
     Step(THREE, WARM_UP, throughput.warm_up, "KO", 50),
     *[Step(THREE, WARM_UP, throughput.warm_up, "K", 10)] * 2,
     Step(THREE, "steady", failover.steady, "KO", 32),
-    *[Step(THREE, "replicated", throughput.replicated, "KO", 15)] * 2,
-    Step(THREE, "requests_3", throughput.requests, "KO", 8),
-    Step(THREE, "quiet_3", background.quiet, "KO", 25),
-    Step(THREE, "catch_up", background.catch_up, "KO", 38),
+    *[Step(THREE, "replicated", throughput.replicated, "KO", 15), Step(THREE, "requests_3", throughput.requests, "KO", 8),
+      Step(THREE, "quiet_3", background.quiet, "KO", 25), Step(THREE, "catch_up", background.catch_up, "KO", 38)] * ROUNDS,
     *messaging_steps(THREE, "_3"),
-    Step(THREE, "replicated", throughput.replicated, "KO", 15, SPARE),
     Step(THREE, "steady", failover.steady, "KO", 32, SPARE),
+    Step(THREE, "unbroken", followers.unbroken, "O", followers.LOAD_S),
+    hiccup(THREE, "follower_frozen", followers.frozen, "KO"),
+    hiccup(THREE, "follower_frozen_quorum", followers.frozen, "KO", leads_quorum=True),
+    hiccup(THREE, "follower_slow", followers.slow_disk, "O"),
     # These come last: a JVM that starts again is cold.
+    Step(THREE, "after_election", followers.read_after_election, "KO", 70),
     Step(THREE, "kill", failover.kill_quorum_leader, "KO", 45),
     Step(THREE, "kill", failover.kill_other_leader, "KO", 45),
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
 
+    Step(SOAK, "soak", scale.soak, "O", scale.SOAK_S),
+
     Step(DEFAULTS, "freeze", failover.freeze, "KO", 120),
     Step(SHORT_SESSION, "freeze_short", failover.freeze, "O", 30),
     Step(NAMESPACES, "cut", failover.cut, "KO", 120),
+    hiccup(NAMESPACES, "follower_cut", followers.cut_off, "KO"),
 ]
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
 

@@ -5,6 +5,7 @@ import re
 import sys
 from collections.abc import Iterable
 
+import followers
 import svg
 from tables import NAMES, PLOTS, TABLES, Figure, Results, number
 from tools import ROOT
@@ -12,6 +13,7 @@ from tools import ROOT
 PAGE, SIZING = ROOT / "docs/benchmarks/README.md", ROOT / "docs/benchmarks/sizing.md"
 # The load of the sizing page, beside 1 GB/s.
 REPLICAS, REQUESTS_PER_S, PARTITIONS, NODES = 3, 20_000, 10_000, 6
+FOLLOWER_TITLE = "Wait for an acknowledgement while a follower is frozen (less is better)"
 
 
 def publish(results: Results, raw_data: str) -> None:
@@ -20,6 +22,8 @@ def publish(results: Results, raw_data: str) -> None:
         groups = {label: {variant: one for variant in "KO" if (one := results.figure(key, variant))} for label, key in rows.items()}
         files[PAGE.with_name(f"{name}.svg")] = svg.bars(title, {label: group for label, group in groups.items() if group})
         plots[f"plot_{name}"] = f"![{title}]({name}.svg)"
+    files[PAGE.with_name("follower.svg")] = follower_plot(results)
+    plots["plot_follower"] = f"![{FOLLOWER_TITLE}](follower.svg)"
     for page, places in (PAGE, {"about": about(results), **tables(results), **plots}), (SIZING, sizing(results)):
         text = page.read_text()
         for name, figures in places.items():
@@ -32,9 +36,17 @@ def publish(results: Results, raw_data: str) -> None:
         path.write_text(text)
 
 
+def follower_plot(results: Results) -> str:
+    lines = {variant: {slot * followers.SLOT_S - followers.BEFORE_S: ms for slot, ms in results.series("follower_frozen", variant).items()}
+             for variant in "KO"}
+    return svg.over_time(FOLLOWER_TITLE, lines, followers.FAULT_S)
+
+
 def about(results: Results) -> str:
     run = results.about
     lines = [f"One run of commit {run['commit']} on {run['date']}, on {run['machine']}.", f"{run['versions']}. Raw data: [run.json](run.json)."]
+    if "repeated_rounds" in run:
+        lines.append(f"{run['repeated_rounds']} rounds were taken again for both brokers, because the disk had stalled.")
     if run["scale"] != 1:
         lines.append("**This was a quick run: its loads were far smaller than the rows say.**")
     # A step that was left out for lack of time has no duration.

@@ -16,10 +16,12 @@ from typing import Any
 
 import background
 import brokers
+import disk
 import failover
 import machine
 import network
 import plan
+import scale
 import together
 import tools
 from brokers import Cluster
@@ -32,6 +34,8 @@ import harness
 PATIENCE, PATIENCE_S = 2, 45
 # Left for the removal of the nodes and their files.
 END_S = 15
+# A round is taken again at most so many times. The disk gets so long to become calm before a sample.
+REPEATS_MAX, CALM_S = 2, 15
 
 
 class OutOfTime(Exception):
@@ -85,8 +89,7 @@ class Run:
                     self.keep(step, step.variants, {"failed": "left out: the run is short of time"})
                     continue
                 rounds = sum(earlier.cell == step.cell and earlier.counts for earlier in steps[:at])
-                for variant in step.variants[::-1] if rounds % 2 else step.variants:
-                    self.keep(step, variant, self.sample(step, variant))
+                self.take_round(step, step.variants[::-1] if rounds % 2 else step.variants)
             self.clients.stop_java()
             limit_s = min(PATIENCE * sum(step.seconds for step in plan.STEPS if step.nodes in plan.WAITING) + PATIENCE_S, self.left_s + END_S)
             with contextlib.closing(together.samples(waiting, self.flags.port, self.flags.out, limit_s)) as samples:
@@ -97,12 +100,23 @@ class Run:
             self.remove_nodes()
             shutil.rmtree(self.folder, ignore_errors=True)
 
+    def take_round(self, step: Step, variants: str) -> None:
+        """If the disk stalls beside one variant, all are measured again: neither broker chooses its luck."""
+        may_repeat = step.counts and step.cell not in (plan.WARM_UP, *plan.LONG)
+        for left in reversed(range(REPEATS_MAX + 1 if may_repeat else 1)):
+            samples = {variant: self.sample(step, variant) for variant in variants}
+            if not left or all(one.get("probe_ms", 0) <= disk.STALL_MS for one in samples.values()):
+                break
+            self.data["about"]["repeated_rounds"] += 1
+        for variant, sample in samples.items():
+            self.keep(step, variant, sample)
+
     def sample(self, step: Step, variant: str) -> dict[str, Any]:
         """One failure must not end the run. The next sample gets new nodes if these cannot be brought back."""
         program, begin = variant.replace("F", "K"), time.monotonic()
         if program not in self.clusters:
             self.clusters[program] = self.new_cluster(step.nodes, program)
-        cluster, is_shared = self.clusters[program], step.nodes not in (plan.NEW, *plan.WAITING) and program != "L"
+        cluster, is_shared = self.clusters[program], step.nodes not in (plan.NEW, plan.SOAK, *plan.WAITING) and program != "L"
         cluster.topic_settings = {"flush.messages": "1"} if variant == "F" else {}
         found: dict[str, Any] = {}
         try:
@@ -110,8 +124,10 @@ class Run:
                 if is_shared:
                     cluster.start()
                 found["busy_before"] = round(self.clients.settle(), 2)
+                brokers.wait(lambda: disk.probe_ms(self.folder) <= disk.STALL_MS, CALM_S * self.flags.scale)
                 found["before_s"] = round(time.monotonic() - begin, 1)
                 found["values"] = {key: float(f"{value:.5g}") for key, value in step.measure(self.clients, cluster).items()}
+                found["probe_ms"] = round(disk.probe_ms(self.folder), 1)
         except Exception as error:  # noqa: BLE001
             found["failed"] = f"{type(error).__name__}: {error}".replace(str(self.folder), "")[:400]
             self.clients.stop_java()
@@ -132,7 +148,7 @@ class Run:
         return True
 
     def new_cluster(self, kind: str, program: str) -> Cluster:
-        count = 0 if program == "L" else 3 if kind in (plan.THREE, *plan.WAITING) else 1
+        count = 0 if program == "L" else 3 if kind in (plan.THREE, plan.SOAK, *plan.WAITING) else 1
         places = [brokers.Place(self.flags.port + brokers.PORTS * (at + 3 * (program == "K"))) for at in range(count)]
         if kind == plan.NAMESPACES:
             network.build(count)
@@ -147,6 +163,10 @@ class Run:
                 settings |= brokers.secured(port, self.clients.certificates)
             if kind == plan.TWO_DIRECTORIES:
                 settings |= {**background.SETTINGS, "log.dirs": ",".join(map(str, background.directories(folder)))}
+            if kind == plan.THREE:
+                settings |= {"log.retention.check.interval.ms": 5000}
+            if kind == plan.SOAK:
+                settings |= scale.SOAK_SETTINGS
             if kind == plan.SHORT_SESSION:
                 settings |= failover.SHORT_SESSION
             if program == "K":
@@ -179,7 +199,7 @@ class Run:
 
 
 def is_told(key: str) -> bool:
-    return not any(word in key for word in ("client_", "machine_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records"))
+    return not any(word in key for word in ("client_", "machine_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records", "series_"))
 
 
 def about(flags: argparse.Namespace) -> dict[str, Any]:
@@ -187,6 +207,6 @@ def about(flags: argparse.Namespace) -> dict[str, Any]:
     with contextlib.suppress(RuntimeError, OSError):
         commit = tools.output("git", "-C", tools.ROOT, "rev-parse", "--short", "HEAD").strip()
     return {"date": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"), "commit": commit, "machine": machine.describe(),
-            "scale": flags.scale,
+            "scale": flags.scale, "repeated_rounds": 0,
             "versions": f"Apache Kafka and its Java client {tools.KAFKA} on {tools.output('java', '--version').splitlines()[0]}, "
                         f"librdkafka of confluent-kafka {tools.LIBRDKAFKA}, kafkajs {tools.KAFKAJS}"}

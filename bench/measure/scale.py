@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import os
 import socket
 import struct
 import time
@@ -20,6 +21,10 @@ FEW, CLIENTS, PARTITIONS, BUSY = 100, 10_000, 100_000, 1_000
 TOPIC_PARTITIONS = 10_000
 # The load is the same with few and with many, so that only their number differs.
 REQUESTS_PER_S, PARTITIONS_PER_REQUEST, IN_FLIGHT = 1_000, 10, 50
+SOAK_S, SOAK_PARTS = 1800, 6
+# Without these, a transactional id would stay for a week.
+SOAK_SETTINGS = {"transactional.id.expiration.ms": 60_000, "transaction.remove.expired.transaction.cleanup.interval.ms": 10_000,
+                 "producer.id.expiration.ms": 60_000}
 
 
 def start(clients: Clients, cluster: Cluster) -> Figures:
@@ -80,6 +85,18 @@ def partitions(clients: Clients, cluster: Cluster) -> Figures:
         idle = {"cpu_percent": (machine.cpu(pid) - cpu_s) / clients.seconds(3) * 100,
                 "bytes": (cluster.memory_mib("VmRSS") - before) * machine.MIB / count}
         return prefixed(few=few, idle=idle, many=with_busy(topics[0], min(BUSY, count)))
+
+
+def soak(clients: Clients, cluster: Cluster) -> Figures:
+    """Topics, groups, transactional ids and connections come and go. Notes memory and open files after each sixth of the time."""
+    cluster.start()
+    found: Figures = {"rounds": 0}
+    for part in range(1, SOAK_PARTS + 1):
+        found["rounds"] += clients.python(cluster, "churn", f"soak-{part}", clients.seconds(SOAK_S / SOAK_PARTS))["rounds"]
+        clients.settle()
+        found[f"mib_{part}"] = cluster.memory_mib("VmRSS")
+        found[f"files_{part}"] = sum(len(os.listdir(f"/proc/{node.pid}/fd")) for node in cluster.nodes)
+    return found
 
 
 def beside_load(clients: Clients, cluster: Cluster, socks: list[socket.socket], frames: list[bytes]) -> Figures:

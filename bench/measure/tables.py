@@ -36,6 +36,11 @@ class Results:
         cut = sum(one.get(f"{key}_is_cut", 0) for one in rounds)
         return Figure(statistics.median(values), min(values), max(values), 2 * cut >= len(values)) if values else None
 
+    def series(self, cell: str, variant: str) -> dict[int, float]:
+        """The figures `series_N` of the cell's first round."""
+        rounds = (one["values"] for one in self.samples if (one["cell"], one["variant"]) == (cell, variant) and "values" in one)
+        return {int(key.removeprefix("series_")): value for key, value in next(rounds, {}).items() if key.startswith("series_")}
+
     def median(self, name: str, variant: str = "O") -> float:
         """Not a number if it was not measured."""
         found = self.figure(name, variant)
@@ -82,6 +87,9 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         **speed("produce 1 KiB", "produce_1k."), **speed("produce 100 B", "produce_100."), **BACKLOG,
         "write and first read together: CPU-s/GB": "backlog.both_cpu_s_per_gb",
         **speed("produce through TLS", "tls.produce_"), **speed("fetch through TLS", "tls.fetch_"),
+        "produce with lz4: CPU-s/GB before compression": "lz4.cpu_s_per_gb", "produce with zstd: the same": "zstd.cpu_s_per_gb",
+        **speed("ten consumers of one topic", "fan_out."), "transactions of one producer: commits/s": "transactions.per_s",
+        "transactions: p99 ms": "transactions.p99_ms", "transactions: CPU-µs for each": "transactions.cpu_us",
         "one small record a request: requests/s": "requests.per_s", "one small record a request: CPU-µs": "requests.cpu_us"}),
     "limit": ("LO", {**BACKLOG, **speed("read it, cold, and check it", "backlog.checked_")}),
     "background": ("KO", {
@@ -96,6 +104,11 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         **gaps("`kill -9`", "kill"), "`kill -9`: gap for librdkafka with connections to all nodes, s": "kill.librdkafka_all_s",
         **gaps("frozen", "freeze"), **gaps("frozen, session of 2 s", "freeze_short"), **gaps("cut off", "cut"),
         "changes of leaders under full load": "steady.leader_changes"}),
+    "followers": ("KO", {
+        "a frozen follower: longest wait, s": "follower_frozen.longest_s", "it also leads the quorum: s": "follower_frozen_quorum.longest_s",
+        "a follower is cut off: s": "follower_cut.longest_s", "its disk takes 200 ms for a write: s": "follower_slow.longest_s",
+        "a backlog read after a change of leader: MB/s": "after_election.mb_per_s",
+        "changes of the ISR in ten minutes of full load": "unbroken.isr_changes"}),
     "scale": ("KO", {
         "100 logged-in clients: p99 ms": "logged_in.few_p99_ms", "10,000 logged-in clients: p99 ms": "logged_in.many_p99_ms",
         "100 partitions, all busy: p99 ms": "partitions.few_p99_ms", "100,000 partitions, 1,000 busy: p99 ms": "partitions.many_p99_ms",
@@ -104,7 +117,9 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
     "start": ("KO", {
         "start in an empty folder to the first acknowledged record: ms": "start.ms",
         "`kill -9` with 3 GB in 100 partitions, to an acknowledged record in each: s": "recovery.seconds",
-        "memory while idle: MiB": "start.idle_mib", "most memory under load: MiB": "backlog.peak_mib"}),
+        "memory while idle: MiB": "start.idle_mib", "most memory under load: MiB": "backlog.peak_mib",
+        **{f"three nodes, after {5 * part} minutes of the soak: {what}": f"soak.{key}_{part}"
+           for what, key in (("MiB", "mib"), ("open files", "files")) for part in (2, 4, 6)}}),
     "three": ("KO", {
         **speed("produce 1 KiB", "replicated."), "of that, the leader": "replicated.leader_cpu_s_per_gb",
         "of that, each follower": "replicated.follower_cpu_s_per_gb", "one small record a request: requests/s": "requests_3.per_s",

@@ -1,12 +1,15 @@
 """Cells for the cost of a byte and of a request."""
 from __future__ import annotations
 
+import concurrent.futures
+
 import machine
 from brokers import Cluster
 from clients import RECORD_BYTES, Clients, Figures, prefixed
 from tools import output
 
 BACKLOG_RECORDS = 2_000_000
+CONSUMERS = 10
 
 
 def produce_1k(clients: Clients, cluster: Cluster) -> Figures:
@@ -53,6 +56,40 @@ def tls(clients: Clients, cluster: Cluster) -> Figures:
     topic, count = cluster.topic(), clients.count(1_000_000)
     return prefixed(produce=clients.produce(cluster, topic, 1, count, RECORD_BYTES, is_tls=True),
                     fetch=clients.consume(cluster, topic, count, is_tls=True))
+
+
+def compressed(clients: Clients, cluster: Cluster, codec: str) -> Figures:
+    """A GB is one of records before their compression."""
+    topic, count = cluster.topic(6), clients.count(1_000_000)
+    window = cluster.window()
+    clients.python(cluster, "compressed", topic, codec, count)
+    used = window.end()
+    if (cluster.count(topic, 6) or 0) < count:
+        raise RuntimeError(f"{count} records were sent, but the topic has {cluster.count(topic, 6)}")
+    return {"cpu_s_per_gb": used["cpu_s"] / (count * RECORD_BYTES / 1e9)}
+
+
+def transactions(clients: Clients, cluster: Cluster) -> Figures:
+    """One producer commits 60 records in six partitions at a time."""
+    topic = cluster.topic(6)
+    # The first transaction creates the coordinator's topic.
+    clients.python(cluster, "transactions", topic, 0.1)
+    window = cluster.window()
+    found = clients.python(cluster, "transactions", topic, clients.seconds(5))
+    return {**found, "cpu_us": window.end()["cpu_s"] / found["count"] * 1e6}
+
+
+def fan_out(clients: Clients, cluster: Cluster) -> Figures:
+    """Ten consumers read one topic while it is written. The figures count the bytes that all of them get."""
+    topic, count = cluster.topic(), clients.count(300_000)
+    with concurrent.futures.ThreadPoolExecutor(CONSUMERS) as pool:
+        window = cluster.window()
+        readers = [pool.submit(clients.consume, cluster, topic, count) for _ in range(CONSUMERS)]
+        clients.produce(cluster, topic, 1, count, RECORD_BYTES)
+        for reader in readers:
+            reader.result()
+    used, gigabytes = window.end(), CONSUMERS * count * RECORD_BYTES / 1e9
+    return {"mb_per_s": gigabytes * 1e3 / used["seconds"], "cpu_s_per_gb": used["cpu_s"] / gigabytes}
 
 
 def replicated(clients: Clients, cluster: Cluster) -> Figures:
