@@ -159,6 +159,8 @@ def run_page(binary: Path, name: str) -> bool:
             "NODE_URL": f"http://127.0.0.1:{http}",
             "PORT": str(free_port()),
             "XDG_CONFIG_HOME": str(folder),
+            # On a busy machine a follower would leave the ISR at times, and the checks compare it.
+            "OTTLA_REPLICA_DELAY_MAX_MS": "10000",
         }
         ports = {"9092": int(node.address.split(":")[1]), "9404": http, "9094": free_port()}
         terminal = Terminal(folder, variables, ports, ending)

@@ -33,6 +33,8 @@ class Nodes(contextlib.ExitStack):
             "offsets.topic.replication.factor": min(count, 3),
             "transaction.state.log.num.partitions": 1,
             "group.initial.rebalance.delay.ms": 0,
+            # On a busy machine a follower would leave the ISR at times, and the checks compare it.
+            "ottla.replica.delay.max.ms": 10_000,
         }
         self.nodes = []
         for at in range(count):

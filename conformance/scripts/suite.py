@@ -144,7 +144,8 @@ class Run:
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                 "super.users": "User:ANONYMOUS",
             }
-            variables = {"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"}
+            # On a busy machine a follower would leave the ISR at times, and the checks compare it.
+            variables = {"CLUSTER_ID": "c2NyaXB0cy1vZi1vdHRsYQ"} | ({"OTTLA_REPLICA_DELAY_MAX_MS": "10000"} if nodes > 1 else {})
             stack.enter_context(Node(f"{self.data}/log-{node}", settings, binary=self.flags.server, variables=variables).launch())
         for address in addresses[:nodes]:
             self.until("", [str(self.flags.ottla), "cub", "kafka-ready", "-b", address, str(nodes), "60"])

@@ -47,6 +47,8 @@ export async function startCluster(dir, count, security, withUplink) {
       'controller.quorum.voters': voters,
       'ottla.http.listen': `127.0.0.1:${health}` + (security ? `,https://127.0.0.1:${https}` : ''),
       'group.initial.rebalance.delay.ms': 0,
+      // All nodes share one machine with the application, so a pause of one says nothing about its disk.
+      'ottla.replica.delay.max.ms': 5000,
       'offsets.topic.num.partitions': 3,
       'offsets.topic.replication.factor': Math.min(3, count),
       'transaction.state.log.num.partitions': 3,

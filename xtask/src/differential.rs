@@ -18,10 +18,11 @@ use crate::{files, source};
 /// Limit for a cluster to recover, also one of Kafka.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// Short timeouts, so that a killed broker is detected soon, by Ottla and Kafka alike.
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 5] = [
     "broker.session.timeout.ms=3000",
     "broker.heartbeat.interval.ms=500",
     "replica.lag.time.max.ms=60000",
+    "ottla.replica.delay.max.ms=0",
     "auto.leader.rebalance.enable=false",
 ];
 

@@ -14,9 +14,12 @@ use crate::progress::{FollowerProgress, Lag, UNKNOWN};
 mod altered;
 mod fetched;
 mod isr_change;
+mod look;
 
 pub use altered::{AlterOutcome, Altered};
 pub use fetched::{FetchVerdict, FollowerFetch, FollowerGaps};
+pub use look::DelayLook;
+use look::LastLook;
 
 /// State of a partition, as stored by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +67,8 @@ pub enum LeaderEvent<'a> {
     Brokers(&'a [IsrMember]),
     /// Time has passed.
     Tick,
+    /// A short time has passed while acknowledgements wait, or while [`Leader::has_probation`] holds.
+    Look(DelayLook<'a>),
 }
 
 /// Actions for the caller.
@@ -83,6 +88,8 @@ pub struct Proposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: SmallVec<[IsrMember; 5]>,
+    /// The leader wants this member to lead in its place. The ISR stays as it is.
+    pub successor: Option<i32>,
 }
 
 /// Leader of one partition in one epoch.
@@ -108,6 +115,7 @@ pub struct Leader {
     durable_end: i64,
     log_end: i64,
     settings: LeaderSettings,
+    last_look: LastLook,
 }
 
 impl Leader {
@@ -135,6 +143,7 @@ impl Leader {
             durable_end: log.durable_end,
             log_end: log.log_end,
             settings,
+            last_look: LastLook::default(),
         };
         leader.assign(state.replicas, now_ms);
         leader.commit(now_ms, out);
@@ -157,6 +166,7 @@ impl Leader {
             LeaderEvent::Configured(settings) => self.settings = settings,
             LeaderEvent::Brokers(active) => self.brokers_changed(active),
             LeaderEvent::Tick => self.tick(now_ms, out),
+            LeaderEvent::Look(look) => self.look(now_ms, &look, out),
         }
         self.commit(now_ms, out);
     }
@@ -255,6 +265,7 @@ impl Leader {
                 follower.is_eligible
                     && follower.end != UNKNOWN
                     && follower.is_caught_up(log_end, now_ms, lag_max_ms)
+                    && self.may_return(follower)
             };
             self.isr.maximal_contains(follower.id) || joins()
         };

@@ -19,6 +19,8 @@
 //! records. So every committed record is on stable storage of all members of the ISR.
 
 // Lowest layer first: a module uses only those above it.
+mod delay;
+
 mod progress;
 
 mod throttle;

@@ -1,5 +1,7 @@
 //! Progress of one follower, as its leader knows it.
 
+use crate::delay::{Probation, Stalls};
+
 /// Broker epoch of requests that have none.
 pub(crate) const NO_BROKER_EPOCH: i64 = -1;
 /// Position of a follower that has not fetched in this epoch.
@@ -12,6 +14,8 @@ pub struct Lag {
     pub silent_ms: i64,
     /// Since it last had all records.
     pub behind_ms: i64,
+    /// It has held up acknowledgements for `ottla.replica.delay.max.ms`.
+    pub is_late: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +41,10 @@ pub(crate) struct FollowerProgress {
     pub(crate) is_removed: bool,
     /// The last list of active brokers lacks it. A fetch may have been judged by an older image.
     pub(crate) is_inactive: bool,
+    pub(crate) stalls: Stalls,
+    /// At the last look it was in the ISR, and had held up acknowledgements for too long.
+    pub(crate) is_late: bool,
+    pub(crate) probation: Probation,
     /// Time of its last fetch, and the leader's log end at that time.
     fetched_ms: i64,
     leader_end_at_fetch: i64,
@@ -57,6 +65,9 @@ impl FollowerProgress {
             has_fitting_start: true,
             is_removed: false,
             is_inactive: false,
+            stalls: Stalls::default(),
+            is_late: false,
+            probation: Probation::default(),
             fetched_ms: i64::MIN / 2,
             leader_end_at_fetch: i64::MAX,
         }
@@ -70,6 +81,7 @@ impl FollowerProgress {
         } else if end >= self.leader_end_at_fetch {
             self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
         }
+        self.is_late &= end == self.end;
         (self.end, self.whole_from) = (end, whole_from);
         (self.leader_end_at_fetch, self.fetched_ms) = (leader_end, now_ms);
     }
@@ -79,6 +91,7 @@ impl FollowerProgress {
         Lag {
             silent_ms: now_ms.saturating_sub(last_contact_ms),
             behind_ms: now_ms.saturating_sub(self.caught_up_ms),
+            is_late: self.is_late,
         }
     }
 

@@ -25,6 +25,8 @@ pub(super) fn run(
     let network = TestNetwork::loopback(options.nodes)?;
     let mut more = vec!["auto.create.topics.enable=true".to_string()];
     more.extend(super::SETTINGS.map(str::to_owned));
+    // On a busy machine a follower would leave the ISR at times, and the checks compare it.
+    more.push("ottla.replica.delay.max.ms=10000".to_owned());
     if options.clients.iter().any(|client| client.nodes > 1) {
         more.push(format!("ottla.metadata.version={TOOLS_LEVEL}"));
     }

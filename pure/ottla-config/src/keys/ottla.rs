@@ -66,6 +66,9 @@ keys! {
             ReadOnly, Medium;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
+        /// Longest time for which a follower may hold up acknowledgements that enough other replicas have. It then leaves the
+        /// ISR until it has kept up for a while. A leader whose disk is that slow hands over. 0 turns both off.
+        replica_delay_max_ms: i32 = "300", at_least(0), "ottla.replica.delay.max.ms", ClusterWide, Medium;
         /// With `on`, the active controller moves replicas and leaders by itself: away from absent brokers and full disks,
         /// and until brokers have equal shares. With `advise` it only plans, and the console shows the moves.
         balance: BalanceMode = "advise", Check::OneOf(&["off", "advise", "on"]), "ottla.balance", ClusterWide, High;

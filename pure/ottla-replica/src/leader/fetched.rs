@@ -56,7 +56,7 @@ impl Leader {
         }
     }
 
-    /// Notes that the records below `deleted_to` are deleted. Call it before a tick, which admits followers by their last fetch.
+    /// Notes that the records below `deleted_to` are deleted. Call it before a tick or a look, which admit followers by their last fetch.
     pub fn note_deleted(&mut self, deleted_to: i64) {
         for follower in &mut self.followers {
             follower.has_fitting_start &= !(0..deleted_to).contains(&follower.deleted_to);

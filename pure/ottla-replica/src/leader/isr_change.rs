@@ -15,12 +15,13 @@ impl Leader {
         if self.isr.is_pending() || must_wait || never || self.isr.committed.contains(&id) {
             return;
         }
-        if !self.may_join(id) {
+        let follower = self.followers.iter().find(|follower| follower.id == id);
+        if !self.may_join(id) || !follower.is_some_and(|follower| self.may_return(follower)) {
             return;
         }
         let mut members = self.isr.committed.clone();
         members.push(id);
-        self.propose(&members, out);
+        self.propose(&members, None, out);
     }
 
     /// Whether a follower has reached the records of the ISR and the start of this epoch. All committed records are below
@@ -42,7 +43,7 @@ impl Leader {
         if let Some(pending) = &self.isr.pending {
             if pending.retry_at_ms.is_some_and(|again| again <= now_ms) {
                 let members: ReplicaIds = pending.members.iter().map(|member| member.id).collect();
-                self.propose(&members, out);
+                self.propose(&members, None, out);
             }
             return;
         }
@@ -54,7 +55,7 @@ impl Leader {
         };
         let kept: ReplicaIds = self.isr.committed.iter().copied().filter(|id| !lags(id)).collect();
         if kept.len() < self.isr.committed.len() {
-            self.propose(&kept, out);
+            self.propose(&kept, None, out);
             return;
         }
         // A follower may have caught up while no proposal was possible, so all of them are checked.
@@ -98,6 +99,8 @@ impl Leader {
             for follower in &mut self.followers {
                 if self.isr.committed.contains(&follower.id) && !isr.contains(&follower.id) {
                     (follower.is_eligible, follower.is_removed) = (false, true);
+                } else if !self.isr.committed.contains(&follower.id) && isr.contains(&follower.id) {
+                    follower.probation.end();
                 }
             }
             self.isr.committed = ReplicaIds::from_slice(isr);
@@ -105,7 +108,12 @@ impl Leader {
         }
     }
 
-    fn propose(&mut self, ids: &[i32], out: &mut Vec<LeaderAction>) {
+    pub(super) fn propose(
+        &mut self,
+        ids: &[i32],
+        successor: Option<i32>,
+        out: &mut Vec<LeaderAction>,
+    ) {
         let members: SmallVec<[IsrMember; 5]> = ids.iter().map(|id| self.member(*id)).collect();
         assert!(
             members.iter().any(|member| member.id == self.node_id),
@@ -116,6 +124,7 @@ impl Leader {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: members,
+            successor,
         }));
     }
 

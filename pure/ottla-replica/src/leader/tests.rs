@@ -50,6 +50,7 @@ fn proposal(isr: &[(i32, i64)]) -> LeaderAction {
         leader_epoch: 5,
         partition_epoch: 7,
         isr: isr.collect(),
+        successor: None,
     })
 }
 

@@ -70,7 +70,8 @@ impl Cluster {
                 let ms = self.random.below(20) as i64;
                 self.pass(1 + ms);
             }
-            93..95 => self.tick(id),
+            93 => self.tick(id),
+            94 => self.look(id),
             95 => self.crash(id),
             96 => self.restart(id),
             97 => self.nodes[id].log.checkpointed = self.nodes[id].log.high_watermark,
@@ -193,6 +194,17 @@ impl Cluster {
             let Role::Leader(leader) = &mut node.role else { return };
             leader.handle(now_ms, leader::LeaderEvent::Tick, out);
         });
+    }
+
+    /// With this limit, a follower that has not advanced between two looks is late.
+    fn look(&mut self, id: usize) {
+        let look =
+            leader::DelayLook { pause_ms: 1000, limit_ms: 1000, is_awaited: true, advancing: &[] };
+        self.lead(id, |node, now_ms, out| {
+            let Role::Leader(leader) = &mut node.role else { return };
+            (0..2).for_each(|_| leader.handle(now_ms, leader::LeaderEvent::Look(look), out));
+        });
+        self.tick(id);
     }
 
     fn crash(&mut self, id: usize) {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, Task};
+use ottla_metadata::hand_over::LeadershipOffer;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, alter_partition_response,
@@ -23,6 +24,7 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::PartitionKey;
 
 mod changes;
+mod looks;
 
 use changes::{IsrBefore, IsrChanges};
 
@@ -62,10 +64,18 @@ impl<E: Env> IsrDriver<E> {
 
     /// Runs until it is aborted.
     pub(crate) fn start(self: &Arc<Self>) -> Task {
-        self.env.spawn_lasting("isr", Arc::clone(self).run())
+        let driver = Arc::clone(self);
+        self.env.spawn_lasting("isr", async move {
+            // The looks go on while a request waits for the controller.
+            tokio::select! {
+                biased;
+                () = driver.run() => {}
+                () = driver.look_at_delays() => {}
+            }
+        })
     }
 
-    async fn run(self: Arc<Self>) {
+    async fn run(&self) {
         let mut next_check = self.env.sleep_until(self.env.now());
         let mut next_store = self.env.sleep(STORE_PAUSE);
         let mut next_log = self.env.sleep(LOG_PAUSE);
@@ -192,6 +202,12 @@ impl<E: Env> IsrDriver<E> {
             {
                 changes.add(isr_before, &proposal.isr, isr);
             }
+            let code = answers.get(key).map(|answer| answer.error_code);
+            if let Some(successor) = proposal.successor
+                && code == Some(ErrorCode::NewLeaderElected.code())
+            {
+                changes.add_hand_over(successor);
+            }
             partition.altered(Altered {
                 leader_epoch: proposal.leader_epoch,
                 partition_epoch: proposal.partition_epoch,
@@ -223,7 +239,10 @@ fn partition_request(index: i32, proposal: &Proposal) -> PartitionData {
         broker_epoch: member.broker_epoch,
         ..BrokerState::default()
     });
+    let offer =
+        proposal.successor.map(|successor| LeadershipOffer { successor, lacks_records: false });
     PartitionData {
+        unknown_tagged_fields: offer.map(LeadershipOffer::field).into_iter().collect(),
         partition_index: index,
         leader_epoch: proposal.leader_epoch,
         new_isr_with_epochs: members.collect(),

@@ -145,6 +145,10 @@ impl Commits {
         self.is_awaited.store(!waits.is_empty(), Ordering::SeqCst);
     }
 
+    pub(super) fn is_awaited(&self) -> bool {
+        self.is_awaited.load(Ordering::SeqCst)
+    }
+
     /// Names the replica whose progress is about to move the high watermark.
     pub(super) fn set_raised_by(&self, replica: i32) {
         self.raised_by.store(replica, Ordering::Relaxed);

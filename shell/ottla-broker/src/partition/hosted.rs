@@ -4,11 +4,12 @@
 //! call [`HostedPartition::check_leader`], and wait with [`HostedPartition::committed`].
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_config::ThrottledReplicas;
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_replica::leader::{self, Altered, FetchVerdict, FollowerFetch, OwnLog};
+use ottla_replica::leader::{self, Altered, DelayLook, FetchVerdict, FollowerFetch, OwnLog};
 use ottla_replica::{Follower, IsrMember, Leader, PartitionState};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -157,6 +158,25 @@ impl<E: Env> HostedPartition<E> {
         commits.wait(epoch, offset, ticket, place);
         // The high watermark may have passed the offset before the wait was added.
         commits.passed(self.log.offsets().high_watermark, Ok(()));
+        if self.leads_others() {
+            self.replica.watch();
+        }
+    }
+
+    /// Lets the leader judge the delays of its replicas, and asks for another look if it needs one.
+    pub(crate) fn look(&self, look: DelayLook<'_>) {
+        // First, so that a wait that begins during this look asks for the next one.
+        self.replica.is_watched.store(false, Ordering::SeqCst);
+        let is_awaited = self.replica.commits.is_awaited();
+        self.as_leader(|leader| {
+            if leader.has_probation() {
+                leader.note_deleted(self.log.deleted_to());
+            }
+            self.step(leader, leader::LeaderEvent::Look(DelayLook { is_awaited, ..look }));
+            if is_awaited || leader.has_probation() {
+                self.replica.watch();
+            }
+        });
     }
 
     /// Tells the requests that wait for a commit which of the in-sync replicas has the fewest records.
@@ -316,7 +336,12 @@ impl<E: Env> HostedPartition<E> {
 
     /// Notes a follower's fetch: it has all records below the fetch offset.
     pub(crate) fn fetched(&self, fetch: FollowerFetch) {
-        self.as_leader(|leader| self.step(leader, leader::LeaderEvent::Fetched(fetch)));
+        self.as_leader(|leader| {
+            self.step(leader, leader::LeaderEvent::Fetched(fetch));
+            if leader.has_probation() {
+                self.replica.watch();
+            }
+        });
         self.replica.followers_moved();
     }
 

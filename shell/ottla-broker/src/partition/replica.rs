@@ -79,6 +79,8 @@ pub(crate) struct Replica<E: Env> {
     /// Whether this replica is throttled as a leader, and as a follower (KIP-73).
     sends_throttled: AtomicBool,
     fetches_throttled: AtomicBool,
+    /// Whether the next look includes this leader.
+    pub(super) is_watched: AtomicBool,
     pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
     pub(super) watchers: Arc<PartitionWatchers>,
@@ -97,6 +99,7 @@ impl<E: Env> Replica<E> {
             has_enough: AtomicBool::new(true),
             sends_throttled: AtomicBool::new(false),
             fetches_throttled: AtomicBool::new(false),
+            is_watched: AtomicBool::new(false),
             whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),
             watchers: Arc::default(),
@@ -137,6 +140,14 @@ impl<E: Env> Replica<E> {
 
     pub(super) fn set_has_enough(&self, has_enough: bool) {
         self.has_enough.store(has_enough, Ordering::SeqCst);
+    }
+
+    /// Asks for a look at the followers' delays.
+    pub(super) fn watch(&self) {
+        if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::SeqCst)
+        {
+            self.node_wide.watch(self.key);
+        }
     }
 
     /// Wakes requests that wait for a follower's progress, after a fetch or a change of the role.

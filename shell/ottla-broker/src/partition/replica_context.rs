@@ -25,6 +25,9 @@ pub(crate) struct ReplicaContext<E: Env> {
     broker_epoch: AtomicI64,
     proposals: Mutex<BTreeMap<PartitionKey, Proposal>>,
     proposed: Notify,
+    /// Leaders whose replicas the ISR driver must look at, because an acknowledgement waits.
+    watched: Mutex<Vec<PartitionKey>>,
+    watch_wanted: Notify,
     /// Replicas for which the metadata names another data directory, with their real one.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
     misplacement_noted: Notify,
@@ -42,6 +45,8 @@ impl<E: Env> ReplicaContext<E> {
             broker_epoch: AtomicI64::new(-1),
             proposals: Mutex::default(),
             proposed: Notify::new(),
+            watched: Mutex::default(),
+            watch_wanted: Notify::new(),
             misplaced: Mutex::default(),
             misplacement_noted: Notify::new(),
             sending: Mutex::default(),
@@ -95,6 +100,25 @@ impl<E: Env> ReplicaContext<E> {
     /// Waits for a request for a new ISR.
     pub(crate) async fn proposed(&self) {
         self.proposed.notified().await;
+    }
+
+    /// Adds a leader to the next look.
+    pub(super) fn watch(&self, key: PartitionKey) {
+        let mut watched = self.watched.lock();
+        if watched.is_empty() {
+            self.watch_wanted.notify_one();
+        }
+        watched.push(key);
+    }
+
+    /// Takes the leaders for a look.
+    pub(crate) fn take_watched(&self) -> Vec<PartitionKey> {
+        std::mem::take(&mut self.watched.lock())
+    }
+
+    /// Waits for a leader that needs a look.
+    pub(crate) async fn watch_wanted(&self) {
+        self.watch_wanted.notified().await;
     }
 
     /// Milliseconds until throttled followers may get more records (KIP-73).

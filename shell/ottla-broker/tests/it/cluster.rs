@@ -54,6 +54,9 @@ mod secured;
 mod setups;
 
 mod share_groups;
+
+mod slow_replicas;
+
 mod stopping;
 
 mod storm;

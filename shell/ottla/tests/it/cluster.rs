@@ -27,6 +27,8 @@ impl<'a> Cluster<'a> {
     fn start(folder: &'a Folder, words: &[&str]) -> Self {
         let mut command = ottla(folder);
         command.args(["cluster", "start", "--dir", "c"]).args(words);
+        // On a busy machine a follower would leave the ISR at times, and the checks compare it.
+        command.env("OTTLA_REPLICA_DELAY_MAX_MS", "10000");
         let piped = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap());

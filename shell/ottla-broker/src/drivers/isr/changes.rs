@@ -12,7 +12,11 @@ use smallvec::SmallVec;
 enum LeaveReason {
     Silent,
     Slow,
+    Late,
 }
+
+const LATE: &str =
+    "it has held up acknowledgements (ottla.replica.delay.max.ms), and returns once it keeps up";
 
 /// The ISR of a partition before its leader asked for a change, with the lag of each follower.
 #[derive(Debug, Default, Clone)]
@@ -31,11 +35,17 @@ pub(super) struct IsrChanges {
     /// Number of partitions, and the longest lag in milliseconds.
     left: BTreeMap<(i32, LeaveReason), (usize, i64)>,
     joined: BTreeMap<i32, usize>,
+    /// Partitions by their new leader.
+    handed_over: BTreeMap<i32, usize>,
 }
 
 impl IsrChanges {
     pub(super) fn is_empty(&self) -> bool {
-        self.left.is_empty() && self.joined.is_empty()
+        self.left.is_empty() && self.joined.is_empty() && self.handed_over.is_empty()
+    }
+
+    pub(super) fn add_hand_over(&mut self, successor: i32) {
+        *self.handed_over.entry(successor).or_default() += 1;
     }
 
     /// Adds a change that the controller made. `requested` is the ISR that the leader wanted, and `isr` the new one.
@@ -48,6 +58,7 @@ impl IsrChanges {
             // A stopped broker was last caught up a little before its last fetch. So its lag reaches the limit first,
             // while the silence is still shorter.
             let (reason, for_ms) = match lag.silent_ms * 2 >= lag.behind_ms {
+                _ if lag.is_late => (LeaveReason::Late, 0),
                 true => (LeaveReason::Silent, lag.silent_ms),
                 false => (LeaveReason::Slow, lag.behind_ms),
             };
@@ -80,6 +91,7 @@ impl IsrChanges {
             let seconds = for_ms / 1000;
             let reason = match reason {
                 LeaveReason::Silent => format!("no fetch for {seconds} s"),
+                LeaveReason::Late => LATE.to_owned(),
                 LeaveReason::Slow => {
                     format!("it fetches too slowly, and has been behind for {seconds} s")
                 }
@@ -97,7 +109,11 @@ impl IsrChanges {
                 ),
             )
         });
-        left.chain(joined).collect()
+        let handed_over = std::mem::take(&mut self.handed_over).into_iter().map(|(id, count)| {
+            let partitions = partitions(count);
+            (true, format!("broker {id} leads {partitions} in place of this node, whose disk is much slower"))
+        });
+        left.chain(joined).chain(handed_over).collect()
     }
 }
 
@@ -110,7 +126,8 @@ mod tests {
     /// Goal: the death of a broker with many partitions causes one line with its cause.
     #[test]
     fn changes_with_the_same_broker_and_cause_are_one_line() {
-        let member = |id, silent_ms, behind_ms| (id, Some(Lag { silent_ms, behind_ms }));
+        let member =
+            |id, silent_ms, behind_ms| (id, Some(Lag { silent_ms, behind_ms, is_late: false }));
         let mut changes = IsrChanges::default();
         let requested = [IsrMember::bare(1), IsrMember::bare(2)];
         assert!(changes.is_empty());

@@ -16,7 +16,8 @@ use crate::world::{batch, produce_request};
 
 /// A cut between two brokers fences neither, so both stay in the ISR for `replica.lag.time.max.ms`.
 const ROLES: [&str; 4] = ["controller", "broker", "broker", "broker"];
-const SETTINGS: [(&str, &str); 1] = [("transaction.state.log.num.partitions", "1")];
+const SETTINGS: [(&str, &str); 2] =
+    [("transaction.state.log.num.partitions", "1"), ("ottla.replica.delay.max.ms", "0")];
 const ID: &str = "copier";
 /// Longer than a coordinator waits for a commit, and shorter than a follower may lag.
 const HELD_UP: Duration = Duration::from_secs(20);

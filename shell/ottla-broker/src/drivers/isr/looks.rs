@@ -1,0 +1,40 @@
+//! Looks at the leaders for which acknowledgements wait, so that they find a replica that holds them up. An idle node has
+//! no timer for this, and a produce request only adds its partition to a list.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_replica::leader::DelayLook;
+
+use super::IsrDriver;
+
+/// Looks within `ottla.replica.delay.max.ms`.
+const LOOKS: i32 = 12;
+/// Also the pause while the key is off. A look then only ends probations.
+const PAUSE_MAX_MS: i32 = 1000;
+
+impl<E: Env> IsrDriver<E> {
+    /// Runs until it is aborted.
+    pub(super) async fn look_at_delays(&self) {
+        let node_wide = self.registry.node_wide();
+        loop {
+            node_wide.watch_wanted().await;
+            let limit_ms = self.config.get().ottla.replica_delay_max_ms;
+            let pause_ms = match limit_ms {
+                0 => PAUSE_MAX_MS,
+                _ => (limit_ms / LOOKS).clamp(1, PAUSE_MAX_MS),
+            };
+            self.env.sleep(Duration::from_millis(pause_ms.unsigned_abs().into())).await;
+            let watched = node_wide.take_watched().into_iter();
+            let watched: Vec<_> = watched.filter_map(|key| self.partition(key)).collect();
+            let mut advancing = BTreeSet::new();
+            for partition in &watched {
+                partition.with_leader(|leader| advancing.extend(leader.advancing()));
+            }
+            let advancing: Vec<i32> = advancing.into_iter().collect();
+            let look = DelayLook { pause_ms, limit_ms, is_awaited: false, advancing: &advancing };
+            watched.iter().for_each(|partition| partition.look(look));
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Goal: no hiccup of one replica of three reaches a producer. Method: a producer writes one record after another, while a
+//! replica is frozen, cut off or has a slow disk. The times are those of the simulation.
+
+use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
+use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_protocol::records::BatchOptions;
+
+use super::*;
+use crate::world::batch;
+
+const SLOW: Duration = Duration::from_millis(200);
+const QUICK: Duration = Duration::from_millis(1);
+const FAULT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy)]
+enum Hiccup {
+    Frozen,
+    CutOff,
+    SlowDisk,
+}
+
+impl Hiccup {
+    fn set(self, cluster: &Cluster, at: usize, is_on: bool) {
+        let name = cluster.seats[at].name;
+        let others = cluster.seats.iter().map(|seat| seat.name).filter(|other| *other != name);
+        match (self, is_on) {
+            (Hiccup::Frozen, _) => cluster.set_paused(at, is_on),
+            (Hiccup::CutOff, true) => others.for_each(|other| cluster.sim.cut(name, other)),
+            (Hiccup::CutOff, false) => others.for_each(|other| cluster.sim.heal(name, other)),
+            (Hiccup::SlowDisk, true) => cluster.sim.disk(name).set_latency(SLOW, SLOW),
+            (Hiccup::SlowDisk, false) => cluster.sim.disk(name).set_latency(QUICK, QUICK),
+        }
+    }
+}
+
+/// The topic `t` with one partition on all three nodes.
+struct Written<'a> {
+    cluster: &'a Cluster,
+    nodes: Vec<Node<SimEnv>>,
+    /// The active controller, the partition's leader, and the third node.
+    controller: usize,
+    leader: usize,
+    other: usize,
+}
+
+impl Written<'_> {
+    async fn start<'a>(cluster: &'a Cluster, settings: &[(&str, &str)]) -> Written<'a> {
+        let nodes = cluster.start_with(settings).await;
+        for node in &nodes {
+            cluster.until_live(node, &[1, 2, 3]).await;
+        }
+        let controller = cluster.active_controller(0).await;
+        let [leader, other] = [1, 2].map(|step| (controller + step) % 3);
+        let broker_ids = [leader, other, controller].map(|at| cluster.seats[at].id).to_vec();
+        let mut request = create_request("t", -1, -1);
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+        request.topics[0].configs = vec![CreatableTopicConfig {
+            name: Str::from("min.insync.replicas"),
+            value: Some(Str::from("2")),
+            ..Default::default()
+        }];
+        let created = cluster.connect(&nodes[leader]).await.call(7, &request).await;
+        assert_eq!(created.topics[0].error_code, 0);
+        let written = Written { cluster, nodes, controller, leader, other };
+        assert_eq!(written.write_for(Duration::from_secs(1)).await.1, 0);
+        written
+    }
+
+    /// Returns the longest wait, and the first error, which ends the writes.
+    async fn write_for(&self, time: Duration) -> (Duration, i16) {
+        let clock = &self.cluster.client;
+        let mut client = self.cluster.connect(&self.nodes[self.leader]).await;
+        let end = clock.now() + time;
+        let mut longest = Duration::ZERO;
+        while clock.now() < end {
+            let sent = clock.now();
+            let answer = client.produce(9, "t", batch(BatchOptions::default(), &["a"])).await;
+            longest = longest.max(clock.now() - sent);
+            if answer.error_code != 0 {
+                return (longest, answer.error_code);
+            }
+            clock.sleep(Duration::from_millis(50)).await;
+        }
+        (longest, 0)
+    }
+
+    async fn state(&self) -> MetadataResponsePartition {
+        let mut client = self.cluster.connect(&self.nodes[self.leader]).await;
+        metadata(&mut client, &["t"]).await.topics.remove(0).partitions.remove(0)
+    }
+}
+
+#[test]
+fn a_follower_with_a_hiccup_leaves_soon_and_returns() {
+    let hiccups = [Hiccup::Frozen, Hiccup::CutOff, Hiccup::SlowDisk];
+    let cases = hiccups.into_iter().flat_map(|hiccup| [(hiccup, false), (hiccup, true)]);
+    for (seed, (hiccup, leads_quorum)) in (550..).zip(cases) {
+        Cluster::combined(seed).run(async |cluster| {
+            let written = Written::start(cluster, &[]).await;
+            let hit = if leads_quorum { written.controller } else { written.other };
+            hiccup.set(cluster, hit, true);
+            let (longest, error) = written.write_for(FAULT).await;
+            let limit = Duration::from_millis(if leads_quorum { 3000 } else { 500 });
+            assert!(
+                error == 0 && longest < limit,
+                "{hiccup:?} {leads_quorum}: {longest:?}, {error}"
+            );
+            assert!(
+                !written.state().await.isr_nodes.contains(&cluster.seats[hit].id),
+                "{hiccup:?}"
+            );
+
+            hiccup.set(cluster, hit, false);
+            let (longest, error) = written.write_for(FAULT).await;
+            assert!(
+                error == 0 && longest < limit,
+                "{hiccup:?} {leads_quorum}: {longest:?}, {error}"
+            );
+            let state = written.state().await;
+            assert_eq!(
+                (state.isr_nodes.len(), state.leader_epoch),
+                (3, 0),
+                "{hiccup:?} {leads_quorum}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_follower_returns_to_a_partition_that_has_become_idle() {
+    Cluster::combined(560).run(async |cluster| {
+        let written = Written::start(cluster, &[]).await;
+        cluster.set_paused(written.other, true);
+        written.write_for(Duration::from_secs(1)).await;
+        assert_eq!(written.state().await.isr_nodes.len(), 2);
+        cluster.set_paused(written.other, false);
+        cluster.client.sleep(Duration::from_secs(3)).await;
+        assert_eq!(written.state().await.isr_nodes.len(), 3);
+    });
+}
+
+#[test]
+fn with_the_key_off_the_producer_waits_for_a_frozen_follower() {
+    Cluster::combined(561).run(async |cluster| {
+        let written = Written::start(cluster, &[("ottla.replica.delay.max.ms", "0")]).await;
+        cluster.set_paused(written.other, true);
+        assert_eq!(written.write_for(FAULT).await.1, ErrorCode::RequestTimedOut.code());
+    });
+}
+
+#[test]
+fn a_leader_with_a_slow_disk_hands_over() {
+    Cluster::combined(562).run(async |cluster| {
+        let written = Written::start(cluster, &[]).await;
+        let slow = written.leader;
+        Hiccup::SlowDisk.set(cluster, slow, true);
+        assert_eq!(written.write_for(FAULT).await.1, ErrorCode::NotLeaderOrFollower.code());
+        cluster.client.sleep(Duration::from_secs(1)).await;
+        let leader = usize::try_from(written.state().await.leader_id).unwrap() - 1;
+        assert_ne!(leader, slow);
+        let written = Written { leader, ..written };
+        assert!(written.write_for(FAULT).await.0 < Duration::from_millis(500));
+        assert!(written.write_for(FAULT).await.0 < SLOW / 4);
+    });
+}
