@@ -291,6 +291,11 @@ fn a_node_joins_takes_its_share_and_leaves() {
     // The next start needs no --join.
     node.signal("TERM");
     assert_eq!(node.wait().code, Some(0));
+    let partial = cluster.run(&["cluster", "rebalance"]);
+    assert!(
+        partial.code == Some(1) && partial.err.contains("balanced only in part"),
+        "{partial:?}"
+    );
     let node = Node::start(ottla(&folder).args(["server", "--data", "four"]));
     cluster.wait_until_healthy();
 

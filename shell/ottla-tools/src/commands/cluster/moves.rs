@@ -56,6 +56,12 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     }
     let copied = carry_out(&mut planner, throttle, at_once as usize).await?;
     admin.elect_leaders(Election::Preferred, None).await?;
+    if planner.is_partial {
+        return Err(Failure::Other(format!(
+            "the cluster is balanced only in part ({copied} replicas copied): a broker is down, or a move is hindered as named above. \
+             Run this again when that is mended"
+        )));
+    }
     output::print(&format!("balanced: {copied} replicas copied\n"));
     Ok(Exit::Done)
 }

@@ -36,6 +36,8 @@ pub(super) struct MovePlanner<'a> {
     traffic: TrafficByPartition,
     /// The brokers that were named as silent.
     named: BTreeSet<i32>,
+    /// The last plan has left out a broker that is down, or has named a hindrance.
+    pub(super) is_partial: bool,
 }
 
 /// A plan for the cluster as it is.
@@ -50,8 +52,14 @@ impl<'a> MovePlanner<'a> {
     /// Plans for all goals.
     pub(super) async fn for_balance(admin: &'a Admin<OsEnv>) -> CommandResult<MovePlanner<'a>> {
         let (goals, named) = (PlanGoals::default(), BTreeSet::new());
-        let mut planner =
-            MovePlanner { admin, leaving: None, goals, traffic: BTreeMap::new(), named };
+        let mut planner = MovePlanner {
+            admin,
+            leaving: None,
+            goals,
+            traffic: BTreeMap::new(),
+            named,
+            is_partial: false,
+        };
         let brokers = planner.brokers().await?;
         admin.describe_cluster().await?;
         let notes = |loads: BTreeMap<i32, BrokerLoad>| -> BTreeMap<_, _> {
@@ -69,7 +77,7 @@ impl<'a> MovePlanner<'a> {
     pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
         let goals = PlanGoals { relieves_disks: false, ..PlanGoals::default() };
         let (traffic, named) = Default::default();
-        MovePlanner { admin, leaving: Some(id), goals, traffic, named }
+        MovePlanner { admin, leaving: Some(id), goals, traffic, named, is_partial: false }
     }
 
     pub(super) async fn propose(&mut self) -> CommandResult<MoveProposal> {
@@ -82,6 +90,9 @@ impl<'a> MovePlanner<'a> {
         view.add_traffic(&self.traffic);
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
+        let is_left_out =
+            |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
+        self.is_partial = !plan.hindrances.is_empty() || view.brokers.values().any(is_left_out);
         let under_way = under_way(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, under_way })
     }
