@@ -67,6 +67,9 @@ main() {
     shift
   done
   [ -n "$place" ] || { usage >&2; exit 2; }
+  case $place in
+    *.tar.gz) fail "name the folder or URL that has the archive and SHA256SUMS, not the archive itself" ;;
+  esac
   folder=${folder:-${HOME:?is not set: name a folder with --to}/.local/bin}
   case $(uname -s):$(uname -m) in
     Linux:x86_64) machine=x86_64 ;;
@@ -87,16 +90,20 @@ main() {
 
   # A rename within the folder replaces the binary at once, also while a node runs it.
   mkdir -p -- "$folder" && staged=$(mktemp -- "$folder/.ottla.XXXXXX") || fail "cannot write to $folder; name another with --to"
+  # The hints below put the folder into PATH, so its name must be absolute.
+  folder=$(CDPATH='' cd -- "$folder" && pwd)
   tar -xzOf "$work/$archive" ottla >"$staged" || fail "cannot unpack $archive to $folder"
   chmod 755 -- "$staged"
   version=$("$staged" --version) || fail "the binary does not run on this machine; nothing was installed"
   [ ! -d "$folder/ottla" ] || fail "$folder/ottla is a folder; name another place with --to"
   mv -f -- "$staged" "$folder/ottla"
   echo "installed $version as $folder/ottla"
-  case :$PATH: in
-    *:"$folder":*) ;;
-    *) echo "That folder is not on your path. Add it: export PATH=\"$folder:\$PATH\"" ;;
-  esac
+  first=$(command -v ottla) || first=''
+  if [ -z "$first" ]; then
+    echo "That folder is not on your path. Add it: export PATH=\"$folder:\$PATH\""
+  elif ! [ "$first" -ef "$folder/ottla" ]; then
+    echo "The command \`ottla\` still runs $first. Remove that file, or run: export PATH=\"$folder:\$PATH\""
+  fi
 }
 
 main "$@"

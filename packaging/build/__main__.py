@@ -43,7 +43,7 @@ def main() -> None:
             for machine in machines:
                 print(shutil.copy(build_static(machine, flags.profile), out / f"ottla-{machine}-linux"))
         elif kind == "dist":
-            release.prepare(out)
+            release.prepare(flags.binary, out)
             binaries = flags.binary or [build_static(machine, flags.profile) for machine in machines]
             print(*release.build(binaries, flags.native, out, level), sep="\n")
         else:

@@ -21,24 +21,30 @@ KINDS = {
 CHECKSUMS = "SHA256SUMS"
 
 
-def prepare(out: Path) -> None:
-    """Fails before the long build if the rest cannot succeed. Removes the last release from `out`, and nothing else."""
-    for program in ["helm", "dpkg-deb", "apt-get"]:
-        if not shutil.which(program):
-            sys.exit(f"a release needs {program}, which is not installed")
-    listed = out / CHECKSUMS
-    own = {CHECKSUMS, *listed.read_text().split()[1::2]} if listed.exists() else set()
-    if foreign := sorted(file.name for file in out.iterdir() if file.name not in own):
-        sys.exit(f"{out} has files of no release, such as {foreign[0]}: name an empty folder with --out")
-    for file in list(out.iterdir()):
-        file.unlink()
-
-
-def build(paths: list[Path], native: Path | None, out: Path, level: int) -> list[Path]:
+def prepare(paths: list[Path], out: Path) -> None:
+    """Fails before the long build if the rest cannot succeed."""
+    last_release(out)
     machines = [machine_of(path) for path in paths]
     if len(set(machines)) < len(machines):
         sys.exit("two binaries are for the same processor")
-    native = native or dict(zip(machines, paths, strict=True)).get(platform.machine())
+    for program in ["helm", "dpkg-deb", "apt-get"]:
+        if not shutil.which(program):
+            sys.exit(f"a release needs {program}, which is not installed")
+
+
+def last_release(out: Path) -> list[Path]:
+    """The files in `out`. Fails if one is not Ottla's: the downloads of other projects have a SHA256SUMS too."""
+    listed, files = out / CHECKSUMS, sorted(out.iterdir())
+    names = listed.read_text().split()[1::2] if listed.exists() else []
+    own = {name for name in names if name.startswith(("ottla-", "ottla_"))}
+    if foreign := [file.name for file in files if not own or file.name not in {CHECKSUMS, "install.sh", *own}]:
+        sys.exit(f"{out} has files of no release, such as {foreign[-1]}: name an empty folder with --out")
+    return files
+
+
+def build(paths: list[Path], native: Path | None, out: Path, level: int) -> list[Path]:
+    """Replaces the last release in `out`, once all new files are made."""
+    native = native or {machine_of(path): path for path in paths}.get(platform.machine())
     binaries = [Binary(path, native) for path in paths]
     # The kinds leave working folders behind, which are no part of a release.
     with tempfile.TemporaryDirectory(prefix="ottla-dist-", dir=out.parent) as name:
@@ -47,7 +53,10 @@ def build(paths: list[Path], native: Path | None, out: Path, level: int) -> list
         files += [kind(binary, work, level) for binary in binaries for kind in KINDS.values()]
         lines = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(files)]
         (work / CHECKSUMS).write_text("".join(lines))
-        return [file.rename(out / file.name) for file in [work / CHECKSUMS, *sorted(files)]]
+        for file in last_release(out):
+            file.unlink()
+        # A rename would fail if `out` is a mount point.
+        return [Path(shutil.move(file, out)) for file in [work / CHECKSUMS, *sorted(files)]]
 
 
 def chart(version: str, out: Path) -> Path:

@@ -58,7 +58,8 @@ def main() -> int:
             return check_release(Path(flags.words[0]).resolve(), scratch)
         if flags.what == "packages":
             build("deb", "npm", "wheel")
-            cases = [installer.install_sh_checks_before_it_installs, *installed.USES, *installed.SOURCES]
+            cases = [installer.install_sh_checks_before_it_installs, installer.dist_removes_only_its_own_files]
+            cases += [*installed.USES, *installed.SOURCES]
             return report({case.__name__: partial(case, scratch) for case in cases}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"
         if reason:

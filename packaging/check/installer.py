@@ -1,9 +1,10 @@
-"""install.sh, with releases in a folder and on a web server of the loopback interface."""
+"""The folder of a release, and install.sh with such a folder and with a web server of the loopback interface."""
 
 import hashlib
 import os
 import platform
 import subprocess
+import sys
 import tarfile
 import threading
 from collections.abc import Iterator
@@ -31,14 +32,15 @@ def install_sh_checks_before_it_installs(scratch: Path) -> None:
     binary.write_text("the last version")
     line = f"{hashlib.sha256(archive.read_bytes()).hexdigest()}  {archive.name}\n"
 
-    def install(place: str | Path) -> subprocess.CompletedProcess[str]:
+    def install(place: str | Path, first_on_path: Path = binary.parent) -> subprocess.CompletedProcess[str]:
         command = ["sh", REPOSITORY / "install.sh", place]
-        variables = {"PATH": os.environ["PATH"], "HOME": str(home)}
+        variables = {"PATH": f"{first_on_path}:{os.environ['PATH']}", "HOME": str(home)}
         return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False)
 
     with served(release) as url:
         for checksums, place, error in [
             (line, f"{url}/elsewhere", "cannot get"),
+            (line, archive, "not the archive itself"),
             (f"{'0' * 64}{line[64:]}", url, "does not fit its checksum"),
             (line.replace("-linux-", "-hurd-"), release, "lists no archive"),
             (line + line.replace("ottla-", "ottla-1"), release, "several versions"),
@@ -50,7 +52,25 @@ def install_sh_checks_before_it_installs(scratch: Path) -> None:
         (release / "SHA256SUMS").write_text(line)
         done = install(f"{url}/")
     expect((done.returncode, done.stderr, os.listdir(binary.parent)), (0, "", ["ottla"]))
-    expect(run(binary), "ottla 9.0.0\n")
+    expect((done.stdout, run(binary)), (f"installed ottla 9.0.0 as {binary}\n", "ottla 9.0.0\n"))
+    older = program.rename(release / "ottla")
+    older.chmod(0o755)
+    expect(f"still runs {older}" in install(release, first_on_path=release).stdout, True)
+
+
+def dist_removes_only_its_own_files(scratch: Path) -> None:
+    """Other projects have a SHA256SUMS too. A wrong --binary must not cost the last release."""
+    for name, binary, error in [
+        ("debian.iso", sys.executable, "files of no release"),
+        ("ottla-9.0.0.tgz", "no-binary", "no-binary"),
+    ]:
+        out = scratch / f"folder of {name}"
+        out.mkdir()
+        (out / name).write_text("")
+        (out / "SHA256SUMS").write_text(f"{'0' * 64}  {name}\n")
+        command = [sys.executable, PACKAGING / "build", "dist", f"--binary={binary}", f"--out={out}"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False)
+        expect((error in done.stderr or done.stderr, sorted(os.listdir(out))), (True, ["SHA256SUMS", name]))
 
 
 def takes_the_release(release: Path, scratch: Path) -> str:
