@@ -1,39 +1,23 @@
 //! Runs the targets on a stable compiler without libFuzzer: with their seeds and with reproducible mutations of them,
 //! each within its memory limit.
 
+use ottla_random::SplitMix;
 use ottla_fuzz::{TARGETS, bound};
 
 /// Mutations per seed.
 const MUTATIONS: usize = 400;
 
-/// SplitMix64.
-struct Chance(u64);
-
-impl Chance {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit.max(1) as u64) as usize
-    }
-}
-
-fn mutate(bytes: &mut Vec<u8>, chance: &mut Chance) {
+fn mutate(bytes: &mut Vec<u8>, chance: &mut SplitMix) {
     for _ in 0..=chance.below(4) {
         let at = chance.below(bytes.len());
         match chance.below(6) {
             0 => bytes.truncate(at),
-            1 => bytes.insert(at.min(bytes.len()), chance.next() as u8),
+            1 => bytes.insert(at.min(bytes.len()), chance.next_u64() as u8),
             2 => bytes.extend_from_within(at.min(bytes.len())..),
             3 if !bytes.is_empty() => bytes[at] ^= 1 << chance.below(8),
             4 if !bytes.is_empty() => bytes[at] = [0, 0x7f, 0x80, 0xff][chance.below(4)],
-            _ if !bytes.is_empty() => bytes[at] = chance.next() as u8,
-            _ => bytes.push(chance.next() as u8),
+            _ if !bytes.is_empty() => bytes[at] = chance.next_u64() as u8,
+            _ => bytes.push(chance.next_u64() as u8),
         }
         bytes.truncate(4096);
     }
@@ -42,7 +26,7 @@ fn mutate(bytes: &mut Vec<u8>, chance: &mut Chance) {
 #[test]
 fn nothing_panics_and_every_bound_holds() {
     for target in TARGETS {
-        let mut chance = Chance(1);
+        let mut chance = SplitMix::new(1);
         let mut seeds = (target.seeds)();
         seeds.push(Vec::new());
         seeds.push(vec![0; 200]);

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use churn::Churn;
 pub(crate) use options::{ChaosOptions, MIXED_LAYOUTS};
+use ottla_random::SplitMix;
 use plan::{Act, ActTarget, ChaosRound};
 
 use crate::cluster::admin::{self, PlannedTopic};
@@ -21,7 +22,6 @@ use crate::cluster::disks::NodeDisk;
 use crate::cluster::network::{self, TestNetwork};
 use crate::cluster::{TestCluster, replicas};
 use crate::files;
-use crate::random::SeededRandom;
 use crate::torture::drivers::{self, Drivers, PROGRESS_LIMIT};
 use crate::torture::report::TortureReport;
 use crate::torture::{CONTROL_LIFE, KEPT, damage};
@@ -119,7 +119,7 @@ fn disturb(
     let (can_cut, has_power) = (cluster.network.can_be_cut(), !cluster.disks.is_empty());
     let mut acts = options.acts.clone();
     acts.retain(|act| (can_cut || !act.is_of_network()) && (has_power || !act.is_of_power()));
-    let mut random = SeededRandom(options.run.seed);
+    let mut random = SplitMix::new(options.run.seed);
     for (number, control) in options.run.numbered_rounds(start) {
         if control {
             destroy(cluster, &mut report)?;

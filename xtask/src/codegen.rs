@@ -1,10 +1,11 @@
-//! `cargo xtask codegen`: generates the Rust code of every message and record from `pure/ottla-protocol/schema/`. With
-//! `--check`, it writes nothing and fails if the committed code is stale.
+//! `cargo xtask codegen`: generates the Rust code of every message and record from `pure/ottla-protocol/schema/`, and
+//! the code and the reference page of Ottla's own fields. With `--check`, it writes nothing and fails if the committed code is stale.
 
 mod api_key;
 mod expression;
 mod json;
 mod module;
+mod private;
 mod reader;
 pub(crate) mod schema;
 mod writer;
@@ -18,9 +19,17 @@ use schema::{MessageKind, MessageSchema};
 
 use crate::files::list;
 
+/// The reference page, as seen from the generated code.
+const PAGE: &str = "../../../../docs/reference/private-fields.md";
+
 pub(crate) fn run(check: bool) -> Result<(), String> {
     let messages = load()?;
-    let files = generate(&messages);
+    let path = protocol_dir().join("schema/ottla.fields");
+    let text = fs::read_to_string(&path).map_err(error_at(&path))?;
+    let own = private::parse(&text, &messages).map_err(error_at(&path))?;
+    let mut files = generate(&messages);
+    files.insert("private_fields.rs".into(), private::code::module(&own));
+    files.insert(PAGE.into(), private::page::page(&own));
     let target = protocol_dir().join("src/generated");
     if check { compare(&files, &target) } else { write(&files, &target) }
 }
@@ -66,7 +75,8 @@ fn compare(files: &BTreeMap<String, String>, target: &Path) -> Result<(), String
     for (name, content) in files {
         let committed = fs::read_to_string(target.join(name)).unwrap_or_default();
         if committed != *content {
-            return Err(format!("src/generated/{name} is stale: run `cargo xtask codegen`"));
+            let name = name.trim_start_matches("../");
+            return Err(format!("the generated {name} is stale: run `cargo xtask codegen`"));
         }
     }
     match leftovers(files, target)?.first() {

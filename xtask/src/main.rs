@@ -14,7 +14,6 @@ mod fuzz;
 mod instructions;
 mod migration;
 mod oracle;
-mod random;
 mod released;
 mod sim;
 mod source;

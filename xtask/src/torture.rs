@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use drivers::Drivers;
 use harness::SingleNode;
+use ottla_random::SplitMix;
 use plan::TortureRound;
 use report::TortureReport;
 
 use crate::files;
-use crate::random::SeededRandom;
 
 /// The broker often runs for a shorter time than a new group's usual delay and the usual session timeouts, so that dead
 /// members would never be detected.
@@ -111,7 +111,7 @@ fn torture(
     let start = Instant::now();
     let settings = [&SETTINGS.map(str::to_string)[..], &options.settings].concat();
     let mut node = SingleNode::new(binary, folder, harness::free_port()?, &settings);
-    let mut random = SeededRandom(options.seed);
+    let mut random = SplitMix::new(options.seed);
     let mut report = TortureReport::new(options.seed);
     report.served(node.start()?);
     for (topic, partitions) in TOPICS.into_iter().chain([drivers::LEDGER]) {

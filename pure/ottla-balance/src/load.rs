@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_protocol::private_fields::LoadJson;
+use ottla_protocol::{ErrorCode, json_field};
 use serde::{Deserialize, Serialize};
 
-/// Far above the tags that Kafka gives out.
-const TAG: u32 = 10_200;
 /// First version of DescribeLogDirs with tagged fields.
 const VERSION_WITH_TAGS: i16 = 2;
 
@@ -48,8 +47,8 @@ pub type TrafficByPartition = BTreeMap<String, BTreeMap<i32, u64>>;
 impl BrokerLoad {
     /// The request for a broker that speaks this version.
     pub fn question(version: i16) -> DescribeLogDirsRequest {
-        let field = RawTaggedField { tag: TAG, data: Default::default() };
-        let unknown_tagged_fields = Vec::from_iter((version >= VERSION_WITH_TAGS).then_some(field));
+        let unknown_tagged_fields =
+            Vec::from_iter((version >= VERSION_WITH_TAGS).then(LoadJson::question));
         DescribeLogDirsRequest { topics: None, unknown_tagged_fields }
     }
 
@@ -62,25 +61,15 @@ impl BrokerLoad {
             let code = ErrorCode::from_code_or_unknown(answer.error_code);
             return Err(code.name().to_owned());
         }
-        let field = answer.unknown_tagged_fields.iter().find(|field| field.tag == TAG);
-        let notes = field.map(|field| serde_json::from_slice(&field.data)).transpose();
+        let notes =
+            LoadJson::among(&answer.unknown_tagged_fields).map(serde_json::from_slice).transpose();
         let notes = notes.map_err(|error| format!("its report is unreadable: {error}"))?;
         let dirs = answer.results.into_iter().filter(|dir| dir.error_code == 0).collect();
         Ok(BrokerLoad { dirs, notes: notes.unwrap_or_default() })
     }
 }
 
-impl LoadNotes {
-    /// Whether a request with these fields asks for the notes.
-    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
-        fields.iter().any(|field| field.tag == TAG)
-    }
-
-    /// The field for the answer.
-    pub fn field(&self) -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: serde_json::to_vec(self).unwrap_or_default().into() }
-    }
-}
+json_field!(LoadNotes in LoadJson);
 
 /// The traffic between two readings of the brokers' notes. Brokers count bytes by topic, so each partition gets the
 /// share that it has of the new records.

@@ -1,13 +1,11 @@
 //! The balancer's state. The active controller sends it in a tagged field of ListPartitionReassignments, if the request
 //! has the field. Apache Kafka ignores it.
 
-use ottla_protocol::RawTaggedField;
+use ottla_protocol::json_field;
 use serde::{Deserialize, Serialize};
 
 use crate::moves::{Hindrance, ProposedMove};
 
-/// Far above the tags that Kafka gives out.
-const TAG: u32 = 10_200;
 /// Limit for each list of a report.
 pub(crate) const ROWS_MAX: usize = 200;
 
@@ -58,23 +56,4 @@ impl ReportedMove {
     }
 }
 
-impl BalanceReport {
-    /// The field for a request.
-    pub fn question() -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: Default::default() }
-    }
-
-    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
-        fields.iter().any(|field| field.tag == TAG)
-    }
-
-    /// The field for the answer.
-    pub fn field(&self) -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: serde_json::to_vec(self).unwrap_or_default().into() }
-    }
-
-    /// The report among the tagged fields of an answer. `None` if the controller has no balancer.
-    pub fn among(fields: &[RawTaggedField]) -> Option<BalanceReport> {
-        serde_json::from_slice(&fields.iter().find(|field| field.tag == TAG)?.data).ok()
-    }
-}
+json_field!(BalanceReport in BalanceJson);

@@ -43,6 +43,7 @@ pub use machine::{
 };
 pub use now::Now;
 pub use ottla_pattern::NamePattern;
+pub use ottla_protocol::private_fields::JobStamp;
 pub use record::{CoordinatorRecord, GroupRecordError};
 pub use settings::{
     ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings, TransactionSettings,
@@ -51,7 +52,6 @@ pub use share_state::operation::{StateAnswer, StateOperation, StateQuestion};
 pub use share_state::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress, StateRange};
 pub use share_state::records::ShareStateKey;
 pub use share_state::shard::{ShareStateCommand, ShareStateSettings, ShareStateShard};
-pub use share_state::stamp::JobStamp;
 pub use txn::command::{DueMarkers, TransactionCommand, TransactionReply};
 pub use txn::list::TransactionSelection;
 pub use txn::shard::TransactionShard;

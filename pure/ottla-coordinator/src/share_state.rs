@@ -6,8 +6,6 @@ pub mod progress;
 
 mod tree;
 
-pub mod stamp;
-
 pub mod records;
 
 pub mod operation;

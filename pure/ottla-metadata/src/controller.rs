@@ -187,7 +187,6 @@ pub enum ControllerReply {
 
 pub use quotas::quota_result;
 pub use refusal::Refusal;
-pub use registration::crashed_field;
 
 /// Records and answer for a command. The records are atomic: either all are committed, or none.
 #[derive(Debug, Clone, PartialEq)]

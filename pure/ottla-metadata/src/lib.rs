@@ -23,7 +23,6 @@ pub mod topic_name;
 
 pub mod image;
 
-pub mod hand_over;
 pub mod log_report;
 
 pub mod authorizer;
@@ -35,6 +34,8 @@ pub mod quota;
 pub mod snapshot;
 
 pub mod controller;
+
+pub mod recovered;
 
 pub use record::{MetadataRecord, MetadataRecordError};
 pub use shared_map::SharedMap;

@@ -2,15 +2,10 @@
 //! travel in a tagged field of BrokerHeartbeat, which Apache Kafka ignores. BrokerRegistration has the field without
 //! reports: it says that the broker sends them.
 //!
-//! Each report has 45 bytes, big-endian: topic id, partition, the partition's leader epoch, the epoch of the last
-//! record, log start offset, log end offset, and 1 if the log has a gap. A log end offset of -1 stands for a replica
-//! that is offline.
-//!
-//! A second field has the [`LogHistory`] of each report, in the same order. Releases up to 5ca8c167 neither send nor
-//! read it.
+//! A second field has the [`LogHistory`] of each report. A broker of an earlier release may leave it out.
 
-use bytes::{Buf, BufMut, Bytes};
-use ottla_protocol::{RawTaggedField, Uuid};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::private_fields::{ReportedHistory, ReportedLog};
 
 use crate::image::PartitionId;
 
@@ -21,10 +16,6 @@ pub use history::{LogHistory, LogStanding};
 /// Limit of reports in one heartbeat. The next heartbeats carry the rest.
 pub const REPORTS_MAX: usize = 5_000;
 
-/// Far above Kafka's own tags, which count from 0. Another layout needs another tag.
-const TAG: u32 = 20_308;
-const HISTORY_TAG: u32 = 20_311;
-const REPORT_BYTES: usize = 45;
 const OFFLINE: LogExtent =
     LogExtent { last_epoch: -1, log_start: -1, log_end: -1, has_gap: false, history: None };
 
@@ -54,49 +45,60 @@ pub struct LogExtent {
 
 /// The tagged fields with these reports.
 pub fn fields(reports: &[LogReport]) -> Vec<RawTaggedField> {
-    let mut data = Vec::with_capacity(reports.len() * REPORT_BYTES);
-    let mut histories = Vec::with_capacity(reports.len() * LogHistory::BYTES);
-    for report in reports {
-        let log = report.log.unwrap_or(OFFLINE);
-        data.put_u128(report.id.topic_id.as_u128());
-        data.put_i32(report.id.partition);
-        data.put_i32(report.leader_epoch);
-        data.put_i32(log.last_epoch);
-        data.put_i64(log.log_start);
-        data.put_i64(log.log_end);
-        data.put_u8(log.has_gap.into());
-        log.history.unwrap_or(LogHistory::new(&[], -1, -1)).write(&mut histories);
+    let mut logs = Vec::with_capacity(reports.len());
+    let mut histories = Vec::with_capacity(reports.len());
+    for &LogReport { id: PartitionId { topic_id, partition }, leader_epoch, log } in reports {
+        let LogExtent { last_epoch, log_start, log_end, has_gap, history } = log.unwrap_or(OFFLINE);
+        logs.push(ReportedLog {
+            topic_id,
+            partition,
+            leader_epoch,
+            last_epoch,
+            log_start,
+            log_end,
+            has_gap,
+        });
+        histories.push(history.unwrap_or(LogHistory::new(&[], -1, -1)).reported());
     }
-    let field = |(tag, data)| RawTaggedField { tag, data: Bytes::from(data) };
-    [(TAG, data), (HISTORY_TAG, histories)].map(field).to_vec()
+    vec![ReportedLog::field(&logs), ReportedHistory::field(&histories)]
 }
 
 /// The reports among the tagged fields of a request. `None` if the broker sends none, or none that can be read.
 pub fn read(fields: &[RawTaggedField]) -> Option<Vec<LogReport>> {
-    let find = |tag| fields.iter().find(|field| field.tag == tag).map(|field| &field.data[..]);
-    let data = find(TAG)?;
-    if data.len() % REPORT_BYTES != 0 || data.len() > REPORTS_MAX * REPORT_BYTES {
-        return None;
-    }
-    let fits = |field: &&[u8]| field.len() == data.len() / REPORT_BYTES * LogHistory::BYTES;
-    let histories = find(HISTORY_TAG).filter(fits).unwrap_or_default();
-    let mut histories = histories.chunks(LogHistory::BYTES).map(LogHistory::read);
-    let report = |mut bytes: &[u8]| {
+    let logs = ReportedLog::among(fields).filter(|logs| logs.len() <= REPORTS_MAX)?;
+    let histories = ReportedHistory::among(fields).filter(|all| all.len() == logs.len());
+    let mut histories = histories.into_iter().flatten().map(LogHistory::of_reported);
+    let report = |log: ReportedLog| {
+        let ReportedLog {
+            topic_id,
+            partition,
+            leader_epoch,
+            last_epoch,
+            log_start,
+            log_end,
+            has_gap,
+        } = log;
         let history = histories.next().filter(|history| history.high_watermark >= 0);
-        let topic_id = Uuid::from_u128(bytes.get_u128());
-        let id = PartitionId { topic_id, partition: bytes.get_i32() };
-        let (leader_epoch, last_epoch) = (bytes.get_i32(), bytes.get_i32());
-        let (log_start, log_end) = (bytes.get_i64(), bytes.get_i64());
-        let has_gap = bytes.get_u8() != 0;
-        let log = LogExtent { last_epoch, log_start, log_end, has_gap, history };
-        LogReport { id, leader_epoch, log: (log.log_end >= 0).then_some(log) }
+        let log = (log_end >= 0).then_some(LogExtent {
+            last_epoch,
+            log_start,
+            log_end,
+            has_gap,
+            history,
+        });
+        LogReport { id: PartitionId { topic_id, partition }, leader_epoch, log }
     };
-    Some(data.chunks(REPORT_BYTES).map(report).collect())
+    Some(logs.into_iter().map(report).collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::Uuid;
+
     use super::*;
+
+    const REPORT_BYTES: usize = 45;
+    const HISTORY_BYTES: usize = 53;
 
     #[test]
     fn reports_are_read_as_written_and_damaged_ones_are_not() {
@@ -121,7 +123,7 @@ mod tests {
         assert_eq!(read(&fields(&plain)), Some(plain.clone()));
         assert_eq!(read(&fields(&[])), Some(Vec::new()));
         assert_eq!(read(&[]), None);
-        written[1].data.truncate(LogHistory::BYTES + 1);
+        written[1].data.truncate(HISTORY_BYTES + 1);
         assert_eq!(read(&written), Some(plain));
         written[0].data.truncate(REPORT_BYTES + 1);
         assert_eq!(read(&written), None);

@@ -14,7 +14,16 @@ mod encoder;
 mod api_key;
 mod error_code;
 pub mod acl;
-pub mod findings;
+mod field_content;
+#[path = "generated/private_fields.rs"]
+#[rustfmt::skip]
+#[allow(clippy::all)]
+pub mod private_fields;
+mod field_methods;
+/// The problems of a node, for `ottla cluster health`.
+pub mod findings {
+    pub use crate::private_fields::NodeFinding;
+}
 mod message;
 /// Every message and record, generated from `schema/` by `cargo xtask codegen`.
 #[path = "generated/mod.rs"]

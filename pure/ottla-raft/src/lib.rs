@@ -14,6 +14,9 @@
 //! log, the first offset of each epoch, and the end of the part on stable storage. The driver holds the
 //! bytes.
 //!
+//! The driver's other judgements stand beside the machine, as functions: [`opening`], [`twin`], [`snapshots`],
+//! [`history`] and [`lineage`].
+//!
 //! One rule is stricter than Apache Kafka's: a leader counts its own log towards the high watermark only up
 //! to the end of what is on its stable storage. So a committed record is on stable storage of a majority.
 
@@ -28,15 +31,31 @@ pub mod election;
 
 pub mod founding;
 
+pub mod advice;
+
 pub mod voters;
 
+pub mod endpoints;
+
+pub mod voter_sources;
+
+pub mod quorum_state;
+
+pub mod opening;
+
+pub mod twin;
+
 pub mod log_view;
+
+pub mod snapshots;
+
+pub mod history;
+
+pub mod lineage;
 
 pub mod message;
 
 pub mod action;
-
-mod random;
 
 mod peers;
 

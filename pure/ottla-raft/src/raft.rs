@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
+use ottla_random::SplitMix;
 
 use crate::action::{RaftAction, RaftEvent};
 use crate::election::ElectionState;
@@ -24,7 +25,6 @@ use crate::log_view::LogView;
 use crate::message::{QuorumRequest, QuorumResponse, ResponseStatus};
 use crate::offset::OffsetAndEpoch;
 use crate::peers::Peers;
-use crate::random::SplitMix64;
 use crate::replica::{Endpoint, Endpoints, NodeId, ReplicaKey};
 use crate::role::{FollowerRole, QuorumProgress, RaftRole, RoleName};
 use crate::settings::QuorumSettings;
@@ -93,7 +93,7 @@ pub struct Raft {
     applied: i64,
     peers: Peers,
     reports: VoterReports,
-    random: SplitMix64,
+    random: SplitMix,
 }
 
 impl Raft {
@@ -125,7 +125,7 @@ impl Raft {
             missed_in: None,
             peers: Peers::default(),
             reports: VoterReports::new(start.given_up, 2 * start.settings.request_timeout_ms),
-            random: SplitMix64::new(start.seed),
+            random: SplitMix::new(start.seed),
         };
         raft.skip_log_question();
         raft.resume(now_ms, out);

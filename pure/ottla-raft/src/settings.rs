@@ -1,5 +1,12 @@
 //! Settings of the quorum. Names and defaults are those of Kafka's `controller.quorum.*` keys.
 
+use ottla_config::BrokerConfig;
+
+/// Size limit for a decompressed batch. Kafka's largest batch of metadata has 8 MiB.
+pub const BATCH_BYTES_MAX: usize = 64 << 20;
+/// Longest wait for records that a fetch asks the leader for. Kafka's followers use the same.
+const FETCH_WAIT_MAX_MS: i64 = 500;
+
 /// Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumSettings {
@@ -31,7 +38,7 @@ impl Default for QuorumSettings {
             election_backoff_max_ms: 1_000,
             request_timeout_ms: 2_000,
             retry_backoff_ms: 20,
-            fetch_max_wait_ms: 500,
+            fetch_max_wait_ms: FETCH_WAIT_MAX_MS,
             fetch_max_bytes: 1024 * 1024,
             snapshot_max_bytes: 1024 * 1024,
         }
@@ -39,6 +46,21 @@ impl Default for QuorumSettings {
 }
 
 impl QuorumSettings {
+    pub fn of(config: &BrokerConfig) -> Self {
+        let quorum = &config.quorum;
+        let ms = |value: i32| i64::from(value.max(1));
+        Self {
+            election_timeout_ms: ms(quorum.election_timeout_ms),
+            fetch_timeout_ms: ms(quorum.fetch_timeout_ms),
+            election_backoff_max_ms: ms(quorum.election_backoff_max_ms),
+            request_timeout_ms: ms(quorum.request_timeout_ms),
+            retry_backoff_ms: ms(quorum.retry_backoff_ms),
+            fetch_max_wait_ms: FETCH_WAIT_MAX_MS,
+            fetch_max_bytes: quorum.fetch_max_bytes,
+            snapshot_max_bytes: quorum.fetch_snapshot_max_bytes,
+        }
+    }
+
     /// A leader resigns if no majority has fetched for this long (KIP-595).
     pub(crate) fn check_quorum_ms(&self) -> i64 {
         self.fetch_timeout_ms + self.fetch_timeout_ms / 2

@@ -5,14 +5,13 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use ottla_env::{BucketCounts, MonoTime};
-use ottla_protocol::RawTaggedField;
+use ottla_protocol::json_field;
 use serde::{Deserialize, Serialize};
 
 /// The time between two samples. They are taken at multiples of it, so those of all nodes can be added.
 pub const SAMPLE_EVERY_MS: i64 = 5000;
 /// One hour.
 const SAMPLES_MAX: usize = 720;
-const TAG: u32 = 10_001;
 
 /// The report of one node.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -53,25 +52,7 @@ pub struct TopicActivity {
     pub bytes_out: f32,
 }
 
-impl NodeActivity {
-    /// The field for a request.
-    pub fn question() -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: Default::default() }
-    }
-
-    /// The report among the tagged fields of an answer.
-    pub fn among(fields: &[RawTaggedField]) -> Option<NodeActivity> {
-        serde_json::from_slice(&fields.iter().find(|field| field.tag == TAG)?.data).ok()
-    }
-
-    pub(crate) fn is_asked(fields: &[RawTaggedField]) -> bool {
-        fields.iter().any(|field| field.tag == TAG)
-    }
-
-    pub(crate) fn field(&self) -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: serde_json::to_vec(self).unwrap_or_default().into() }
-    }
-}
+json_field!(NodeActivity in ActivityJson);
 
 /// The last hour of this node, and the readings that the next sample begins with.
 #[derive(Default)]

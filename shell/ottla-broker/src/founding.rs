@@ -26,6 +26,7 @@ use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::META_PROPERTIES;
 use ottla_protocol::messages::DescribeClusterRequest;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_quorum::METADATA_FOLDER;
 use tokio::sync::mpsc;
 
 use crate::identity::ConfigCell;
@@ -35,11 +36,7 @@ use crate::security::keyring::{Keyring, PeerRole};
 mod founder;
 mod listener;
 
-/// Folder of the metadata log in the data directory.
-pub(crate) const METADATA_FOLDER: &str = "__cluster_metadata-0";
-/// File in that folder once the node has taken part in a quorum.
-pub(crate) const QUORUM_STATE: &str = "quorum-state";
-/// File in that folder once the node was formatted with the first voters.
+/// File in the metadata log's folder once the node was formatted with the first voters.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Time in which all controllers must answer.
@@ -155,7 +152,7 @@ fn prefer_disk<E: Env>(
 /// read: the caller then opens the data directory and reports the error.
 fn remembers<E: Env>(env: &E, data_dir: &str) -> bool {
     let folder = Path::new(data_dir).join(METADATA_FOLDER);
-    let files = [folder.join(QUORUM_STATE), folder.join(FIRST_SNAPSHOT)];
+    let files = [folder.join(ottla_raft::quorum_state::FILE), folder.join(FIRST_SNAPSHOT)];
     files.iter().any(|path| env.disk().try_exists(path).unwrap_or(true))
 }
 

@@ -14,15 +14,6 @@ use crate::security::keyring::Keyring;
 
 /// Time between two reads of the keystores and truststores.
 const STORES_EVERY: Duration = Duration::from_secs(2);
-/// Time limit to resolve this machine's name.
-const RESOLVE_MAX: Duration = Duration::from_secs(2);
-
-/// The name of this machine, if it resolves to an address other than the loopback address.
-pub(crate) async fn machine_name<E: Env>(env: &E) -> Option<String> {
-    let name = env.host_name()?;
-    let found = env.timeout(RESOLVE_MAX, env.resolve(&name, 0)).await.ok()?.ok()?;
-    found.iter().any(|address| !address.ip().is_loopback()).then_some(name)
-}
 
 /// The ids of this node. They do not change while it runs.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
+use ottla_quorum::RaftDriver;
 use ottla_registry::SchemaRegistry;
 
 use crate::drivers::NodeHandles;
@@ -16,7 +17,6 @@ use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
-use crate::drivers::raft::RaftDriver;
 use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;

@@ -6,13 +6,11 @@ use ottla_config::{BrokerConfig, VoterAddress};
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_protocol::Uuid;
-
-use crate::drivers::raft::first_snapshot;
-use crate::founding::METADATA_FOLDER;
+use ottla_quorum::{METADATA_FOLDER, first_snapshot};
 
 mod quorum;
 
-pub use crate::drivers::raft::recovery::SavedMetadata;
+pub use ottla_quorum::recovery::SavedMetadata;
 pub use quorum::{give_up_metadata, recover_quorum, save_metadata};
 
 /// The voters with which a metadata quorum begins (KIP-853).

@@ -14,8 +14,6 @@ use tokio::sync::mpsc;
 use crate::client::{Client, Lane};
 use crate::error::{Error, Result};
 
-#[doc(hidden)]
-pub mod additions;
 mod record;
 mod acks;
 mod acquired;

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_protocol::RawTaggedField;
-
-/// Far above the tags that Kafka gives out.
-const TAG: u32 = 10_052;
+use ottla_protocol::private_fields::{WaitCount, WaitCounts};
 
 /// The requests that wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,9 +40,6 @@ pub struct WaitReport {
     pub waits: BTreeMap<(WaitSide, WaitCause), u64>,
 }
 
-/// The form on the wire, as JSON. Each wait has its side, the place of its cause in [`causes`], a node and a time.
-type SentReport = (u64, [[u64; 3]; 2], Vec<(usize, usize, i32, u64)>);
-
 impl WaitSide {
     pub const ALL: [WaitSide; 2] = [WaitSide::Produce, WaitSide::Fetch];
 }
@@ -56,32 +51,28 @@ fn causes(node: i32) -> [WaitCause; 7] {
 }
 
 impl WaitReport {
-    /// The tagged field of a request that asks for a report.
-    pub fn question() -> RawTaggedField {
-        RawTaggedField { tag: TAG, data: bytes::Bytes::new() }
-    }
-
-    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
-        fields.iter().any(|field| field.tag == TAG)
-    }
-
     /// The tagged field of the answer.
     pub fn field(&self) -> RawTaggedField {
         let waits = self.waits.iter().filter_map(|(&(side, cause), &micros)| {
             let node = if let WaitCause::Replica(id) = cause { id } else { -1 };
-            Some((side as usize, causes(node).iter().position(|one| *one == cause)?, node, micros))
+            let cause = causes(node).iter().position(|one| *one == cause)? as i8;
+            Some(WaitCount { side: side as i8, cause, node, micros })
         });
-        let sent: SentReport = (self.clock_micros, self.requests, waits.collect());
-        RawTaggedField { tag: TAG, data: serde_json::to_vec(&sent).unwrap_or_default().into() }
+        WaitCounts {
+            clock_micros: self.clock_micros,
+            requests: self.requests,
+            waits: waits.collect(),
+        }
+        .field()
     }
 
     /// The report among the tagged fields of an answer. `None` if it is missing or damaged.
     pub fn among(fields: &[RawTaggedField]) -> Option<WaitReport> {
-        let field = fields.iter().find(|field| field.tag == TAG)?;
-        let (clock_micros, requests, waits): SentReport =
-            serde_json::from_slice(&field.data).ok()?;
-        let waits = waits.into_iter().filter_map(|(side, cause, node, micros)| {
-            Some(((*WaitSide::ALL.get(side)?, *causes(node).get(cause)?), micros))
+        let WaitCounts { clock_micros, requests, waits } = WaitCounts::among(fields)?;
+        let waits = waits.into_iter().filter_map(|wait| {
+            let side = *WaitSide::ALL.get(usize::try_from(wait.side).ok()?)?;
+            let cause = *causes(wait.node).get(usize::try_from(wait.cause).ok()?)?;
+            Some(((side, cause), wait.micros))
         });
         Some(WaitReport { clock_micros, requests, waits: waits.collect() })
     }

@@ -32,6 +32,10 @@ pub mod net;
 
 pub mod buffer;
 
+pub mod probe;
+
+mod warning_pause;
+
 pub mod os;
 
 pub mod sim;
@@ -44,6 +48,7 @@ pub use net::{Listener, Stream};
 pub use task::{Stopped, Task};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;
+pub use warning_pause::WarningPause;
 
 /// The environment of one node. Cheap to clone; all clones belong to the same node.
 pub trait Env: Clone + Send + Sync + 'static {

@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_random::SplitMix;
+
 use crate::cluster::admin::{self, AskedTopic, PlannedTopic, TopicId};
 use crate::cluster::wire::{RequestFailure::Refused, WireResult};
-use crate::random::SeededRandom;
 
 /// Names that are used again and again.
 const NAMES: [&str; 3] = ["churn-a", "churn-b", "churn-c"];
@@ -72,7 +73,7 @@ impl Churn {
     /// `brokers` are addresses, in the order of the brokers' ids from 1 on.
     pub(crate) fn start(brokers: Vec<String>, seed: u64) -> Churn {
         let is_over = Arc::new(AtomicBool::new(false));
-        let work = ChurnWork { brokers, random: SeededRandom(seed), outcome: Default::default() };
+        let work = ChurnWork { brokers, random: SplitMix::new(seed), outcome: Default::default() };
         let over = Arc::clone(&is_over);
         let thread = std::thread::spawn(move || work.run(&over));
         Churn { is_over, thread }
@@ -165,7 +166,7 @@ fn marks(bytes: &[u8]) -> Vec<String> {
 
 struct ChurnWork {
     brokers: Vec<String>,
-    random: SeededRandom,
+    random: SplitMix,
     outcome: ChurnOutcome,
 }
 
@@ -189,7 +190,7 @@ impl ChurnWork {
             return Ok(());
         };
         verify(&self.brokers, &topic)?;
-        if self.random.below(3) == 0 {
+        if self.random.below_u64(3) == 0 {
             self.outcome.kept.insert(name, topic);
             return Ok(());
         }

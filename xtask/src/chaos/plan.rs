@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-
-use crate::random::SeededRandom;
+use ottla_random::SplitMix;
 
 /// The node that is disturbed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,22 +81,22 @@ pub(crate) struct ChaosRound {
 
 impl ChaosRound {
     /// Chooses among `acts`. If `Kill` is among them, a third of the rounds are kills.
-    pub(crate) fn draw(random: &mut SeededRandom, acts: &[Act]) -> ChaosRound {
-        let alive = 50.0 * 40f64.powf(random.below(1_000) as f64 / 1_000.0);
-        let kills = acts.contains(&Act::Kill) && random.below(3) == 0;
+    pub(crate) fn draw(random: &mut SplitMix, acts: &[Act]) -> ChaosRound {
+        let alive = 50.0 * 40f64.powf(random.below_u64(1_000) as f64 / 1_000.0);
+        let kills = acts.contains(&Act::Kill) && random.below_u64(3) == 0;
         let act = if kills { Act::Kill } else { *random.pick(acts) };
-        let target = match random.below(4) {
+        let target = match random.below_u64(4) {
             0 => ActTarget::Controller,
-            1 => ActTarget::Node(random.below(100) as u16),
-            _ => ActTarget::Leader(random.below(4) as i32),
+            1 => ActTarget::Node(random.below_u64(100) as u16),
+            _ => ActTarget::Leader(random.below_u64(4) as i32),
         };
         // A third of them end before a failure is detected, and a third last long enough for that.
-        let held = match (act, random.below(3)) {
+        let held = match (act, random.below_u64(3)) {
             (Act::Kill | Act::KillTwo | Act::KillAll | Act::Restart, 0) => 0,
             (Act::Power | Act::PowerAll, 0) => 0,
-            (_, 0) => 50 + random.below(400),
-            (_, 1) => 400 + random.below(2_000),
-            _ => 2_000 + random.below(4_000),
+            (_, 0) => 50 + random.below_u64(400),
+            (_, 1) => 400 + random.below_u64(2_000),
+            _ => 2_000 + random.below_u64(4_000),
         };
         ChaosRound {
             alive: Duration::from_secs_f64(alive / 1_000.0),
@@ -110,12 +109,12 @@ impl ChaosRound {
 
 #[cfg(test)]
 mod tests {
-    use super::{Act, ChaosRound, SeededRandom};
+    use super::{Act, ChaosRound, SplitMix};
 
     #[test]
     fn a_seed_is_one_plan_with_every_act_in_it() {
         let rounds = |seed: u64| {
-            let mut random = SeededRandom(seed);
+            let mut random = SplitMix::new(seed);
             (0..300).map(|_| ChaosRound::draw(&mut random, &Act::usual())).collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));

@@ -3,7 +3,8 @@
 use crate::source;
 
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
-const FLOORS: &[(&str, &str, u8)] = &[
+const FLOORS: &[(&str, &str, i8)] = &[
+    ("pure", "ottla-random", -1),
     ("pure", "ottla-protocol", 0),
     ("pure", "ottla-config", 0),
     ("pure", "ottla-console", 0),
@@ -23,6 +24,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("shell", "ottla-tls", 1),
     ("shell", "ottla-log", 1),
     ("shell", "ottla-client", 2),
+    ("shell", "ottla-quorum", 3),
     ("shell", "ottla-registry", 3),
     ("shell", "ottla-mirror", 4),
     ("shell", "ottla-tools", 3),

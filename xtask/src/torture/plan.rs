@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::random::SeededRandom;
+use ottla_random::SplitMix;
 
 /// One round: the broker runs, is killed, and is started again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,14 +18,15 @@ pub(crate) struct TortureRound {
 }
 
 impl TortureRound {
-    pub(crate) fn draw(random: &mut SeededRandom) -> TortureRound {
+    pub(crate) fn draw(random: &mut SplitMix) -> TortureRound {
         // From 50 ms to 3 s, evenly distributed on a logarithmic scale.
-        let alive = 50.0 * 60f64.powf(random.below(1_000) as f64 / 1_000.0);
-        let pause = if random.below(4) == 0 { random.below(400) } else { random.below(20) };
+        let alive = 50.0 * 60f64.powf(random.below_u64(1_000) as f64 / 1_000.0);
+        let pause =
+            if random.below_u64(4) == 0 { random.below_u64(400) } else { random.below_u64(20) };
         let during_start =
-            (random.below(4) == 0).then(|| Duration::from_micros(random.below(60_000)));
+            (random.below_u64(4) == 0).then(|| Duration::from_micros(random.below_u64(60_000)));
         let once_more =
-            (random.below(6) == 0).then(|| Duration::from_millis(20 + random.below(300)));
+            (random.below_u64(6) == 0).then(|| Duration::from_millis(20 + random.below_u64(300)));
         TortureRound {
             alive: Duration::from_secs_f64(alive / 1_000.0),
             pause: Duration::from_millis(pause),
@@ -39,12 +40,12 @@ impl TortureRound {
 mod tests {
     use std::time::Duration;
 
-    use super::{SeededRandom, TortureRound};
+    use super::{SplitMix, TortureRound};
 
     #[test]
     fn a_seed_is_one_plan_with_all_kinds_of_rounds() {
         let rounds = |seed: u64| {
-            let mut random = SeededRandom(seed);
+            let mut random = SplitMix::new(seed);
             (0..500).map(|_| TortureRound::draw(&mut random)).collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));

@@ -6,6 +6,7 @@ use ottla_balance::{
     BalancePace, BalanceRound, BalanceView, Balancer, LedTopic, LoadNotes, MoveReason,
     PartitionView, ProposedMove,
 };
+use ottla_random::SplitMix;
 
 use crate::world::*;
 
@@ -81,7 +82,7 @@ impl Timeline {
 #[test]
 fn a_steady_cluster_moves_nothing_in_a_day() {
     for seed in 0..3 {
-        let (mut dice, mut line) = (Dice(seed), Timeline::balanced(5));
+        let (mut dice, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
         let phases: Vec<i64> = (0..40).map(|_| dice.below(200) as i64).collect();
         for minute in 0..24 * 60 {
             for (at, one) in line.view.topics.values_mut().flatten().enumerate() {

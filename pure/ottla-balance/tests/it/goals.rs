@@ -10,6 +10,7 @@ use ottla_protocol::messages::DescribeLogDirsResponse;
 use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
+use ottla_random::SplitMix;
 
 use crate::world::*;
 
@@ -33,7 +34,7 @@ fn a_new_broker_gets_a_part_of_each_topic() {
 #[test]
 fn a_new_broker_gets_its_bytes() {
     for seed in 0..20 {
-        let (mut dice, mut view, mut least) = (Dice(seed), cluster(&[0; 6]), 0);
+        let (mut dice, mut view, mut least) = (SplitMix::new(seed), cluster(&[0; 6]), 0);
         for topic in 0..8 {
             let (scale, count) = (MIB << dice.below(8), 10 + dice.below(30));
             let sizes: Vec<i64> = (0..count).map(|_| scale * (5 + dice.below(10) as i64)).collect();
@@ -180,13 +181,13 @@ fn a_move_under_way_counts_as_finished() {
     assert_eq!(plan(&view, &PlanGoals::default()).moves[0].to, [0, 1, 2]);
 }
 
-fn any_cluster(dice: &mut Dice) -> BalanceView {
+fn any_cluster(dice: &mut SplitMix) -> BalanceView {
     let kinds = 1 + dice.below(3);
     let racks: Vec<usize> = (0..1 + dice.below(7)).map(|_| dice.below(kinds)).collect();
     let mut view = cluster(&racks);
     for _ in 0..dice.below(40) {
         let (topic, bytes) = (dice.below(5), dice.below(100) as i64 * (MIB >> (5 * dice.below(3))));
-        let replicas = dice.replicas(racks.len(), 1 + topic % 4);
+        let replicas = any_replicas(dice, racks.len(), 1 + topic % 4);
         let partition = add(&mut view, &format!("t{topic}"), &replicas, bytes);
         partition.traffic = (dice.below(1_000) * dice.below(1_000) * 10) as u64;
         partition.replicas[0].is_damaged = dice.below(15) == 0;
@@ -208,7 +209,7 @@ fn any_cluster(dice: &mut Dice) -> BalanceView {
 #[test]
 fn in_any_cluster_the_moves_are_safe_and_end() {
     for seed in 0..1_500 {
-        let mut dice = Dice(seed);
+        let mut dice = SplitMix::new(seed);
         let mut view = any_cluster(&mut dice);
         let before = view.clone();
         for one in settle(&mut view, [1, 3, usize::MAX][dice.below(3)]) {

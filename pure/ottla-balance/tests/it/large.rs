@@ -3,12 +3,13 @@
 #![allow(clippy::disallowed_macros, clippy::disallowed_methods)]
 
 use ottla_balance::{BrokerFuture, PlanGoals, plan};
+use ottla_random::SplitMix;
 
 use crate::world::*;
 
 /// 99 brokers in three racks hold everything. Returns the bytes of the brokers after one plan.
 fn planned(topics: usize, change: impl Fn(&mut ottla_balance::BalanceView)) -> Vec<i64> {
-    let mut dice = Dice(1);
+    let mut dice = SplitMix::new(1);
     let mut view = cluster(&(0..100).map(|id| id % 3).collect::<Vec<_>>());
     for at in 0..100_000 {
         let mut replicas = [0, 1, 2].map(|next| (at * 3 + next) as i32 % 99);

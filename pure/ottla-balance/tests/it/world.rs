@@ -4,25 +4,14 @@ use ottla_balance::{
     BalanceView, BrokerView, DiskView, PartitionView, PlanGoals, ProposedMove, plan,
 };
 use ottla_protocol::Str;
+use ottla_random::SplitMix;
 
 pub(crate) const MIB: i64 = 1 << 20;
 
-/// SplitMix64.
-pub(crate) struct Dice(pub(crate) u64);
-
-impl Dice {
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ mixed >> 31) as usize % limit
-    }
-
-    /// Different brokers among the first `brokers`.
-    pub(crate) fn replicas(&mut self, brokers: usize, count: usize) -> Vec<i32> {
-        let mut left: Vec<i32> = (0..brokers as i32).collect();
-        (0..count.min(brokers)).map(|_| left.remove(self.below(left.len()))).collect()
-    }
+/// Different brokers among the first `brokers`.
+pub(crate) fn any_replicas(dice: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
+    let mut left: Vec<i32> = (0..brokers as i32).collect();
+    (0..count.min(brokers)).map(|_| left.remove(dice.below(left.len()))).collect()
 }
 
 /// Brokers from id 0 on, in these racks, on disks of unknown size.

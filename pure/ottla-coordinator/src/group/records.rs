@@ -1,5 +1,5 @@
 //! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them. The one
-//! exception is an offset with a retention time of its own ([`EXPIRY_TAG`]).
+//! exception is an offset with a retention time of its own ([`OffsetExpiry`]).
 //!
 //! A key is the record type (i16) and the key message in version 0. A value is its version (i16) and the message in
 //! that version.
@@ -9,7 +9,8 @@ use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
 };
-use ottla_protocol::{Decoder, Encoder, Message, RawTaggedField, Str};
+use ottla_protocol::private_fields::OffsetExpiry;
+use ottla_protocol::{Decoder, Encoder, Message, Str};
 
 use crate::group::committed::CommittedOffset;
 use crate::group::consumer::{ConsumerRecord, records as consumer};
@@ -26,9 +27,6 @@ const GROUP_METADATA: i16 = 2;
 /// Versions that Kafka 4.x writes. All known versions can be read.
 const GROUP_METADATA_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
-/// Tag of an offset's expiry time (i64). Kafka writes version 1 for such an offset, which has no topic id, so a new topic
-/// of the same name would inherit it. Kafka skips the tag, and applies `offsets.retention.minutes`.
-const EXPIRY_TAG: u32 = 10_000;
 
 /// A decoded record. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
@@ -115,10 +113,7 @@ pub(crate) fn offset_commit(
     partition: i32,
     offset: &CommittedOffset,
 ) -> CoordinatorRecord {
-    let expiry = offset.expire_timestamp_ms.map(|time_ms| RawTaggedField {
-        tag: EXPIRY_TAG,
-        data: Bytes::copy_from_slice(&time_ms.to_be_bytes()),
-    });
+    let expiry = offset.expire_timestamp_ms.map(OffsetExpiry::field);
     let value = OffsetCommitValue {
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
@@ -134,9 +129,8 @@ pub(crate) fn offset_commit(
 
 /// Moves the expiry time from its tag to the field that version 1 has for it.
 fn with_expiry(mut value: OffsetCommitValue) -> OffsetCommitValue {
-    let tagged = value.unknown_tagged_fields.iter().find(|field| field.tag == EXPIRY_TAG);
-    if let Some(bytes) = tagged.and_then(|field| field.data[..].try_into().ok()) {
-        value.expire_timestamp = i64::from_be_bytes(bytes);
+    if let Some(time_ms) = OffsetExpiry::among(&value.unknown_tagged_fields) {
+        value.expire_timestamp = time_ms;
     }
     value
 }

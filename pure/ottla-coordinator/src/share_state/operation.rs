@@ -5,10 +5,10 @@ use std::cmp::Ordering;
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::private_fields::JobStamp;
 
 use super::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress};
 use super::records::{ShareStateKey, StoredShare};
-use super::stamp::JobStamp;
 use super::tree::RangeTree;
 
 /// Leader epoch of a state that no leader has read. A summary shows 0, as in Kafka.

@@ -9,18 +9,15 @@ use std::fmt;
 use ottla_protocol::messages::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
+use ottla_protocol::private_fields::{GivenUp, JobStamp, SnapshotPart};
 use ottla_protocol::{Decoder, RawTaggedField, Str, Uuid};
 
 use super::progress::{RECORD_RANGES_MAX, ShareProgress, StateRange, batches_of, ranges_of};
-use super::stamp::JobStamp;
 use crate::group::records::{decode_body, decode_value, encode};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
-/// Tags of Ottla's additions, which Kafka skips. The first has [`ShareProgress::given_up`], also in requests and answers.
-const GIVEN_UP_TAG: u32 = 10_001;
-const PART_TAG: u32 = 10_002;
 
 /// One partition as one share group reads it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,7 +111,7 @@ pub(super) fn decode(
                 progress: ShareProgress {
                     start_offset: $value.start_offset,
                     complete_count: $value.delivery_complete_count,
-                    given_up: given_up_among(&$value.unknown_tagged_fields).unwrap_or(0),
+                    given_up: GivenUp::among(&$value.unknown_tagged_fields).unwrap_or(0),
                     ranges: ranges_of!($value.state_batches),
                 },
                 is_narrow: false,
@@ -130,14 +127,14 @@ pub(super) fn decode(
         Some(value) if kind == SNAPSHOT => {
             let value: ShareSnapshotValue = decode_value("ShareSnapshotValue", value)?;
             let stored = stored!(value, value.state_epoch);
-            match is_part(&value.unknown_tagged_fields) {
+            match SnapshotPart::is_among(&value.unknown_tagged_fields) {
                 true => ShareStateRecord::FirstPart(stored),
                 false => ShareStateRecord::Snapshot(stored),
             }
         }
         Some(value) => {
             let value: ShareUpdateValue = decode_value("ShareUpdateValue", value)?;
-            match is_part(&value.unknown_tagged_fields) {
+            match SnapshotPart::is_among(&value.unknown_tagged_fields) {
                 true => ShareStateRecord::LastPart(stored!(value, 0)),
                 false => ShareStateRecord::Update(stored!(value, 0)),
             }
@@ -155,9 +152,9 @@ pub(super) fn snapshot(
     let mut parts = stored.progress.ranges.chunks(RECORD_RANGES_MAX);
     let first = parts.next().unwrap_or_default();
     let fields = [
-        stored.stamp.map(JobStamp::field),
+        stored.stamp.as_ref().map(JobStamp::field),
         given_up_if_any(stored.progress.given_up),
-        (parts.len() > 0).then(part_field),
+        (parts.len() > 0).then(SnapshotPart::field),
     ];
     let value = ShareSnapshotValue {
         snapshot_epoch: stored.snapshot_epoch,
@@ -173,7 +170,12 @@ pub(super) fn snapshot(
     let mut records =
         vec![CoordinatorRecord { value: Some(encode(0, &value, 0)), ..tombstone(key) }];
     while let Some(ranges) = parts.next() {
-        records.push(update_with(key, stored, ranges, (parts.len() == 0).then(part_field)));
+        records.push(update_with(
+            key,
+            stored,
+            ranges,
+            (parts.len() == 0).then(SnapshotPart::field),
+        ));
     }
     records
 }
@@ -213,23 +215,6 @@ pub(super) fn tombstone(key: &ShareStateKey) -> CoordinatorRecord {
     CoordinatorRecord { key: encode(SNAPSHOT, &key, 0), value: None }
 }
 
-pub(super) fn given_up_field(records: u64) -> RawTaggedField {
-    RawTaggedField { tag: GIVEN_UP_TAG, data: records.to_be_bytes().to_vec().into() }
-}
-
 pub(super) fn given_up_if_any(records: u64) -> Option<RawTaggedField> {
-    (records > 0).then(|| given_up_field(records))
-}
-
-pub(super) fn given_up_among(fields: &[RawTaggedField]) -> Option<u64> {
-    let field = fields.iter().find(|field| field.tag == GIVEN_UP_TAG)?;
-    field.data.first_chunk().copied().map(u64::from_be_bytes)
-}
-
-fn part_field() -> RawTaggedField {
-    RawTaggedField { tag: PART_TAG, data: Default::default() }
-}
-
-fn is_part(fields: &[RawTaggedField]) -> bool {
-    fields.iter().any(|field| field.tag == PART_TAG)
+    (records > 0).then(|| GivenUp::field(records))
 }

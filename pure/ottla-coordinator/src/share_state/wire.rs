@@ -3,28 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::{
     self, read_share_group_state_response as read, write_share_group_state_request as write,
 };
-use ottla_protocol::{ErrorCode, RawTaggedField, Request, Uuid};
+use ottla_protocol::private_fields::{FollowsRead, GivenUp, JobStamp};
+use ottla_protocol::{ErrorCode, Request, Uuid};
 
 use super::operation::{StateAnswer, StateOperation, StateQuestion};
 use super::progress::{ShareProgress, batches_of, ranges_of};
-use super::records::{ShareStateKey, StoredShare, given_up_among, given_up_field, given_up_if_any};
-use super::stamp::{ADDITION_TAG, JobStamp};
-
-/// The addition stands for `is_once` in InitializeShareGroupState, and for `follows_read` in WriteShareGroupState.
-fn has_flag(fields: &[RawTaggedField]) -> bool {
-    fields.iter().any(|field| field.tag == ADDITION_TAG)
-}
-
-/// The tagged fields of a partition. A stamp is the content of the addition, so it implies the flag.
-fn addition(flag: bool, stamp: Option<JobStamp>) -> Vec<RawTaggedField> {
-    let empty = flag.then(|| RawTaggedField { tag: ADDITION_TAG, data: Bytes::new() });
-    stamp.map(JobStamp::field).or(empty).into_iter().collect()
-}
+use super::records::{ShareStateKey, StoredShare, given_up_if_any};
 
 /// Answers by topic id and partition.
 pub type StateAnswers = BTreeMap<(Uuid, i32), StateAnswer>;
@@ -140,13 +128,14 @@ state_request!(
     |asked| StateOperation::Initialize {
         state_epoch: asked.state_epoch,
         start_offset: asked.start_offset,
-        is_once: has_flag(&asked.unknown_tagged_fields),
+        is_once: JobStamp::is_among(&asked.unknown_tagged_fields),
         stamp: JobStamp::among(&asked.unknown_tagged_fields),
     },
     &StateOperation::Initialize { state_epoch, start_offset, is_once, stamp } => PartitionData {
         state_epoch,
         start_offset,
-        unknown_tagged_fields: addition(is_once, stamp),
+        // A stamp implies `is_once`.
+        unknown_tagged_fields: Vec::from_iter(stamp.as_ref().map(JobStamp::field).or(is_once.then(JobStamp::empty))),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -162,12 +151,12 @@ state_request!(
     |result| StoredShare {
         state_epoch: result.state_epoch,
         progress: ShareProgress {
-            given_up: given_up_among(&result.unknown_tagged_fields).unwrap_or(0),
+            given_up: GivenUp::among(&result.unknown_tagged_fields).unwrap_or(0),
             ranges: ranges_of!(result.state_batches),
             ..ShareProgress::at(result.start_offset)
         },
         // The count came with the same release as snapshots in parts.
-        is_narrow: given_up_among(&result.unknown_tagged_fields).is_none(),
+        is_narrow: GivenUp::among(&result.unknown_tagged_fields).is_none(),
         ..StoredShare::default()
     }
 );
@@ -175,14 +164,14 @@ state_request!(
 state_request!(
     WriteShareGroupStateRequest in write_share_group_state_request::WriteStateData,
     WriteShareGroupStateResponse in write_share_group_state_response::WriteStateResult,
-    |asked| write_operation(asked, has_flag(&asked.unknown_tagged_fields)),
+    |asked| write_operation(asked, FollowsRead::is_among(&asked.unknown_tagged_fields)),
     StateOperation::Write { state_epoch, leader_epoch, progress, follows_read } => PartitionData {
         state_epoch: *state_epoch,
         leader_epoch: *leader_epoch,
         start_offset: progress.start_offset,
         delivery_complete_count: progress.complete_count,
         state_batches: batches_of!(write_share_group_state_request, progress.ranges),
-        unknown_tagged_fields: addition(*follows_read, None).into_iter().chain(given_up_if_any(progress.given_up)).collect(),
+        unknown_tagged_fields: follows_read.then(FollowsRead::field).into_iter().chain(given_up_if_any(progress.given_up)).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -194,7 +183,7 @@ state_request!(
     DeleteShareGroupStateResponse in delete_share_group_state_response::DeleteStateResult,
     |asked| StateOperation::Delete { stamp: JobStamp::among(&asked.unknown_tagged_fields) },
     &StateOperation::Delete { stamp } => PartitionData {
-        unknown_tagged_fields: addition(false, stamp),
+        unknown_tagged_fields: stamp.iter().map(JobStamp::field).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -219,7 +208,7 @@ state_request!(
         leader_epoch: result.leader_epoch,
         progress: ShareProgress {
             complete_count: result.delivery_complete_count,
-            given_up: given_up_among(&result.unknown_tagged_fields).unwrap_or(0),
+            given_up: GivenUp::among(&result.unknown_tagged_fields).unwrap_or(0),
             ..ShareProgress::at(result.start_offset)
         },
         ..StoredShare::default()
@@ -232,7 +221,7 @@ pub fn read_result(stored: &StoredShare) -> read::PartitionResult {
         state_epoch: stored.state_epoch,
         start_offset: stored.progress.start_offset,
         state_batches: batches_of!(read_share_group_state_response, stored.progress.ranges),
-        unknown_tagged_fields: vec![given_up_field(stored.progress.given_up)],
+        unknown_tagged_fields: vec![GivenUp::field(stored.progress.given_up)],
         ..Default::default()
     }
 }
@@ -242,7 +231,7 @@ pub fn write_operation(asked: &write::PartitionData, follows_read: bool) -> Stat
     let progress = ShareProgress {
         start_offset: asked.start_offset,
         complete_count: asked.delivery_complete_count,
-        given_up: given_up_among(&asked.unknown_tagged_fields).unwrap_or(0),
+        given_up: GivenUp::among(&asked.unknown_tagged_fields).unwrap_or(0),
         ranges: ranges_of!(asked.state_batches),
     };
     StateOperation::Write {

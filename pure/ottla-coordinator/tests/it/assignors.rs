@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 use ottla_coordinator::assignor::{Candidate, ServerAssignor, TopicPartitions};
 use ottla_protocol::{Str, Uuid};
-
-use crate::random::Random;
+use ottla_random::SplitMix;
 
 #[test]
 fn assignments_equal_kafkas() {
@@ -49,7 +48,7 @@ fn assignments_equal_kafkas() {
 fn assignors_bear_any_previous_assignment() {
     let sizes = BTreeMap::from([(id("1"), 5), (id("2"), 0), (id("3"), 8)]);
     for seed in 0..500 {
-        let mut random = Random(seed);
+        let mut random = SplitMix::new(seed);
         let has_equal_topics = random.below(2) == 0;
         let candidates: Vec<Candidate> = (0..1 + random.below(6))
             .map(|member| {

@@ -17,11 +17,12 @@ use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
 };
 use ottla_protocol::{Str, Uuid};
+use ottla_random::SplitMix;
 
 use crate::consumer_groups::join;
 use crate::migrations::{classic_join, share};
 use crate::offsets::{commit, commit_in_transaction, commit_request};
-use crate::random::{Random, seeds};
+use crate::seeds::seeds;
 use crate::world::{World, settings, sync_request};
 
 const SEEDS: u64 = 20;
@@ -32,7 +33,7 @@ const DAY_MS: i64 = 86_400_000;
 
 pub(crate) struct Schedule {
     pub(crate) world: World,
-    pub(crate) random: Random,
+    pub(crate) random: SplitMix,
     next_id: usize,
 }
 
@@ -47,7 +48,7 @@ impl Schedule {
         settings.consumer_times.assignment_interval_ms = 0;
         let mut world = World::new(settings);
         world.create_topic(1, "t", 4);
-        Self { world, random: Random(seed), next_id: 0 }
+        Self { world, random: SplitMix::new(seed), next_id: 0 }
     }
 
     pub(crate) fn step(&mut self) {

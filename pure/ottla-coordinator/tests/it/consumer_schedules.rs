@@ -12,8 +12,9 @@ use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use ottla_protocol::messages::consumer_group_heartbeat_response::Assignment;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_random::SplitMix;
 
-use crate::random::{Random, seeds};
+use crate::seeds::seeds;
 use crate::world::{GROUP, World, error, settings};
 
 const SEEDS: u64 = 15;
@@ -90,7 +91,7 @@ impl Consumer {
 
 struct Schedule {
     world: World,
-    random: Random,
+    random: SplitMix,
     consumers: Vec<Consumer>,
     /// Static members that are away, by instance.
     away: BTreeMap<&'static str, Consumer>,
@@ -100,7 +101,7 @@ struct Schedule {
 
 impl Schedule {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = SplitMix::new(seed);
         let consumer_max_size = [usize::MAX, usize::MAX, 4][random.below(3)];
         let mut settings = GroupSettings { consumer_max_size, ..settings() };
         settings.consumer_times.assignment_interval_ms = [0, 1_000, 15_000][random.below(3)];

@@ -14,7 +14,7 @@ use ottla_protocol::{Encoder, ErrorCode, Message, Record, Str};
 use crate::compactions::{Schedule, visible};
 use crate::consumer_groups::{self, beat, code, join, partitions};
 use crate::migrations::{classic_group, classic_join, owning};
-use crate::random::seeds;
+use crate::seeds::seeds;
 use crate::world::{GROUP, World, sync_request};
 
 const SEEDS: u64 = 20;

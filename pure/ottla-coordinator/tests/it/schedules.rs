@@ -10,9 +10,10 @@ use ottla_coordinator::group::classic::GroupState;
 use ottla_coordinator::{GroupSettings, GroupToken};
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_random::SplitMix;
 
 use crate::offsets::{commit, commit_request};
-use crate::random::{Random, seeds};
+use crate::seeds::seeds;
 use crate::world::{
     GROUP, REBALANCE_MS, SESSION_MS, World, error, join_request, settings, sync_request,
 };
@@ -69,7 +70,7 @@ impl Promises {
 
 struct Schedule {
     world: World,
-    random: Random,
+    random: SplitMix,
     consumers: Vec<Consumer>,
     promises: Promises,
     /// Whether the shard restarts. It then reuses generations that had no assignment yet, because the log does not have
@@ -79,7 +80,7 @@ struct Schedule {
 
 impl Schedule {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = SplitMix::new(seed);
         let initial_rebalance_delay_ms = [0, 0, 3_000][random.below(3)];
         let max_size = [usize::MAX, usize::MAX, 5][random.below(3)];
         let settings = GroupSettings { initial_rebalance_delay_ms, max_size, ..settings() };

@@ -11,8 +11,8 @@ use ottla_coordinator::group::share::command::{
 use ottla_coordinator::{ConsumerGroupTimes, GroupReply, GroupToken, ShardCommand};
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_random::SplitMix;
 
-use crate::random::Random;
 use crate::world::{GROUP, World, error, join_request, settings};
 
 const TOPIC: Uuid = Uuid::from_u128(7);
@@ -292,13 +292,13 @@ fn a_new_group_with_a_long_id_is_refused() {
 
 #[test]
 fn the_assignor_shares_evenly_and_keeps_a_valid_assignment() {
-    let mut random = Random(1);
+    let mut random = SplitMix::new(1);
     let (topics, mut former) =
         (Arc::new(BTreeSet::from([Uuid::ONE, TOPIC])), Vec::<TopicPartitions>::new());
     for _ in 0..1_000 {
         let ready: TopicPartitions =
             topics.iter().map(|id| (*id, (0..=random.below(6) as i32).collect())).collect();
-        former.sort_by_cached_key(|_| random.next());
+        former.sort_by_cached_key(|_| random.next_u64());
         former.resize(1 + random.below(30), TopicPartitions::new());
         let assign = |former: &[TopicPartitions]| {
             let candidate = |own: &TopicPartitions| Candidate {

@@ -16,8 +16,8 @@ use ottla_protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, WriteShareGroupStateRequest,
 };
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_random::SplitMix;
 
-use crate::random::Random;
 use crate::world::{self, World};
 
 const ROUND_MS: i32 = 1_000;
@@ -120,7 +120,7 @@ fn range(first_offset: i64, last_offset: i64) -> StateRange {
     StateRange { first_offset, last_offset, state: 2, count: 1 }
 }
 
-fn random_write(random: &mut Random) -> ShareProgress {
+fn random_write(random: &mut SplitMix) -> ShareProgress {
     let ranges = (0..random.below(4)).map(|_| {
         let first_offset = random.below(60) as i64;
         let (state, count) = ([0, 2, 3, 4][random.below(4)], random.below(3) as i16);
@@ -171,7 +171,7 @@ fn model(writes: &[ShareProgress]) -> ShareProgress {
 #[test]
 fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
     for seed in 0..200 {
-        let (mut world, mut random) = (StateWorld::new(), Random(seed));
+        let (mut world, mut random) = (StateWorld::new(), SplitMix::new(seed));
         let mut writes: Vec<ShareProgress> = (0..10).map(|_| random_write(&mut random)).collect();
         for key in [key(1, 0), key(1, 1)] {
             world.ask(&key, initialize(1, -1)).unwrap();
@@ -183,7 +183,7 @@ fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
                 }
             }
             assert_eq!(world.progress(&key), model(&writes), "seed {seed}");
-            writes.sort_by_cached_key(|_| random.next());
+            writes.sort_by_cached_key(|_| random.next_u64());
         }
     }
 }

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::{ErrorCode, Str};
+use ottla_random::SplitMix;
 
-use crate::random::{Random, seeds};
+use crate::seeds::seeds;
 use crate::streams_world::{ACTIVE, STANDBY, StreamsThread, StreamsWorld, part};
 use crate::world::error;
 
@@ -18,7 +19,7 @@ const STATELESS: i32 = 3;
 
 struct StreamsSchedule {
     streams: StreamsWorld,
-    random: Random,
+    random: SplitMix,
     threads: Vec<StreamsThread>,
     /// Tasks of the subtopology with state.
     stateful: i32,
@@ -27,7 +28,7 @@ struct StreamsSchedule {
 
 impl StreamsSchedule {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = SplitMix::new(seed);
         let stateful = 1 + random.below(6) as i32;
         let mut streams = StreamsWorld::with_tasks(stateful);
         streams.world.create_topic(3, "plain", STATELESS);

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use ottla_coordinator::{DueMarkers, TransactionCommand, TransactionState, TransactionalProducer};
 use ottla_protocol::ErrorCode;
+use ottla_random::SplitMix;
 
-use crate::random::{Random, seeds};
+use crate::seeds::seeds;
 use crate::transactions::{BUMPS, KEEPS, TransactionWorld};
 
 const SEEDS: u64 = 200;
@@ -63,7 +64,7 @@ struct ScheduledProducer {
 
 struct TransactionSchedule {
     world: TransactionWorld,
-    random: Random,
+    random: SplitMix,
     partition: MarkedPartition,
     writers: Vec<ScheduledProducer>,
     transactions: usize,
@@ -78,7 +79,7 @@ impl TransactionSchedule {
     fn new(seed: u64) -> Self {
         Self {
             world: TransactionWorld::new(),
-            random: Random(seed),
+            random: SplitMix::new(seed),
             partition: MarkedPartition::default(),
             writers: Vec::new(),
             transactions: 0,

@@ -1,27 +1,10 @@
 //! Correct histories: a model of one broker, and clients that get its correct responses.
 
 use ottla_judge::{Event, History, RecordPlace, What};
+use ottla_random::SplitMix;
 
 /// An event that owns its texts.
 pub(crate) type Owned = Event<String>;
-
-/// Random numbers from a seed (splitmix64).
-pub(crate) struct Dice(u64);
-
-impl Dice {
-    pub(crate) fn new(seed: u64) -> Dice {
-        Dice(seed)
-    }
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((mixed ^ (mixed >> 31)) % limit.max(1) as u64) as usize
-    }
-    pub(crate) fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
-    }
-}
 
 #[derive(Default, Clone)]
 struct Log {
@@ -30,7 +13,7 @@ struct Log {
 }
 
 struct Broker {
-    dice: Dice,
+    dice: SplitMix,
     events: Vec<Owned>,
     /// Current id of the only topic.
     id: usize,
@@ -55,7 +38,7 @@ const GROUP: &str = "g";
 /// A history without violations.
 pub(crate) fn correct(seed: u64, steps: usize) -> Vec<Owned> {
     let mut broker = Broker {
-        dice: Dice::new(seed),
+        dice: SplitMix::new(seed),
         events: Vec::new(),
         id: 0,
         logs: vec![Log::default(); PARTITIONS],

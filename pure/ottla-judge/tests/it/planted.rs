@@ -1,9 +1,10 @@
 //! The judge finds every planted anomaly, and none in correct histories.
 
 use ottla_judge::{Event, What, judge, promises};
+use ottla_random::SplitMix;
 use proptest::prelude::*;
 
-use super::generate::{Dice, Owned, correct, history};
+use super::generate::{Owned, correct, history};
 
 const STEPS: usize = 250;
 
@@ -22,7 +23,7 @@ proptest! {
         let mut planted = 0;
         for promise in promises() {
             let mut events = correct(seed, STEPS);
-            if !plant(promise, &mut events, &mut Dice::new(at)) {
+            if !plant(promise, &mut events, &mut SplitMix::new(at)) {
                 continue;
             }
             planted += 1;
@@ -37,13 +38,13 @@ proptest! {
 fn every_anomaly_can_be_planted() {
     for promise in promises() {
         let found =
-            (0..50).any(|seed| plant(promise, &mut correct(seed, STEPS), &mut Dice::new(1)));
+            (0..50).any(|seed| plant(promise, &mut correct(seed, STEPS), &mut SplitMix::new(1)));
         assert!(found, "{promise}");
     }
 }
 
 /// Breaks one promise. Returns false if this history has no suitable event.
-fn plant(promise: &str, events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn plant(promise: &str, events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     match promise {
         "lost" => lose(events, dice),
         "one_value" => give_another_value(events, dice),
@@ -66,12 +67,12 @@ fn plant(promise: &str, events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
 }
 
 /// A random event for which `is` returns true.
-fn pick(events: &[Owned], dice: &mut Dice, is: impl Fn(&Owned) -> bool) -> Option<usize> {
+fn pick(events: &[Owned], dice: &mut SplitMix, is: impl Fn(&Owned) -> bool) -> Option<usize> {
     let places: Vec<_> = (0..events.len()).filter(|at| is(&events[*at])).collect();
     (!places.is_empty()).then(|| places[dice.below(places.len())])
 }
 
-fn insert(events: &mut Vec<Owned>, dice: &mut Dice, what: What<String>) -> bool {
+fn insert(events: &mut Vec<Owned>, dice: &mut SplitMix, what: What<String>) -> bool {
     let t = 1 + dice.below(events.len()) as u64;
     events.push(Event { t, who: "x".to_owned(), what });
     true
@@ -104,7 +105,7 @@ fn remove_last(events: &mut Vec<Owned>, is: impl Fn(&Owned, &str) -> bool) -> bo
     false
 }
 
-fn lose(events: &mut Vec<Owned>, _dice: &mut Dice) -> bool {
+fn lose(events: &mut Vec<Owned>, _dice: &mut SplitMix) -> bool {
     // A value with a duplicate is not lost if one copy is. A value without a known offset may have been deleted.
     remove_last(events, |event, v| {
         matches!(&event.what, What::Ack { v: acked, o, .. } if acked == v && *o >= 0)
@@ -112,13 +113,13 @@ fn lose(events: &mut Vec<Owned>, _dice: &mut Dice) -> bool {
     })
 }
 
-fn unread(events: &mut Vec<Owned>, _dice: &mut Dice) -> bool {
+fn unread(events: &mut Vec<Owned>, _dice: &mut SplitMix) -> bool {
     remove_last(events, |event, v| {
         matches!(&event.what, What::Read { v: read, .. } if read == v) && !v.starts_with("p3")
     })
 }
 
-fn give_another_value(events: &mut [Owned], dice: &mut Dice) -> bool {
+fn give_another_value(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     let read = |event: &Owned| matches!(event.what, What::Read { .. });
     let Some(at) = pick(events, dice, read) else { return false };
     let What::Read { at: place, o, v, .. } = events[at].what.clone() else { return false };
@@ -143,7 +144,7 @@ fn give_another_value(events: &mut [Owned], dice: &mut Dice) -> bool {
 }
 
 /// The closing read finds a record again, after another record of the same producer.
-fn append_again(events: &mut Vec<Owned>, dice: &mut Dice, is: impl Fn(&str) -> bool) -> bool {
+fn append_again(events: &mut Vec<Owned>, dice: &mut SplitMix, is: impl Fn(&str) -> bool) -> bool {
     let by = |v: &str| v.split(':').next().is_some_and(&is);
     let Some(at) =
         pick(events, dice, |event| matches!(&event.what, What::Final { v, .. } if by(v)))
@@ -178,13 +179,13 @@ fn append(events: &mut Vec<Owned>, topic: &str, id: &str, p: i32, v: &str) -> bo
     false
 }
 
-fn remove_final(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn remove_final(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let Some(at) = pick(events, dice, is_final) else { return false };
     events.remove(at);
     true
 }
 
-fn invent(events: &mut [Owned], dice: &mut Dice) -> bool {
+fn invent(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     let Some(at) = pick(events, dice, is_final) else { return false };
     if let What::Final { v, .. } = &mut events[at].what {
         v.push('\u{1}');
@@ -192,14 +193,14 @@ fn invent(events: &mut [Owned], dice: &mut Dice) -> bool {
     true
 }
 
-fn refuse(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn refuse(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let refused = |event: &Owned| matches!(event.what, What::Refused { .. });
     let Some(at) = pick(events, dice, refused) else { return false };
     let What::Refused { at: place, v } = events[at].what.clone() else { return false };
     append(events, &place.topic, &place.id, place.p, &v)
 }
 
-fn swap_reads(events: &mut [Owned], dice: &mut Dice) -> bool {
+fn swap_reads(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     let reads = |at: usize| match &events[at].what {
         What::Read { at: place, o, .. } => Some((events[at].who.clone(), place.clone(), *o)),
         _ => None,
@@ -227,7 +228,7 @@ fn swap_reads(events: &mut [Owned], dice: &mut Dice) -> bool {
     true
 }
 
-fn go_back(events: &mut [Owned], dice: &mut Dice) -> bool {
+fn go_back(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     let asked = |event: &Owned| matches!(event.what, What::Committed { o, .. } if o >= 0);
     let Some(at) = pick(events, dice, asked) else { return false };
     if let What::Committed { o, .. } = &mut events[at].what {
@@ -236,7 +237,7 @@ fn go_back(events: &mut [Owned], dice: &mut Dice) -> bool {
     true
 }
 
-fn own_twice(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn own_twice(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let assigned = |event: &Owned| matches!(event.what, What::Assign { .. });
     let Some(at) = pick(events, dice, assigned) else { return false };
     let mut what = events[at].what.clone();
@@ -247,7 +248,7 @@ fn own_twice(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
 }
 
 /// The closing read lacks one of the two records of a transaction.
-fn halve(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn halve(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let is_half =
         |event: &Owned| matches!(&event.what, What::Final { at, .. } if at.topic == "ledger");
     let Some(at) = pick(events, dice, is_half) else { return false };
@@ -256,7 +257,7 @@ fn halve(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
 }
 
 /// A client commits an offset of a partition that another one owns.
-fn commit_late(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn commit_late(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let committed = |event: &Owned| matches!(event.what, What::Commit { .. });
     let Some(at) = pick(events, dice, committed) else { return false };
     let What::Commit { group, at, o } = events[at].what.clone() else { return false };
@@ -268,7 +269,7 @@ fn commit_late(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
     true
 }
 
-fn return_deleted(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
+fn return_deleted(events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     let last = events.iter().rev().find_map(|event| match &event.what {
         What::End { at, .. } => Some(at.clone()),
         _ => None,
@@ -285,7 +286,7 @@ fn return_deleted(events: &mut Vec<Owned>, dice: &mut Dice) -> bool {
     append(events, &now.topic, &now.id, now.p, &v)
 }
 
-fn undelete(events: &mut [Owned], dice: &mut Dice) -> bool {
+fn undelete(events: &mut [Owned], dice: &mut SplitMix) -> bool {
     let deleted: Vec<_> = events
         .iter()
         .filter_map(|event| match &event.what {

@@ -6,12 +6,12 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_request::PartitionData as AskedPartition;
 use ottla_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use ottla_protocol::private_fields::LeadershipOffer;
 
 use super::heartbeat;
 use super::leaders::{Leaders, TopicRules};
 use super::partition_change::PartitionChange;
 use super::{ControllerDecision, ControllerReply, ControllerSoftState};
-use crate::hand_over::LeadershipOffer;
 use crate::image::{
     BrokerRegistration, MetadataImage, NO_LEADER_CHANGE, PartitionId, PartitionRegistration,
     RECOVERED, RECOVERING,
@@ -107,7 +107,7 @@ fn decide(
         .election_by_rules()
         .isr(members.iter().map(|member| member.id).collect())
         .leader_recovery_state(wanted.leader_recovery_state);
-    if let Some(offer) = LeadershipOffer::read(&wanted.unknown_tagged_fields) {
+    if let Some(offer) = LeadershipOffer::among(&wanted.unknown_tagged_fields) {
         change = change.hand_over(offer, &leaders);
     }
     let Some(change) = change.build(&leaders) else { return Ok(partition.clone()) };

@@ -2,6 +2,7 @@
 //! metadata has gone back in time, and its ISRs are out of date too. The log knows better (ADR 28).
 
 use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_protocol::private_fields::LaterLog;
 use ottla_protocol::{RawTaggedField, Uuid};
 
 use super::updates::UpdateProgress;
@@ -11,10 +12,6 @@ use crate::snapshot;
 
 /// Clients and other replicas may know epochs that the log does not have. Far more than pass without a record.
 pub const EPOCHS_SKIPPED: i32 = 1000;
-/// Ottla's own tagged field of BrokerRegistration. Kafka's controller ignores it.
-const TAG: u32 = 10_002;
-/// Topic id, partition index and leader epoch.
-const ENTRY_BYTES: usize = 24;
 
 /// The tagged field for the logs that are later than `image`, or unknown to it. `logs` has the last leader epoch of
 /// each. The image may be old: the controller compares again.
@@ -22,30 +19,23 @@ pub fn report_later_logs(
     image: &MetadataImage,
     logs: impl Iterator<Item = (PartitionId, i32)>,
 ) -> Option<RawTaggedField> {
-    let mut data = Vec::new();
-    for (id, epoch) in logs {
-        let known = image.topics.partition(id.topic_id, id.partition);
-        if epoch > known.map_or(0, |known| known.leader_epoch) {
-            data.extend(id.topic_id.0);
-            data.extend(id.partition.to_be_bytes());
-            data.extend(epoch.to_be_bytes());
+    let mut later = Vec::new();
+    for (PartitionId { topic_id, partition }, leader_epoch) in logs {
+        let known = image.topics.partition(topic_id, partition);
+        if leader_epoch > known.map_or(0, |known| known.leader_epoch) {
+            later.push(LaterLog { topic_id, partition, leader_epoch });
         }
     }
-    (!data.is_empty()).then(|| RawTaggedField { tag: TAG, data: data.into() })
+    (!later.is_empty()).then(|| LaterLog::field(&later))
 }
 
 /// The logs that a registration reports, in order, each partition once.
 pub(super) fn reported(request: &BrokerRegistrationRequest) -> Vec<(PartitionId, i32)> {
-    let Some(field) = request.unknown_tagged_fields.iter().find(|field| field.tag == TAG) else {
-        return Vec::new();
+    let later = LaterLog::among(&request.unknown_tagged_fields).unwrap_or_default();
+    let entry = |LaterLog { topic_id, partition, leader_epoch }| {
+        (PartitionId { topic_id, partition }, leader_epoch)
     };
-    let entry = |bytes: &[u8]| {
-        let (topic_id, rest) = bytes.split_first_chunk()?;
-        let (partition, epoch) = (rest.first_chunk()?, rest.last_chunk()?);
-        let partition = i32::from_be_bytes(*partition);
-        Some((PartitionId { topic_id: Uuid(*topic_id), partition }, i32::from_be_bytes(*epoch)))
-    };
-    let mut logs: Vec<_> = field.data.chunks_exact(ENTRY_BYTES).filter_map(entry).collect();
+    let mut logs: Vec<_> = later.into_iter().map(entry).collect();
     logs.sort_unstable();
     logs.dedup_by_key(|(id, _)| *id);
     logs

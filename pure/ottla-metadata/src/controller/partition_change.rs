@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::PartitionChangeRecord;
+use ottla_protocol::private_fields::LeadershipOffer;
 
 use super::after_crash;
 use super::leaders::{Leaders, TopicRules};
 use super::most_data::{self, Among, Winner};
 use super::reassignment;
-use crate::hand_over::LeadershipOffer;
 use crate::image::{
     NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionId, PartitionRegistration, RECOVERING,
 };

@@ -7,7 +7,8 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::RegisterBrokerRecord;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
-use ottla_protocol::{ErrorCode, RawTaggedField, Str};
+use ottla_protocol::private_fields::BrokerCrashed;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::refusal::Refusal;
 use super::updates::{self, Movement, UpdateProgress};
@@ -19,8 +20,6 @@ use crate::record::MetadataRecord;
 
 /// First version in which brokers send the epoch of their last clean shutdown (KIP-966).
 const VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
-/// Far above the tags that Kafka gives out.
-const CRASHED_TAG: u32 = 10_000;
 
 /// A registration request with its version.
 pub(super) struct RegistrationCommand {
@@ -59,7 +58,7 @@ pub(super) fn register(
     // As in Kafka, the broker's epoch is the offset of its registration.
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
-    let has_crashed = request.unknown_tagged_fields.contains(&crashed_field());
+    let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
     // The node that was decommissioned has left, and these disks know nothing of it.
     let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
@@ -86,15 +85,10 @@ pub(super) fn register(
     ControllerDecision { records, reply: ControllerReply::Registered { broker_epoch } }
 }
 
-/// The field with which a broker says that its disk knows nothing of a stop. Apache Kafka ignores it.
-pub fn crashed_field() -> RawTaggedField {
-    RawTaggedField { tag: CRASHED_TAG, data: Default::default() }
-}
-
 /// Whether the disks of the new process are those of the registered one, at its end. A disk that knows nothing of a
 /// stop that the broker has asked for is a backup.
 fn has_all_records(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
-    let has_crashed = request.unknown_tagged_fields.contains(&crashed_field());
+    let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
     existing.epoch == request.previous_broker_epoch
         && !(has_crashed && existing.in_controlled_shutdown)
 }

@@ -1,6 +1,6 @@
 //! The part of a report that shows where two logs differ, and which side of the difference was committed.
 
-use bytes::{Buf, BufMut};
+use ottla_protocol::private_fields::{EarlierEpoch, ReportedHistory};
 
 /// Number of epochs in a report before that of the last record. They only matter if none of their records is known to
 /// be committed, so more are rare.
@@ -32,8 +32,6 @@ pub enum LogStanding {
 }
 
 impl LogHistory {
-    pub(super) const BYTES: usize = 17 + 12 * EARLIER_EPOCHS;
-
     /// `epochs` has each epoch of the log with its first offset, oldest first.
     pub fn new(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> Self {
         let below = |offset| &epochs[..epochs.partition_point(|(_, start)| *start < offset)];
@@ -64,29 +62,27 @@ impl LogHistory {
         floor.is_some_and(|(known, end)| *known < epoch || *end <= offset)
     }
 
-    pub(super) fn write(&self, data: &mut Vec<u8>) {
-        data.put_i64(self.high_watermark);
-        data.put_i32(self.committed_epoch);
-        data.put_i32(self.newest_epoch);
-        data.put_u8(self.standing as u8);
-        for (epoch, end) in self.earlier {
-            data.put_i32(epoch);
-            data.put_i64(end);
+    pub(super) fn reported(self) -> ReportedHistory {
+        ReportedHistory {
+            high_watermark: self.high_watermark,
+            committed_epoch: self.committed_epoch,
+            newest_epoch: self.newest_epoch,
+            standing: self.standing as i8,
+            earlier: self.earlier.map(|(epoch, end)| EarlierEpoch { epoch, end }),
         }
     }
 
-    /// Reads [`Self::BYTES`] bytes.
-    pub(super) fn read(mut bytes: &[u8]) -> Self {
+    pub(super) fn of_reported(reported: ReportedHistory) -> Self {
         Self {
-            high_watermark: bytes.get_i64(),
-            committed_epoch: bytes.get_i32(),
-            newest_epoch: bytes.get_i32(),
-            standing: match bytes.get_u8() {
+            high_watermark: reported.high_watermark,
+            committed_epoch: reported.committed_epoch,
+            newest_epoch: reported.newest_epoch,
+            standing: match reported.standing {
                 0 => LogStanding::Valid,
                 2 => LogStanding::PassedOver,
                 _ => LogStanding::Unknown,
             },
-            earlier: std::array::from_fn(|_| (bytes.get_i32(), bytes.get_i64())),
+            earlier: reported.earlier.map(|earlier| (earlier.epoch, earlier.end)),
         }
     }
 }

@@ -1,20 +1,21 @@
 //! Seeded random values for tests: the same seed gives the same message on every machine.
 
 use bytes::Bytes;
+use ottla_random::SplitMix;
 
 /// Arrays at a greater depth are kept short, so that messages stay small.
 const DEEP: u32 = 2;
 
 #[derive(Debug, Clone)]
 pub struct Random {
-    state: u64,
+    numbers: SplitMix,
     depth: u32,
     with_records: bool,
 }
 
 impl Random {
     pub fn new(seed: u64) -> Self {
-        Self { state: seed, depth: 0, with_records: true }
+        Self { numbers: SplitMix::new(seed), depth: 0, with_records: true }
     }
 
     /// Leaves fields of type `records` null, because Kafka's JSON cannot contain them.
@@ -22,17 +23,13 @@ impl Random {
         Self { with_records: false, ..Self::new(seed) }
     }
 
-    /// The next number of the sequence (SplitMix64).
+    /// The next number of the sequence.
     pub fn next_u64(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
+        self.numbers.next_u64()
     }
 
     pub fn below(&mut self, limit: usize) -> usize {
-        (self.next_u64() % limit.max(1) as u64) as usize
+        self.numbers.below(limit)
     }
 
     /// Returns true with a probability of 1 in `one_in`.

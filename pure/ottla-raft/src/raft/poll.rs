@@ -180,7 +180,7 @@ impl Raft {
         if count == 0 {
             return;
         }
-        let Ok(chosen) = usize::try_from(self.random.below(count)) else { return };
+        let Ok(chosen) = usize::try_from(self.random.below_i64(count)) else { return };
         let (id, endpoint) = known.swap_remove(chosen);
         let request = self.fetch_request();
         self.send_to(now_ms, id, endpoint, request, out);

@@ -243,7 +243,7 @@ impl Raft {
     /// The random part keeps two voters from starting elections at the same time again and again.
     pub(super) fn election_due(&mut self, now_ms: i64) -> i64 {
         let timeout_ms = self.settings.election_timeout_ms;
-        now_ms + timeout_ms + self.random.below(timeout_ms)
+        now_ms + timeout_ms + self.random.below_i64(timeout_ms)
     }
 
     /// Followers miss their leader at the same moment. The random part keeps them from starting elections
@@ -251,7 +251,7 @@ impl Raft {
     /// than configured.
     pub(super) fn fetch_due(&mut self, now_ms: i64) -> i64 {
         let timeout_ms = self.settings.fetch_timeout_ms;
-        now_ms + timeout_ms - self.random.below((timeout_ms / 4).max(1))
+        now_ms + timeout_ms - self.random.below_i64((timeout_ms / 4).max(1))
     }
 
     pub(super) fn other_voters(&self) -> Vec<NodeId> {

@@ -131,19 +131,19 @@ fn lost_disks_never_change_committed_records() {
         world.may_lose_disks = true;
         world.run(3_000);
         world.faults = Faults {
-            one_lost_in: [5, 20, 100, i64::MAX][(seed % 4) as usize],
-            one_doubled_in: [5, 50, i64::MAX][(seed % 3) as usize],
+            one_lost_in: [5, 20, 100, usize::MAX][(seed % 4) as usize],
+            one_doubled_in: [5, 50, usize::MAX][(seed % 3) as usize],
             delay_ms: [2, 20, 400][(seed / 3 % 3) as usize],
             sync_ms: [1, 10, 300][(seed / 9 % 3) as usize],
         };
         for _ in 0..60 {
-            let any = NodeId(1 + world.dice.below(3) as i32);
+            let any = NodeId(1 + world.dice.below_i64(3) as i32);
             let others_keep =
                 world.nodes.iter().any(|(id, node)| *id != any && node.disk.synced > 0);
-            match world.dice.below(6) {
+            match world.dice.below_i64(6) {
                 0 => world.crash(any),
                 1 if others_keep => world.lose_disk(any),
-                2 => drop(world.cut.insert((any, NodeId(1 + world.dice.below(3) as i32)))),
+                2 => drop(world.cut.insert((any, NodeId(1 + world.dice.below_i64(3) as i32)))),
                 3 => world.cut.clear(),
                 _ => {}
             }
@@ -153,10 +153,10 @@ fn lost_disks_never_change_committed_records() {
                 }
             }
             if let Some(leader) = world.leader() {
-                let count = 1 + world.dice.below(5);
+                let count = 1 + world.dice.below_i64(5);
                 world.propose(leader, count);
             }
-            let for_ms = 1 + world.dice.below(1_500);
+            let for_ms = 1 + world.dice.below_i64(1_500);
             world.run(for_ms);
         }
     }

@@ -34,7 +34,7 @@ fn the_voters_replace_a_leader_that_is_gone_at_once_and_without_a_split_vote() {
         }
         // Some have the last records, and others do not.
         world.propose(leader, 3);
-        let for_ms = world.dice.below(6);
+        let for_ms = world.dice.below_i64(6);
         world.run(for_ms);
         world.crash(leader);
         // A connection delivers the leader's last answers before it breaks.
@@ -42,7 +42,7 @@ fn the_voters_replace_a_leader_that_is_gone_at_once_and_without_a_split_vote() {
         for id in &others {
             world.miss_leader(*id);
             // They do not learn of it at the same time, least of all on busy machines.
-            let later_ms = world.dice.below(if seed % 3 == 0 { 60 } else { 4 });
+            let later_ms = world.dice.below_i64(if seed % 3 == 0 { 60 } else { 4 });
             world.run(later_ms);
         }
         // Each failed attempt to connect reports it again.

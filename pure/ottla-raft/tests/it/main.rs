@@ -4,7 +4,6 @@
 
 #![allow(clippy::unwrap_used)] // A failed unwrap fails the test.
 #![allow(clippy::disallowed_macros)] // Tests may print.
-mod dice;
 mod disk;
 mod forgotten;
 mod founding;

@@ -39,14 +39,14 @@ impl Schedule {
         let seed = self.seed;
         let mut world = World::new(seed, self.voters, self.observers, QUIET);
         world.faults = Faults {
-            one_lost_in: [5, 20, 100, i64::MAX][(seed % 4) as usize],
-            one_doubled_in: [5, 50, i64::MAX][(seed % 3) as usize],
+            one_lost_in: [5, 20, 100, usize::MAX][(seed % 4) as usize],
+            one_doubled_in: [5, 50, usize::MAX][(seed % 3) as usize],
             delay_ms: [2, 20, 400][(seed / 3 % 3) as usize],
             sync_ms: [1, 10, 300][(seed / 9 % 3) as usize],
         };
         for _ in 0..60 {
             self.disturb(&mut world);
-            let for_ms = 1 + world.dice.below(800);
+            let for_ms = 1 + world.dice.below_i64(800);
             world.run(for_ms);
         }
         self.heal(&mut world);
@@ -54,11 +54,11 @@ impl Schedule {
 
     fn disturb(&self, world: &mut World) {
         let all = i64::from(self.voters + self.observers);
-        let any = NodeId(1 + world.dice.below(all) as i32);
-        match world.dice.below(10) {
+        let any = NodeId(1 + world.dice.below_i64(all) as i32);
+        match world.dice.below_i64(10) {
             0 => world.crash(any),
             1 => (1..=self.voters).for_each(|id| world.crash(NodeId(id))),
-            2 => drop(world.cut.insert((any, NodeId(1 + world.dice.below(all) as i32)))),
+            2 => drop(world.cut.insert((any, NodeId(1 + world.dice.below_i64(all) as i32)))),
             3 => isolate(world, any, all as i32),
             4 => world.cut.clear(),
             5 => world.snapshot(any),
@@ -71,9 +71,9 @@ impl Schedule {
                 world.start(NodeId(id));
             }
         }
-        for _ in 0..world.dice.below(4) {
+        for _ in 0..world.dice.below_i64(4) {
             let through = world.leader().unwrap_or(any);
-            let count = 1 + world.dice.below(5);
+            let count = 1 + world.dice.below_i64(5);
             world.propose(through, count);
         }
     }

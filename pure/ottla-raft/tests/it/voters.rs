@@ -241,15 +241,15 @@ fn guarantees_hold_while_voters_change() {
     for seed in 30_000..30_100 {
         let mut world = World::dynamic(seed, 1 + (seed % 3) as i32, 3, QUIET);
         world.faults = Faults {
-            one_lost_in: [10, 50, i64::MAX][(seed % 3) as usize],
-            one_doubled_in: [10, i64::MAX][(seed % 2) as usize],
+            one_lost_in: [10, 50, usize::MAX][(seed % 3) as usize],
+            one_doubled_in: [10, usize::MAX][(seed % 2) as usize],
             delay_ms: [2, 20, 200][(seed / 3 % 3) as usize],
             sync_ms: [1, 10, 100][(seed / 9 % 3) as usize],
         };
         let all = world.nodes.len() as i64;
         for _ in 0..60 {
             disturb(&mut world, all);
-            let for_ms = 1 + world.dice.below(800);
+            let for_ms = 1 + world.dice.below_i64(800);
             world.run(for_ms);
         }
         heal(&mut world, seed);
@@ -257,9 +257,9 @@ fn guarantees_hold_while_voters_change() {
 }
 
 fn disturb(world: &mut World, all: i64) {
-    let any = NodeId(1 + world.dice.below(all) as i32);
-    let other = NodeId(1 + world.dice.below(all) as i32);
-    match world.dice.below(12) {
+    let any = NodeId(1 + world.dice.below_i64(all) as i32);
+    let other = NodeId(1 + world.dice.below_i64(all) as i32);
+    match world.dice.below_i64(12) {
         0 => world.crash(any),
         1 => drop(world.cut.insert((any, other))),
         2 => world.cut.clear(),
@@ -280,9 +280,9 @@ fn disturb(world: &mut World, all: i64) {
             world.start(id);
         }
     }
-    for _ in 0..world.dice.below(3) {
+    for _ in 0..world.dice.below_i64(3) {
         let through = world.leader().unwrap_or(any);
-        let count = 1 + world.dice.below(4);
+        let count = 1 + world.dice.below_i64(4);
         world.propose(through, count);
     }
 }

@@ -10,8 +10,8 @@ use ottla_raft::{
     Endpoint, FetchReply, NodeId, OffsetAndEpoch, QuorumSettings, Raft, RaftAction, RaftEvent,
     RaftStart, RaftToken, ReadFrom, ReplicaKey, RoleName, Voter, VoterSet,
 };
+use ottla_random::SplitMix;
 
-use crate::dice::Dice;
 use crate::disk::{Disk, Entry, MARK, SETS};
 use crate::promises::Promises;
 
@@ -64,14 +64,14 @@ pub(crate) struct Node {
 /// Rates of faults, and delays.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Faults {
-    pub(crate) one_lost_in: i64,
-    pub(crate) one_doubled_in: i64,
+    pub(crate) one_lost_in: usize,
+    pub(crate) one_doubled_in: usize,
     pub(crate) delay_ms: i64,
     pub(crate) sync_ms: i64,
 }
 
 pub(crate) struct World {
-    pub(crate) dice: Dice,
+    pub(crate) dice: SplitMix,
     pub(crate) now_ms: i64,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     /// Voters of the configuration, or of the format if `is_dynamic`.
@@ -101,7 +101,7 @@ pub(crate) struct World {
 }
 
 pub(crate) const QUIET: Faults =
-    Faults { one_lost_in: i64::MAX, one_doubled_in: i64::MAX, delay_ms: 2, sync_ms: 2 };
+    Faults { one_lost_in: usize::MAX, one_doubled_in: usize::MAX, delay_ms: 2, sync_ms: 2 };
 
 pub(crate) fn key(id: NodeId) -> ReplicaKey {
     ReplicaKey::new(id, Uuid::from_u128(1000 + id.0 as u128))
@@ -143,7 +143,7 @@ impl World {
 
     fn empty(seed: u64, faults: Faults) -> Self {
         Self {
-            dice: Dice(seed),
+            dice: SplitMix::new(seed),
             now_ms: 0,
             nodes: BTreeMap::new(),
             voters: VoterSet::default(),
@@ -188,7 +188,7 @@ impl World {
             log: node.disk.view(),
             committed: node.disk.start,
             given_up: self.given_up.clone(),
-            seed: self.dice.roll(),
+            seed: self.dice.next_u64(),
         };
         let mut actions = Vec::new();
         let raft = Raft::new(self.now_ms, start, &mut actions);
@@ -235,7 +235,7 @@ impl World {
     }
 
     pub(crate) fn crash(&mut self, id: NodeId) {
-        let survives = self.dice.below(4);
+        let survives = self.dice.below_i64(4);
         let node = self.nodes.get_mut(&id).unwrap();
         node.raft = None;
         node.known_leader = None;
@@ -403,7 +403,7 @@ impl World {
             RaftAction::Committed { high_watermark } => {
                 let generation = node.generation;
                 self.promises.commits(id, high_watermark, &self.nodes[&id].disk);
-                let delay_ms = self.dice.below(self.faults.sync_ms);
+                let delay_ms = self.dice.below_i64(self.faults.sync_ms);
                 let message = Message::Applied { node: id, generation, offset: high_watermark };
                 self.post(message, delay_ms);
             }
@@ -456,7 +456,7 @@ impl World {
             let piece = SnapshotAnswer { answer, snapshot, size, position, bytes };
             return QuorumResponse::FetchSnapshot(piece);
         }
-        let limit = 1 + usize::try_from(self.dice.below(8)).unwrap();
+        let limit = 1 + self.dice.below(8);
         let mut batches = match read {
             Some(ReadFrom::Log { offset, .. }) => disk.read(offset, limit),
             _ => Vec::new(),
@@ -484,7 +484,7 @@ impl World {
         let end = node.disk.end();
         let at = OffsetAndEpoch::new(end, node.disk.epoch_before(end));
         let message = Message::Synced { node: id, generation: node.generation, at };
-        let delay_ms = 1 + self.dice.below(self.faults.sync_ms);
+        let delay_ms = 1 + self.dice.below_i64(self.faults.sync_ms);
         self.post(message, delay_ms);
     }
 
@@ -494,7 +494,7 @@ impl World {
         }
         let copies = if self.dice.one_in(self.faults.one_doubled_in) { 2 } else { 1 };
         for _ in 0..copies {
-            let delay_ms = 1 + self.dice.below(self.faults.delay_ms);
+            let delay_ms = 1 + self.dice.below_i64(self.faults.delay_ms);
             self.post(message.clone(), delay_ms);
         }
     }

@@ -1,11 +1,11 @@
 //! Simulated cluster: nodes, messages in flight, the clock, and the committed records.
 
+use ottla_random::SplitMix;
 use ottla_replica::leader::{self, Proposal};
 
 use crate::controller::{Controller, Ruling};
 use crate::log::{Log, Record};
 use crate::node::{FetchRequest, FetchResponse, LAG_MS, Node, Role};
-use crate::random::Random;
 
 enum Message {
     Fetch(FetchRequest),
@@ -16,7 +16,7 @@ enum Message {
 
 pub(crate) struct Cluster {
     seed: u64,
-    random: Random,
+    random: SplitMix,
     now_ms: i64,
     min_insync: usize,
     nodes: Vec<Node>,
@@ -30,7 +30,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(seed: u64) -> Cluster {
-        let mut random = Random::new(seed);
+        let mut random = SplitMix::new(seed);
         let count = 3 + random.below(3);
         let min_insync = 1 + random.below(2);
         let nodes = (0..count).map(|id| Node::new(id as i32, id as i64)).collect();

@@ -8,7 +8,6 @@ mod controller;
 mod log;
 mod model;
 mod node;
-mod random;
 
 use cluster::Cluster;
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientOptions, NodeBuild};
+use ottla_client::ClientOptions;
 use ottla_config::HostPort;
 use ottla_config::secured::PeerListener;
 use ottla_env::Env;
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::DescribeClusterRequest;
+use ottla_protocol::private_fields::{BuildName, ControllerBuild};
 use tokio::sync::mpsc;
 
 use crate::node::Node;
@@ -29,11 +30,13 @@ pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> RawTaggedField {
             continue;
         };
         let address = HostPort { host: at.host.to_string(), port: at.port }.to_string();
-        let (asker, tell, id) = (Arc::clone(node), tell.clone(), controller.id);
+        let asker = Arc::clone(node);
+        let tell = tell.clone();
+        let node_id = controller.id;
         drop(node.env.spawn("controller's build", async move {
             if let Ok(Some(build)) = asker.env.timeout(ASK_MAX, ask(&asker, &address)).await {
                 // Sending fails if the client has gone.
-                let _late = tell.send((id, build)).await;
+                let _late = tell.send(ControllerBuild { node_id, build }).await;
             }
         }));
     }
@@ -42,17 +45,17 @@ pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> RawTaggedField {
     while let Some(build) = answers.recv().await {
         builds.push(build);
     }
-    NodeBuild::controllers_field(&builds)
+    ControllerBuild::field(&builds)
 }
 
-async fn ask<E: Env>(node: &Node<E>, address: &str) -> Option<NodeBuild> {
+async fn ask<E: Env>(node: &Node<E>, address: &str) -> Option<BuildName> {
     let options = ClientOptions::new(address);
     let opened = node.config.keyring().connect(&node.env, PeerRole::Controller, address, &options);
     let connection = opened.await.ok()?;
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
-        unknown_tagged_fields: vec![NodeBuild::question()],
+        unknown_tagged_fields: vec![BuildName::question()],
         ..DescribeClusterRequest::default()
     };
-    NodeBuild::among(&connection.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
+    BuildName::among(&connection.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
 }

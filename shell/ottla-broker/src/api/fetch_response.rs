@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use ottla_env::File;
+use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Str, Uuid};
 use smallvec::SmallVec;
 
@@ -231,7 +232,7 @@ impl<F: File> FetchResponseWriter<F> {
                 gap_field::write(e, &fetched.gaps);
             }
             if let Some(offset) = fetched.purged_end {
-                gap_field::write_purged_end(e, offset);
+                PurgedEnd::write(offset, e);
             }
         }
         Ok(())

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_client::share::additions::LeaseField;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::acl::AclResourceType;
+use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 use ottla_queue::{
     AckRange, LockHolder, QueueRefusal, SessionPartition, ShareSessionKey, ShareTurn,

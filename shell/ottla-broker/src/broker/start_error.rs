@@ -1,9 +1,9 @@
 //! The reasons why a node does not start.
 
 use ottla_config::ConfigError;
+use ottla_quorum::RaftStartError;
 
 use crate::drivers::lifecycle::LifecycleError;
-use crate::drivers::raft::RaftStartError;
 use crate::founding::FormatError;
 use crate::log::OpenError;
 

@@ -8,6 +8,7 @@ use ottla_env::{Env, Task};
 use ottla_metadata::authorizer::Authorizer;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
+use ottla_quorum::RaftDriver;
 
 use super::StartError;
 use crate::drivers::NodeHandles;
@@ -23,7 +24,7 @@ use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::moves::MoveDriver;
 use crate::drivers::producer_ids::ProducerIds;
 use crate::drivers::queues::QueueDriver;
-use crate::drivers::raft::RaftDriver;
+use crate::drivers::quorum_host::HostingNode;
 use crate::drivers::replica::ReplicaDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::DataDirs;
@@ -53,7 +54,9 @@ pub(super) async fn create_parts<E: Env>(
     let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
     let node_wide = ReplicaContext::new(env.clone(), identity.node_id, config.clone());
     let partitions = PartitionRegistry::new(data_dirs.clone(), node_wide);
-    let raft = RaftDriver::open(&handles, bound, founds_quorum).await;
+    let host = Arc::new(HostingNode::new(&handles));
+    let main = data_dirs.main().clone();
+    let raft = RaftDriver::open(env.clone(), &config.get(), main, host, bound, founds_quorum).await;
     let raft = raft.map_err(|error| StartError::Raft(error.advised(env.disk())))?;
     let replica = ReplicaDriver::new(&handles, Arc::clone(&partitions));
     let metadata = MetadataDriver::new(&handles, Arc::clone(&raft), Arc::clone(&replica));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, ConfigError};
-use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task};
+use ottla_env::{Disk as _, Env, File as _, OpenOptions, Task, WarningPause};
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::topic_name;
 use ottla_protocol::Str;
@@ -16,7 +16,6 @@ use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
-use super::warning_pause::WarningPause;
 use crate::partition::registry::PartitionRegistry;
 use crate::security::audit::{AuditDestination, AuditLog, AuditQueue};
 

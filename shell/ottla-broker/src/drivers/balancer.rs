@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_balance::{BalancePace, BalanceReport, Balancer, BrokerLoad};
 use ottla_config::BalanceMode;
 use ottla_env::{Env, Task};
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::messages::DescribeLogDirsRequest;
 
+use super::NodeHandles;
 use super::controller::ControllerDriver;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
-use super::{NodeHandles, together};
 use crate::identity::ConfigCell;
 
 mod begin;
@@ -150,7 +151,7 @@ impl<E: Env> BalancerDriver<E> {
     /// The reports of the unfenced brokers, and a sentence for each that gave none.
     async fn loads(&self) -> (BTreeMap<i32, BrokerLoad>, Vec<String>) {
         let ids: Vec<i32> = self.metadata.image().live_brokers().map(|broker| broker.id).collect();
-        let answers = together::all(ids.clone().into_iter().map(|id| self.load(id))).await;
+        let answers = join_all(ids.clone().into_iter().map(|id| self.load(id))).await;
         let (mut loads, mut failures) = (BTreeMap::new(), Vec::new());
         for (id, answer) in ids.into_iter().zip(answers) {
             match answer {

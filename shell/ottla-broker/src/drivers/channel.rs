@@ -12,11 +12,11 @@ use ottla_env::{Env, MonoTime};
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_protocol::messages::{BrokerRegistrationRequest, EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::{ErrorCode, Message as _, Request};
+use ottla_quorum::{QuorumView, RaftDriver};
 
 use super::NodeHandles;
 use super::controller::{ControllerDriver, ControllerRequest};
 use super::metadata::MetadataDriver;
-use super::raft::{QuorumView, RaftDriver};
 use crate::identity::{ConfigCell, NodeIdentity};
 
 mod line;

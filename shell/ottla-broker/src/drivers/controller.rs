@@ -13,12 +13,12 @@ use ottla_env::{Env, Task};
 use ottla_metadata::controller::{ControllerCommand, ControllerReply, Refusal};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Request};
+use ottla_quorum::RaftDriver;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::NodeHandles;
 use super::metadata::MetadataDriver;
-use super::raft::RaftDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::meters::NodeMeters;
 

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::Connection;
 use ottla_config::BrokerConfig;
 use ottla_coordinator::{CoordinatorMachine, RequestToken};
-use ottla_env::{Env, Task};
+use ottla_env::{Env, Task, WarningPause};
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::records::Compression;
@@ -17,11 +18,10 @@ use ottla_protocol::{ErrorCode, Request, Str};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
-use crate::drivers::warning_pause::WarningPause;
-use crate::drivers::{NodeHandles, together};
 use crate::identity::ConfigCell;
 use crate::log::{DataDirs, LogConfig, TransactionRule};
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
@@ -200,7 +200,7 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
                 .await
                 .is_some_and(|connection| connection.version_of::<R>().is_ok())
         };
-        together::all(others.into_iter().map(serves)).await.into_iter().all(|serves| serves)
+        join_all(others.into_iter().map(serves)).await.into_iter().all(|serves| serves)
     }
 
     /// Answers all delayed requests with an error and rejects new ones.

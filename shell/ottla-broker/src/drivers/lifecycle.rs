@@ -9,12 +9,12 @@ use std::time::Duration;
 use ottla_config::FlushMode;
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::ErrorCode;
+use ottla_quorum::RaftDriver;
 use tokio::sync::watch;
 
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::{MetadataDriver, MetadataError};
-use super::raft::RaftDriver;
 use crate::identity::{ConfigCell, NodeIdentity};
 use crate::log::{DataDirs, RunStage};
 

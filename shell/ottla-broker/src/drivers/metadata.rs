@@ -14,10 +14,10 @@ use ottla_metadata::controller::Controller;
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, batches};
+use ottla_quorum::RaftDriver;
 use tokio::sync::{Mutex, watch};
 
 use super::NodeHandles;
-use super::raft::RaftDriver;
 use super::replica::ReplicaDriver;
 use crate::identity::ConfigCell;
 use crate::meters::NodeMeters;

@@ -11,13 +11,7 @@ use crate::meters::NodeMeters;
 
 mod patient_read;
 
-mod warning_pause;
-
-mod probe;
-
-pub(crate) mod together;
-
-pub(crate) mod raft;
+pub(crate) mod quorum_host;
 
 pub(crate) mod fetchers;
 

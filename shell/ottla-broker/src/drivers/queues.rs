@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ottla_coordinator::ShareStateKey;
-use ottla_env::{Env, MonoTime, Task};
+use ottla_env::{Env, MonoTime, Task, WarningPause};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::{
     QueueCounts, QueueRefusal, QueueTotals, SessionPartition, ShareSessionKey, ShareSessionTable,
@@ -24,7 +24,6 @@ use super::coordinators::Coordinators;
 use super::metadata::MetadataDriver;
 use super::producer::NodeProducer;
 use super::share_state::link::ShareStateLink;
-use super::warning_pause::WarningPause;
 use crate::identity::ConfigCell;
 use crate::meters::Counter;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};

@@ -10,7 +10,7 @@ use ottla_coordinator::share_state::wire::StateAnswers;
 use ottla_coordinator::{
     GroupReply, GroupShard, JobStamp, RequestToken, ShardCommand, ShareStateKey, StateOperation,
 };
-use ottla_env::Env;
+use ottla_env::{Env, WarningPause};
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use tokio::sync::oneshot;
@@ -18,7 +18,6 @@ use tokio::sync::oneshot;
 use crate::drivers::coordinator::LiveShard;
 use crate::drivers::groups::GroupCoordinator;
 use crate::drivers::share_state::link::ShareStateLink;
-use crate::drivers::warning_pause::WarningPause;
 use crate::log::TransactionRule;
 
 /// A command that needs a job waits this long for the group's last one, and asks again after each pause.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::Connection;
 use ottla_config::BrokerConfig;
 use ottla_coordinator::share_state::wire::{ShareStateRequest, StateAnswers};
@@ -19,7 +20,6 @@ use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::drivers::coordinator::{CoordinatedTopic, CoordinatorDriver, LiveShard};
-use crate::drivers::together;
 use crate::log::{LogConfig, TransactionRule};
 
 pub(crate) mod prune;
@@ -139,7 +139,7 @@ impl<E: Env> ShareCoordinator<E> {
             places.into_iter().zip(answers)
         });
         let mut answers = StateAnswers::new();
-        for (place, answer) in together::all(asks).await.into_iter().flatten() {
+        for (place, answer) in join_all(asks).await.into_iter().flatten() {
             if answers.get(&place).is_none_or(Result::is_ok) {
                 answers.insert(place, answer);
             }

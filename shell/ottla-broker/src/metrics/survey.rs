@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::admin::UnreadRecords;
 use ottla_client::extensions::NextRecord;
 use ottla_env::Env;
@@ -12,7 +13,6 @@ use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_protocol::Str;
 
 use super::Monitor;
-use crate::drivers::together;
 
 mod groups;
 mod offsets;
@@ -54,14 +54,14 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
     let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
     // Committed offsets come before the ends of the logs, so that they are never ahead of them.
     let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
-    for (id, found) in live.iter().zip(together::all(rounds.collect::<Vec<_>>()).await) {
+    for (id, found) in live.iter().zip(join_all(rounds).await) {
         let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
         survey.groups.extend(groups);
         survey.silent.extend((!is_complete).then_some(id));
     }
     let rounds =
         live.iter().map(|id| env.timeout(ROUND_MAX, offsets::bounds(monitor, &survey, *id)));
-    for found in together::all(rounds.collect::<Vec<_>>()).await {
+    for found in join_all(rounds).await {
         for (place, bounds) in found.unwrap_or_default() {
             survey.partitions[place].bounds = Some(bounds);
         }
@@ -72,7 +72,7 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
     let rounds = behind
         .iter()
         .map(|(id, asked)| env.timeout(ROUND_MAX, offsets::times(monitor, &survey, *id, asked)));
-    let found = together::all(rounds.collect::<Vec<_>>()).await;
+    let found = join_all(rounds).await;
     survey.times = found.into_iter().flatten().flatten().collect();
     survey.now_ms = env.wall_ms();
     survey

@@ -6,11 +6,11 @@ use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_log::data_dir::read_identity;
 use ottla_log::{AsideLog, OpenError, inspect};
+use ottla_quorum::first_snapshot;
+use ottla_quorum::recovery::{SavedMetadata, give_up};
 use ottla_raft::{NodeId, OffsetAndEpoch};
 
 use crate::broker::open_stopped;
-use crate::drivers::raft::first_snapshot;
-use crate::drivers::raft::recovery::{SavedMetadata, give_up};
 
 /// Sets the damaged metadata of a stopped node aside. Its next start copies that of the other controllers.
 ///

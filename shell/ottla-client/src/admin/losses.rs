@@ -8,6 +8,7 @@ use ottla_protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use ottla_protocol::private_fields::LossReport;
 use ottla_protocol::{ErrorCode, RawTaggedField, Str};
 
 use super::Admin;
@@ -37,14 +38,9 @@ pub enum LossOutcome {
     Found,
 }
 
-const OUTCOMES: [(LossOutcome, &str); 4] = [
-    (LossOutcome::Lost, "lost"),
-    (LossOutcome::Repaired, "repaired"),
-    (LossOutcome::Pending, "pending"),
-    (LossOutcome::Found, "found"),
-];
-/// Far above the tags that Kafka gives out.
-const TAG: u32 = 10_000;
+/// In the order of their numbers in a [`LossReport`].
+const OUTCOMES: [LossOutcome; 4] =
+    [LossOutcome::Lost, LossOutcome::Repaired, LossOutcome::Pending, LossOutcome::Found];
 /// The broker waits for at most 20 s.
 const PATIENCE: Duration = Duration::from_secs(25);
 
@@ -61,23 +57,20 @@ impl AcceptedLoss {
     /// The tagged field for a partition of the response.
     #[doc(hidden)]
     pub fn field(losses: &[AcceptedLoss]) -> RawTaggedField {
-        let line = |AcceptedLoss { offsets, outcome }: &AcceptedLoss| {
-            let name = OUTCOMES.iter().find(|(own, _)| own == outcome).map_or("", |(_, name)| name);
-            format!("{} {} {name}\n", offsets.start, offsets.end)
+        let report = |AcceptedLoss { offsets, outcome }: &AcceptedLoss| LossReport {
+            start: offsets.start,
+            end: offsets.end,
+            outcome: *outcome as i8,
         };
-        RawTaggedField { tag: TAG, data: losses.iter().map(line).collect::<String>().into() }
+        LossReport::field(&losses.iter().map(report).collect::<Vec<_>>())
     }
 
     fn among(fields: &[RawTaggedField]) -> Option<Vec<AcceptedLoss>> {
-        let parse = |line: &str| {
-            let [start, end, name] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-            let outcome = OUTCOMES.iter().find(|(_, own)| *own == name)?.0;
-            Some(AcceptedLoss { offsets: start.parse().ok()?..end.parse().ok()?, outcome })
+        let loss = |report: LossReport| {
+            let outcome = *OUTCOMES.get(usize::try_from(report.outcome).ok()?)?;
+            Some(AcceptedLoss { offsets: report.start..report.end, outcome })
         };
-        String::from_utf8_lossy(&fields.iter().find(|field| field.tag == TAG)?.data)
-            .lines()
-            .map(parse)
-            .collect()
+        LossReport::among(fields)?.into_iter().map(loss).collect()
     }
 }
 
@@ -122,5 +115,16 @@ impl<E: Env> Admin<E> {
             None,
         )?;
         AcceptedLoss::among(&answer.unknown_tagged_fields).ok_or_else(unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_outcome_survives_its_field() {
+        let losses = OUTCOMES.map(|outcome| AcceptedLoss::new(3..9, outcome)).to_vec();
+        assert_eq!(AcceptedLoss::among(&[AcceptedLoss::field(&losses)]), Some(losses));
     }
 }

@@ -1,7 +1,6 @@
 //! Overlaps the requests about many groups, so that they do not cost a round trip each.
 
-use std::future::poll_fn;
-use std::task::Poll;
+use futures_util::future::join_all;
 
 use crate::error::Result;
 
@@ -13,21 +12,7 @@ pub(crate) async fn overlapped<T>(calls: Vec<impl Future<Output = Result<T>>>) -
     let mut results = Vec::with_capacity(calls.len());
     let mut calls = calls.into_iter();
     while calls.len() > 0 {
-        let mut round = Vec::new();
-        for call in calls.by_ref().take(CALLS_MAX) {
-            round.push((Box::pin(call), None));
-        }
-        poll_fn(|context| {
-            for (call, result) in round.iter_mut().filter(|(_, result)| result.is_none()) {
-                if let Poll::Ready(ready) = call.as_mut().poll(context) {
-                    *result = Some(ready);
-                }
-            }
-            let is_done = round.iter().all(|(_, result)| result.is_some());
-            if is_done { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-        for result in round.into_iter().filter_map(|(_, result)| result) {
+        for result in join_all(calls.by_ref().take(CALLS_MAX)).await {
             let has_failed = result.is_err();
             results.push(result);
             if has_failed {

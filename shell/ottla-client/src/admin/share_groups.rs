@@ -15,13 +15,13 @@ use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
+use ottla_protocol::private_fields::{FromBeginning, GivenUp};
 use ottla_protocol::{Str, Uuid};
 
 use super::{Admin, ConfigChange, GroupListing, Resource};
 use crate::client::CoordinatorKind;
 use crate::error::{Error, Result};
 use crate::offsets;
-use crate::share::additions;
 use crate::topic_partition::TopicPartition;
 
 /// The group's key for the pause after a failed delivery.
@@ -124,7 +124,7 @@ impl<E: Env> Admin<E> {
         };
         let request = DescribeShareGroupOffsetsRequest {
             groups: vec![asked],
-            unknown_tagged_fields: additions::given_up(0),
+            unknown_tagged_fields: vec![GivenUp::question()],
         };
         let doing = || format!("read the offsets of share group \"{group}\"");
         let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
@@ -143,7 +143,7 @@ impl<E: Env> Admin<E> {
                     start: (one.start_offset >= 0).then_some(one.start_offset),
                     leader_epoch: (one.leader_epoch >= 0).then_some(one.leader_epoch),
                     lag: (one.lag >= 0).then_some(one.lag),
-                    given_up: additions::given_up_among(&one.unknown_tagged_fields),
+                    given_up: GivenUp::among(&one.unknown_tagged_fields),
                 };
                 found.insert(TopicPartition::new(&topic.topic_name, one.partition_index), offset);
             }
@@ -221,7 +221,7 @@ impl<E: Env> Admin<E> {
                 member_id: Str::from(Uuid::from_random(id).to_string()),
                 member_epoch,
                 subscribed_topic_names: (member_epoch == 0).then(|| vec![topic.clone()]),
-                unknown_tagged_fields: additions::from_beginning(),
+                unknown_tagged_fields: vec![FromBeginning::field()],
                 ..Default::default()
             };
             let doing = || format!("join share group \"{group}\"");

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ottla_env::Env;
 use ottla_protocol::messages::DescribeLogDirsRequest;
+use ottla_protocol::private_fields::WaitCounts;
 
 use super::Admin;
 use super::round::FailedBrokers;
@@ -71,7 +72,7 @@ impl<E: Env> Admin<E> {
     pub async fn waits(&self) -> Result<ClusterWaits> {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
-            unknown_tagged_fields: vec![WaitReport::question()],
+            unknown_tagged_fields: vec![WaitCounts::question()],
         };
         let (requests, mut waits) = (self.for_all(request).await?, ClusterWaits::default());
         for (broker, answer) in self.round(requests, &mut waits.failed).await {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
+use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ErrorCode, Request, Str, Uuid};
 
 use super::acks::{AckQueue, QueuedAck, results_of};
 use super::acquired;
-use super::additions::LeaseField;
 use super::record::{AckOutcome, LockOrigin, LockedRecord, ShareAck, SharePartitionId};
 use crate::client::{Client, Lane, Target};
 use crate::consumer::decode::BatchOpener;
@@ -100,7 +100,7 @@ impl<E: Env> LeaseLine<E> {
             batch_size: terms.records_max,
             share_acquire_mode: 1,
             topics: vec![FetchTopic { topic_id: lease.topic_id, partitions, ..Default::default() }],
-            unknown_tagged_fields: lease.field(terms.confirms).fields(),
+            unknown_tagged_fields: vec![lease.on_wire(terms.confirms).field()],
             ..Default::default()
         };
         let answer = self.call(lease, &request, terms.wait).await?;
@@ -142,7 +142,7 @@ impl<E: Env> LeaseLine<E> {
                 share_session_epoch: EPOCH,
                 is_renew_ack: sent.has_renewal_first(),
                 topics: sent.topics(),
-                unknown_tagged_fields: lease.field(false).fields(),
+                unknown_tagged_fields: vec![lease.on_wire(false).field()],
             };
             let answer = self.call(lease, &request, Duration::ZERO).await.and_then(|answer| {
                 lease.check(answer.error_code, answer.error_message.as_deref()).map(|()| answer)
@@ -211,7 +211,7 @@ impl LeasedBatches {
 }
 
 impl ShareLease {
-    fn field(&self, confirms: bool) -> LeaseField {
+    fn on_wire(&self, confirms: bool) -> LeaseField {
         LeaseField { number: self.number, confirms }
     }
 

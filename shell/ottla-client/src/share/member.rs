@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::messages::ShareGroupHeartbeatRequest;
+use ottla_protocol::private_fields::FromBeginning;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::ShareConsumerOptions;
 use super::record::SharePartitionId;
-use super::{ShareConsumerOptions, additions};
 use crate::client::{Client, CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
 
@@ -175,10 +176,9 @@ impl<E: Env> BeatingMember<E> {
         let request = ShareGroupHeartbeatRequest {
             rack_id: self.options.rack.clone().filter(|_| topics.is_some()),
             subscribed_topic_names: topics,
-            unknown_tagged_fields: match self.options.starts_at_beginning {
-                true => additions::from_beginning(),
-                false => Vec::new(),
-            },
+            unknown_tagged_fields: Vec::from_iter(
+                self.options.starts_at_beginning.then(FromBeginning::field),
+            ),
             ..self.request(epoch)
         };
         let target = Target::Broker(coordinator);

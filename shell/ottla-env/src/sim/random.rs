@@ -1,5 +1,7 @@
 //! Seeded random numbers: xoshiro256++, initialised by splitmix64. Not for secrets.
 
+use ottla_random::SplitMix;
+
 /// A stream of random numbers. Equal seeds give equal streams.
 #[derive(Debug, Clone)]
 pub struct Random {
@@ -9,12 +11,8 @@ pub struct Random {
 impl Random {
     /// Creates the stream of `seed`.
     pub fn new(seed: u64) -> Random {
-        let mut at = seed;
-        let state = std::array::from_fn(|_| {
-            at = at.wrapping_add(0x9E37_79B9_7F4A_7C15);
-            mix(at)
-        });
-        Random { state }
+        let mut seeds = SplitMix::new(seed);
+        Random { state: std::array::from_fn(|_| seeds.next_u64()) }
     }
 
     /// Returns any number.
@@ -54,11 +52,4 @@ impl Random {
             chunk.copy_from_slice(&bytes[..chunk.len()]);
         }
     }
-}
-
-/// The mixing step of splitmix64: similar inputs give unrelated outputs.
-pub(super) fn mix(value: u64) -> u64 {
-    let value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    value ^ (value >> 31)
 }

@@ -1,6 +1,6 @@
 //! A running hash of everything that happens. Equal hashes mean equal runs.
 
-use super::random::mix;
+use ottla_random::mix;
 
 /// The hash so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -23,7 +23,7 @@ const LOGGERS: [(&str, &[&str]); 13] = [
     ("kafka.server.KafkaApis", &["ottla_broker::api"]),
     ("kafka.server.ReplicaFetcherThread", &["ottla_broker::drivers::fetchers"]),
     ("org.apache.kafka.clients", &["ottla_client"]),
-    ("org.apache.kafka.raft", &["ottla_broker::drivers::raft", "ottla_broker::drivers::metadata"]),
+    ("org.apache.kafka.raft", &["ottla_quorum", "ottla_broker::drivers::metadata"]),
     ("state.change.logger", &["ottla_broker::drivers::replica", "ottla_broker::drivers::isr",
         "ottla_broker::partition"]),
 ];

@@ -126,7 +126,7 @@ fn a_leader_hands_over_only_to_a_replica_in_sync() {
         world.topic_on("t", &[&[0, 2, 1]]);
         world.alter_isr("t", &[0, 1]);
         let mut request = world.alter_request("t", 0, &[0, 1]);
-        let offer = crate::hand_over::LeadershipOffer { successor, lacks_records };
+        let offer = ottla_protocol::private_fields::LeadershipOffer { successor, lacks_records };
         first(&mut request).unknown_tagged_fields = vec![offer.field()];
         world.alter(request, 3);
         assert_eq!(world.led("t"), expected, "{offer:?}");

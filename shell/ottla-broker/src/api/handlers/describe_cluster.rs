@@ -8,6 +8,7 @@ use ottla_env::Env;
 use ottla_metadata::image::ListenerEndpoint;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use ottla_protocol::private_fields::BuildName;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
@@ -40,9 +41,12 @@ pub(crate) async fn handle<E: Env>(
             (nodes::controller(node.identity.node_id, serving), brokers)
         }
     };
-    let is_asked = context.is_controller && NodeBuild::is_asked(&request.unknown_tagged_fields);
+    let is_asked = context.is_controller && BuildName::is_asked(&request.unknown_tagged_fields);
     DescribeClusterResponse {
-        unknown_tagged_fields: is_asked.then(|| NodeBuild::own().field()).into_iter().collect(),
+        unknown_tagged_fields: is_asked
+            .then(|| NodeBuild::own().name().field())
+            .into_iter()
+            .collect(),
         error_message: None,
         endpoint_type: request.endpoint_type,
         cluster_id: Str::copy_from(&node.identity.cluster_id),

@@ -25,7 +25,7 @@ pub(crate) async fn handle<E: Env>(
     context: &RequestContext,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    if QueueCounts::among(&request.unknown_tagged_fields).is_some() {
+    if QueueCounts::is_asked(&request.unknown_tagged_fields) {
         let asked: BTreeSet<&str> = request.groups.iter().map(Str::as_str).collect();
         let mut counts = node.queues.counts();
         counts.retain(|one| asked.contains(one.group.as_str()));

@@ -7,14 +7,15 @@ use std::sync::Arc;
 
 use ottla_balance::LoadNotes;
 use ottla_client::NodeBuild;
-use ottla_client::wait_report::WaitReport;
 use ottla_env::Env;
-use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_protocol::private_fields::{
+    BuildName, ControllerBuild, NodeFinding, ScrubCounts, WaitCounts,
+};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::activity::NodeActivity;
@@ -42,7 +43,7 @@ pub(crate) async fn handle<E: Env>(
     // One snapshot for all directories: otherwise a replica that moves meanwhile could be in two of them.
     let here = node.partitions.topics();
     let mut results = Vec::new();
-    let is_asked = NodeFinding::among(&request.unknown_tagged_fields).is_some();
+    let is_asked = NodeFinding::is_asked(&request.unknown_tagged_fields);
     for (dir, (usable_bytes, total_bytes)) in node.data_dirs.of_partitions().zip(spaces) {
         let offline = dir.failed().map(|_| ErrorCode::KafkaStorageError);
         let topics = match offline {
@@ -64,16 +65,16 @@ pub(crate) async fn handle<E: Env>(
     if NodeActivity::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.extend(activity::field(node).await);
     }
-    if WaitReport::is_asked(&request.unknown_tagged_fields) {
+    if WaitCounts::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.extend(activity::waits_field(node).await);
     }
-    if NodeBuild::is_asked(&request.unknown_tagged_fields) {
-        unknown_tagged_fields.push(NodeBuild::own().field());
+    if BuildName::is_asked(&request.unknown_tagged_fields) {
+        unknown_tagged_fields.push(NodeBuild::own().name().field());
     }
     if LoadNotes::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.push(load_notes::of(node, &here).field());
     }
-    if NodeBuild::of_controllers(&request.unknown_tagged_fields).is_some() {
+    if ControllerBuild::is_asked(&request.unknown_tagged_fields) {
         unknown_tagged_fields.push(controller_builds::field(node).await);
     }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
@@ -81,9 +82,9 @@ pub(crate) async fn handle<E: Env>(
 
 fn scrub_field<E: Env>(node: &Node<E>, dir: &DataDir<E>) -> ottla_protocol::RawTaggedField {
     let age_ms =
-        dir.scrub_place().finished_ms.map(|at| node.env.wall_ms().saturating_sub(at).max(0));
+        dir.scrub_place().finished_ms.map_or(-1, |at| node.env.wall_ms().saturating_sub(at).max(0));
     let repairs = dir.repair_counts().repairs.load(std::sync::atomic::Ordering::Relaxed);
-    ottla_client::admin::ScrubStatus::field(dir.damage().len(), repairs, age_ms)
+    ScrubCounts { damaged: dir.damage().len() as u64, repairs, age_ms }.field()
 }
 
 /// Free and total bytes of a directory's file system. While the directory rejects records, it reports no free space.

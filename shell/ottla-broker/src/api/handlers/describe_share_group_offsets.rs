@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::share::additions;
+use futures_util::future::join_all;
 use ottla_coordinator::group::share::command::{ShareGroupAnswer, ShareGroupCommand};
 use ottla_coordinator::share_state::records::StoredShare;
 use ottla_coordinator::{ShareStateKey, StateOperation};
@@ -24,13 +24,13 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsRequest,
 };
+use ottla_protocol::private_fields::GivenUp;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::list_offsets::{CONSUMER, LATEST};
 use crate::api::context::RequestContext;
 use crate::api::repeats::RepeatedNames;
 use crate::api::share_groups::{check_feature, error_of};
-use crate::drivers::together;
 use crate::node::Node;
 
 const LAG_VERSION: i16 = 1;
@@ -45,7 +45,7 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut names) = (Vec::new(), RepeatedNames::default());
-    let has_given_up = additions::given_up_among(&request.unknown_tagged_fields).is_some();
+    let has_given_up = GivenUp::is_asked(&request.unknown_tagged_fields);
     for asked in request.groups {
         let group_id = asked.group_id.clone();
         let described = match names.admit(&group_id) {
@@ -120,12 +120,12 @@ async fn describe<E: Env>(
                         progress.start_offset.saturating_add(progress.complete_count.into());
                     let lag =
                         ends.get(&place).map_or(UNKNOWN, |end| end.saturating_sub(finished).max(0));
-                    let given_up = has_given_up.then(|| additions::given_up(progress.given_up));
+                    let given_up = has_given_up.then(|| GivenUp::field(progress.given_up));
                     PartitionStart {
                         start_offset: progress.start_offset,
                         leader_epoch: *leader_epoch,
                         lag,
-                        unknown_tagged_fields: given_up.unwrap_or_default(),
+                        unknown_tagged_fields: Vec::from_iter(given_up),
                         ..none
                     }
                 }
@@ -202,9 +202,7 @@ async fn high_watermarks<E: Env>(
         let connection = node.coordinators.share_state.peers.connection(leader, 0).await?;
         connection.call(&request, Duration::ZERO).await.ok()
     });
-    for topic in
-        together::all(asks).await.into_iter().flatten().flat_map(|response| response.topics)
-    {
+    for topic in join_all(asks).await.into_iter().flatten().flat_map(|response| response.topics) {
         let id = image.topics.id_of(&topic.name).unwrap_or_default();
         let found = topic.partitions.iter().filter(|one| one.error_code == 0 && one.offset >= 0);
         ends.extend(found.map(|one| ((id, one.partition_index), one.offset)));

@@ -13,7 +13,7 @@
 //!   address.
 //! - A client that leaves a partition out of its session while it still holds records of it does not wait longer than it
 //!   needs for these records (`fetch/left_out.rs`).
-//! - On controller listeners: fetches the metadata log (`drivers/raft`).
+//! - On controller listeners: fetches the metadata log (`ottla-quorum`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! ShareAcknowledge (key 79): v1-2. Accepts, releases or rejects records that a member of a share group holds (KIP-932),
 //! and answers once the share coordinator has stored that. v2 also renews locks (KIP-1222). Epoch -1 closes the session.
 
-use ottla_client::share::additions::LeaseField;
 use ottla_env::Env;
 use ottla_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
 use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_queue::AckRange;
 

@@ -9,13 +9,13 @@
 
 use bytes::Bytes;
 use indexmap::IndexMap;
-use ottla_client::share::additions::LeaseField;
 use ottla_env::Env;
 use ottla_protocol::messages::share_fetch_request::FetchTopic;
 use ottla_protocol::messages::share_fetch_response::{
     NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
 use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use ottla_protocol::private_fields::LeaseField;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_queue::{AckRange, SessionPartition, ShareTurn};
 

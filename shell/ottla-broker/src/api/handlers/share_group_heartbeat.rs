@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::share::additions;
 use ottla_coordinator::ConsumerGroupTimes;
 use ottla_coordinator::group::share::command::{ShareBeat, ShareGroupAnswer, ShareGroupCommand};
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ottla_protocol::private_fields::FromBeginning;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
@@ -52,7 +52,7 @@ async fn beat<E: Env>(
     };
     let (client_id, client_host) =
         (Str::copy_from(context.client_id()), Str::from(context.client_host()));
-    let starts_at_beginning = additions::is_from_beginning(&request.unknown_tagged_fields)
+    let starts_at_beginning = FromBeginning::is_among(&request.unknown_tagged_fields)
         && !image.configs.group(&group).contains_key("share.auto.offset.reset");
     let command = ShareGroupCommand::Heartbeat(Box::new(ShareBeat {
         client_id,

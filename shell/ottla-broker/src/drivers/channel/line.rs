@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ottla_client::{ClientOptions, Connection, Error};
 use ottla_env::Env;
+use ottla_quorum::QuorumView;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit, oneshot, watch};
 
-use crate::drivers::raft::QuorumView;
 use crate::security::keyring::{Keyring, PeerRole};
 
 /// Time limit to connect to the controller.

@@ -8,11 +8,11 @@ use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::{ControllerCommand, ControllerSoftState};
 use ottla_protocol::messages::AbortTransactionRecord;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_quorum::{QuorumView, Unplaced};
 use tokio::sync::mpsc;
 
 use super::machine::ControllerMachine;
 use super::{ControllerDriver, Decided, Submission};
-use crate::drivers::raft::{QuorumView, Unplaced};
 use crate::security::users;
 
 /// Pause before a new leader retries to become the active controller, and before a failed timer is retried.

@@ -8,9 +8,9 @@ use ottla_metadata::controller::{
 };
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
+use ottla_quorum::Unplaced;
 
 use super::{ControllerDriver, Decided};
-use crate::drivers::raft::Unplaced;
 
 /// The machine. Its state includes records that are appended but not yet committed.
 pub(super) struct ControllerMachine {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
+use ottla_env::probe::{ProbeResult, probe};
 use ottla_metadata::controller::ControllerCommand;
 
 use super::ControllerDriver;
-use crate::drivers::probe::{ProbeResult, probe};
 
 /// Pauses before the checks, in milliseconds. A dying process closes its sockets one after the other: the connection of
 /// its heartbeats may end while its listeners still accept.

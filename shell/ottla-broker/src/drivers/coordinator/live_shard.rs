@@ -11,7 +11,7 @@ use ottla_coordinator::{
     Completion, CoordinatorMachine, CoordinatorRecord, DecisionOf, Now, RequestToken,
     TransactionalProducer,
 };
-use ottla_env::Env;
+use ottla_env::{Env, WarningPause};
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -21,7 +21,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot, watch};
 use super::batch::{batch, fitting};
 use super::committed::{Appends, committed, led_in};
 use super::marker::{TransactionEnd, marker_error};
-use crate::drivers::warning_pause::WarningPause;
 use crate::log::{AppendError, AppendOptions, DataDirs, TransactionGuard, TransactionRule};
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 

@@ -6,11 +6,11 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{CoordinatedTopic, CoordinatorDriver, hash, topic};
-use crate::drivers::together;
 
 /// Time limit for the search for all keys of a request. Later requests on the same connection have to wait for it.
 const FIND_MAX: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(super) async fn locate<E: Env, K: CoordinatedTopic>(
     let searches = by_shard
         .iter()
         .map(|(index, key)| repeat(driver, deadline, || find_shard(driver, own_id, *index, key)));
-    let found = together::all(searches).await;
+    let found = join_all(searches).await;
     let found: BTreeMap<i32, Result<i32, ErrorCode>> = by_shard.into_keys().zip(found).collect();
     keys.iter().map(|key| found[&hash::partition_of(key, partitions)]).collect()
 }

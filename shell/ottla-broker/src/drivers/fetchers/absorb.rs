@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::follower::EpochEnd;
 
@@ -122,7 +123,7 @@ fn found(answer: PartitionData) -> PartitionFetchResponse {
         records: answer.records.unwrap_or_default(),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
-        purged_end: gap_field::read_purged_end(&answer.unknown_tagged_fields),
+        purged_end: PurgedEnd::among(&answer.unknown_tagged_fields),
     }
 }
 

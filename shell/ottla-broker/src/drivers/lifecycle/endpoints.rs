@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use ottla_config::{Advertised, BrokerConfig, HostPort, NodeListener, is_loopback};
+use ottla_env::probe::machine_name;
 use ottla_env::{Env, Stream as _};
 use ottla_metadata::image::ListenerEndpoint;
 use ottla_protocol::Str;
 
 use super::{LifecycleDriver, quorum_watch};
-use crate::identity::machine_name;
 
 /// Time limit to resolve another node's address and connect to it.
 const CONNECT_MAX: Duration = Duration::from_secs(2);

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_metadata::controller::{crashed_field, report_later_logs};
+use ottla_metadata::controller::report_later_logs;
 use ottla_metadata::image::{Features, ListenerEndpoint, MetadataImage, PartitionId, SUPPORTED};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
+use ottla_protocol::private_fields::BrokerCrashed;
 use ottla_protocol::{ErrorCode, RawTaggedField, Str, Uuid};
 
 use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
@@ -149,7 +150,7 @@ impl<E: Env> LifecycleDriver<E> {
         // A log that survives a crash makes that crash as good as an orderly stop (KIP-966).
         let previous = self.data_dirs.intact_run();
         let crashed =
-            previous.is_some_and(|run| run.stage == RunStage::Running).then(crashed_field);
+            previous.is_some_and(|run| run.stage == RunStage::Running).then(BrokerCrashed::field);
         let mut tagged = ottla_metadata::log_report::fields(&[]);
         tagged.extend(crashed.into_iter().chain(self.later_logs(&image)));
         tagged.sort_by_key(|field| field.tag);

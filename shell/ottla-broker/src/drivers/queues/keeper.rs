@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::ShareOffsetReset;
-use ottla_env::{Env, MonoTime};
+use ottla_env::{Env, MonoTime, WarningPause};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::write_share_group_state_request::PartitionData;
@@ -16,7 +16,6 @@ use tokio::sync::watch;
 use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
 use super::{QueueDriver, letters, reports};
 use crate::drivers::share_state::link::RestoredShare;
-use crate::drivers::warning_pause::WarningPause;
 use crate::partition::watchers::{Sight, Waiter};
 
 /// Pause before a write that follows a failed one.

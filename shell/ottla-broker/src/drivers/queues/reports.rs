@@ -1,11 +1,10 @@
 //! Tells people of records that will never run, or not at their time: in the node's log, and in `ottla cluster health`.
 
-use ottla_env::Env;
+use ottla_env::{Env, WarningPause};
 use ottla_queue::{DeathCause, NoticeKind, QueueLimit, QueueNotice};
 
 use super::QueueDriver;
 use super::led::{LedQueue, LedState};
-use crate::drivers::warning_pause::WarningPause;
 
 pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_last: bool) {
     let Some(machine) = &mut state.machine else { return };

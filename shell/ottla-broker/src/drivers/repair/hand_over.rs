@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_metadata::hand_over::LeadershipOffer;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AlterPartitionRequest;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_protocol::private_fields::LeadershipOffer;
 
 use super::source::SourceQuestion;
 use super::{DirRepairs, RepairedLog};

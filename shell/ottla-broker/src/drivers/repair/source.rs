@@ -8,6 +8,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use ottla_protocol::private_fields::PurgedEnd;
 
 use super::DirRepairs;
 use crate::log::{RepairError, TopicIdPartition};
@@ -82,7 +83,7 @@ impl<E: Env> DirRepairs<E> {
             }
             ErrorCode::None => {
                 let (high_watermark, log_start) = (answer.high_watermark, answer.log_start_offset);
-                let purged_end = gap_field::read_purged_end(&answer.unknown_tagged_fields);
+                let purged_end = PurgedEnd::among(&answer.unknown_tagged_fields);
                 return Ok(SourceAnswer {
                     is_whole: purged_end != Some(ottla_log::PURGED_AND_DAMAGED)
                         && gaps.iter().all(|gap| gap.is_accepted),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::Connection;
 use ottla_coordinator::share_state::wire::{self, ShareStateRequest, StateAnswers};
 use ottla_coordinator::{
@@ -22,7 +23,6 @@ use ottla_protocol::messages::{
 use super::{ShareCoordinator, ShareStates};
 use crate::drivers::coordinator::{CoordinatedTopic, partition_of};
 use crate::drivers::peers::BrokerConnections;
-use crate::drivers::together;
 
 /// No attempt begins after this time.
 const RETRIES_MAX: Duration = Duration::from_secs(10);
@@ -146,7 +146,7 @@ impl<E: Env> ShareStateLink<E> {
             let patience = ShareStates::commit_limit(&self.shares.config.get());
             send(&connection, &questions, patience).await
         });
-        together::all(asks).await.into_iter().flatten().flatten().collect()
+        join_all(asks).await.into_iter().flatten().flatten().collect()
     }
 }
 

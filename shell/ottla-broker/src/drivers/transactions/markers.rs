@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_coordinator::{DueMarkers, TransactionCommand, TransactionPartitions, TransactionShard};
 use ottla_env::{Env, Task};
 use ottla_metadata::image::MetadataImage;
@@ -25,7 +26,6 @@ use crate::drivers::coordinator::{
 use crate::drivers::groups::{GroupCoordinator, Groups};
 use crate::drivers::metadata::MetadataDriver;
 use crate::drivers::peers::BrokerConnections;
-use crate::drivers::together;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// Pause before a rejected marker is sent again.
@@ -108,7 +108,7 @@ impl<E: Env> MarkerDriver<E> {
         let leaders = self.by_leader(&live, partitions).into_iter();
         let writes =
             leaders.map(|leader| self.write_all(&live, &end, MarkersByLeader::from([leader])));
-        if together::all(writes).await.contains(&false) {
+        if join_all(writes).await.contains(&false) {
             return;
         }
         // Until then the shard could not note that the markers are written.
@@ -159,7 +159,7 @@ impl<E: Env> MarkerDriver<E> {
             Some(leader) => self.write_there(end, leader, partitions).await,
         });
         let mut left = TransactionPartitions::new();
-        for ((topic, index), error) in together::all(writes).await.into_iter().flatten() {
+        for ((topic, index), error) in join_all(writes).await.into_iter().flatten() {
             if is_retried(error) {
                 left.entry(topic).or_default().push(index);
             }

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
+use ottla_protocol::private_fields::{BuildName, ControllerBuild};
 
 use super::scrub::ScrubStatus;
 use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
@@ -88,7 +89,7 @@ pub(super) async fn log_dirs(
 ) -> Result<(Vec<LogDirStatus>, Vec<NodeFinding>)> {
     // Versions before 2 have no tagged fields.
     let has_tags = peer.version_of::<DescribeLogDirsRequest>()? >= 2;
-    let unknown_tagged_fields = has_tags.then(|| NodeFinding::field(&[])).into_iter().collect();
+    let unknown_tagged_fields = has_tags.then(NodeFinding::question).into_iter().collect();
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     let answer = peer.call(&request, Duration::ZERO).await?;
     let bytes = |count: i64| u64::try_from(count).ok();
@@ -107,23 +108,25 @@ pub(super) async fn build(peer: &Connection<impl Env>) -> Option<NodeBuild> {
     if peer.version_of::<DescribeLogDirsRequest>().ok()? < 2 {
         return None;
     }
-    let unknown_tagged_fields = vec![NodeBuild::question()];
+    let unknown_tagged_fields = vec![BuildName::question()];
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
-    NodeBuild::among(&peer.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
+    let answer = peer.call(&request, Duration::ZERO).await.ok()?;
+    BuildName::among(&answer.unknown_tagged_fields).as_ref().map(NodeBuild::named)
 }
 
 /// The builds of the nodes that are only controllers. The broker asks them, because clients cannot log in there.
 pub(super) async fn controller_builds(
     peer: &Connection<impl Env>,
 ) -> Option<BTreeMap<i32, NodeBuild>> {
-    let unknown_tagged_fields = vec![NodeBuild::controllers_field(&[])];
+    let unknown_tagged_fields = vec![ControllerBuild::question()];
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     // Versions before 2 have no tagged fields.
     if peer.version_of::<DescribeLogDirsRequest>().ok()? < 2 {
         return None;
     }
     let answer = peer.call(&request, Duration::ZERO).await.ok()?;
-    NodeBuild::of_controllers(&answer.unknown_tagged_fields)
+    let builds = ControllerBuild::among(&answer.unknown_tagged_fields)?;
+    Some(builds.iter().map(|one| (one.node_id, NodeBuild::named(&one.build))).collect())
 }
 
 /// Whether the broker takes no new replicas.

@@ -1,9 +1,7 @@
 //! The state of a directory's scrubber and repairs. It travels in a tagged field of the directory in DescribeLogDirs.
 
 use ottla_protocol::RawTaggedField;
-
-/// Far above the tags that Kafka gives out.
-const TAG: u32 = 10_000;
+use ottla_protocol::private_fields::ScrubCounts;
 
 /// The damage that a node has found in one directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -18,21 +16,8 @@ pub struct ScrubStatus {
 }
 
 impl ScrubStatus {
-    #[doc(hidden)]
-    pub fn field(damaged: usize, repairs: u64, age_ms: Option<i64>) -> RawTaggedField {
-        RawTaggedField {
-            tag: TAG,
-            data: format!("{damaged} {repairs} {}", age_ms.unwrap_or(-1)).into(),
-        }
-    }
-
-    /// Later releases may add numbers.
     pub(super) fn among(fields: &[RawTaggedField]) -> Option<ScrubStatus> {
-        let text = std::str::from_utf8(&fields.iter().find(|field| field.tag == TAG)?.data).ok()?;
-        let [damaged, repairs, age_ms, ..] = text.split(' ').collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        let age_ms = Some(age_ms.parse().ok()?).filter(|age_ms| *age_ms >= 0);
-        Some(ScrubStatus { damaged: damaged.parse().ok()?, repairs: repairs.parse().ok()?, age_ms })
+        let ScrubCounts { damaged, repairs, age_ms } = ScrubCounts::among(fields)?;
+        Some(ScrubStatus { damaged, repairs, age_ms: (age_ms >= 0).then_some(age_ms) })
     }
 }

@@ -120,7 +120,7 @@ async fn live_counts(
             by_leader.entry(leader).or_default().push((topic.id, one));
         }
     }
-    let unknown_tagged_fields = vec![QueueCounts::field(&[])];
+    let unknown_tagged_fields = vec![QueueCounts::question()];
     let request = DescribeGroupsRequest {
         groups: vec![group.clone()],
         unknown_tagged_fields,

@@ -1,0 +1,49 @@
+//! The hand-written methods of Ottla's own fields.
+
+use std::cmp::Ordering;
+
+use crate::private_fields::{JobStamp, QueueCounts};
+
+/// Lets a type with serde's traits travel in a field of the form `json`. The calling crate needs `serde_json`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! json_field {
+    ($report:ident in $field:ident) => {
+        impl $report {
+            /// The field of a request that asks for the report.
+            pub fn question() -> $crate::RawTaggedField {
+                $crate::private_fields::$field::question()
+            }
+
+            /// Whether a request with these fields asks for the report.
+            pub fn is_asked(fields: &[$crate::RawTaggedField]) -> bool {
+                $crate::private_fields::$field::is_asked(fields)
+            }
+
+            /// The field of the answer.
+            pub fn field(&self) -> $crate::RawTaggedField {
+                $crate::private_fields::$field::field(serde_json::to_vec(self).unwrap_or_default())
+            }
+
+            /// The report among the tagged fields of an answer. `None` if it is missing or cannot be read.
+            pub fn among(fields: &[$crate::RawTaggedField]) -> Option<Self> {
+                serde_json::from_slice($crate::private_fields::$field::among(fields)?).ok()
+            }
+        }
+    };
+}
+
+impl JobStamp {
+    /// `None` if one is unknown, or if they are of different logs.
+    pub fn compare(one: Option<Self>, other: Option<Self>) -> Option<Ordering> {
+        let (one, other) = one.zip(other).filter(|(one, other)| one.topic_id == other.topic_id)?;
+        Some((one.leader_epoch, one.offset).cmp(&(other.leader_epoch, other.offset)))
+    }
+}
+
+impl QueueCounts {
+    /// Records that no worker can get yet.
+    pub fn waiting(&self) -> u64 {
+        self.delayed + self.backing_off + self.blocked
+    }
+}

@@ -1,0 +1,216 @@
+//! Judges whether the leader continues the history that this node has (ADR 28).
+//!
+//! Rule: a node takes nothing from a leader that lacks its committed records. Reason: the protocol compares logs by
+//! offsets and epochs, and a quorum that starts from a backup, or on empty disks, uses both a second time. Without the
+//! rule the node would join two histories, and delete topics that only the lost one knows. So it compares the content of
+//! one batch whenever it connects to a controller.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use ottla_protocol::private_fields::BatchPrint;
+
+use crate::offset::OffsetAndEpoch;
+
+/// A leader that the majority has replaced resigns after one and a half fetch timeouts. One that leads an old epoch for
+/// twice as long, and at least for this time, has a majority that has forgotten the later ones.
+const BEHIND_MAX: Duration = Duration::from_secs(30);
+/// A longer pause between two answers starts that time anew: the leader's process may have been stopped.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The result of a comparison with the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HistoryVerdict {
+    /// The leader provably continues this node's history.
+    Same,
+    /// Nothing is proven. The node may go on.
+    Unproven,
+    /// The node must end, and keep its log.
+    Other(OtherHistory),
+}
+
+/// The proof that a leader lacks metadata that this node has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OtherHistory {
+    EarlierEpoch { leader_epoch: i32, own_epoch: i32 },
+    Record { offset: i64 },
+    Snapshot { end: i64, own_epoch: i32, committed: i64 },
+}
+
+/// The batch with which the leader answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HistoryOffer {
+    This(BatchPrint),
+    /// The one with the last record below this offset.
+    Below(i64),
+}
+
+/// The results of the checks, by the address of the controller.
+#[derive(Debug, Default)]
+pub struct HistoryChecks {
+    /// The process there had this node's last batch.
+    agreed: BTreeSet<String>,
+    /// The times of the first and the latest answer of a leader that is behind.
+    behind: BTreeMap<String, (Duration, Duration)>,
+}
+
+impl HistoryChecks {
+    /// Whether a fetch from `at` must ask the process at `address`.
+    pub fn must_ask(&self, address: &str, at: OffsetAndEpoch) -> bool {
+        at.offset > 0 && !self.agreed.contains(address)
+    }
+
+    /// The verdict on the process at `address` was [`HistoryVerdict::Same`].
+    pub fn note_same(&mut self, address: &str) {
+        self.agreed.insert(address.to_owned());
+    }
+
+    /// A new connection may lead to another process.
+    pub fn forget(&mut self, address: &str) {
+        self.agreed.remove(address);
+    }
+
+    /// Notes an answer of a leader that is [`behind`], at the monotonic time `now`. True if a leader that was merely
+    /// replaced would have resigned by now.
+    pub fn stays_behind(&mut self, address: &str, now: Duration, fetch_timeout_ms: i64) -> bool {
+        let (first, latest) = self.behind.entry(address.to_owned()).or_insert((now, now));
+        if now.saturating_sub(*latest) > SILENCE_MAX {
+            *first = now;
+        }
+        *latest = now;
+        let fetch_timeout = Duration::from_millis(fetch_timeout_ms.unsigned_abs());
+        now.saturating_sub(*first) >= BEHIND_MAX.max(fetch_timeout * 3)
+    }
+}
+
+/// The suspicion against a leader whose epoch is before that of this node's last batch. It is proof only once the leader
+/// [stays behind](HistoryChecks::stays_behind).
+pub fn behind(leader_epoch: i32, at: OffsetAndEpoch) -> Option<OtherHistory> {
+    (leader_epoch < at.epoch)
+        .then_some(OtherHistory::EarlierEpoch { leader_epoch, own_epoch: at.epoch })
+}
+
+/// The leader's choice for a replica whose log ends at `at`: `last`, its own batch below that end, if the epoch is the
+/// same, or else the latest committed one.
+pub fn offer(last: Option<BatchPrint>, at: OffsetAndEpoch, high_watermark: i64) -> HistoryOffer {
+    match last {
+        Some(print) if print.epoch == at.epoch => HistoryOffer::This(print),
+        _ => HistoryOffer::Below(at.offset.min(high_watermark)),
+    }
+}
+
+/// Judges the leader's answer to a fetch from `at`. `own` is this node's batch at the offset that the leader named. The
+/// records below `committed` were committed before `own` was read.
+pub fn compare(
+    own: BatchPrint,
+    theirs: BatchPrint,
+    at: OffsetAndEpoch,
+    committed: i64,
+) -> HistoryVerdict {
+    assert_eq!(own.offset, theirs.offset, "only prints of one offset can prove a difference");
+    if own == theirs {
+        let is_last = own.offset + 1 == at.offset;
+        return if is_last { HistoryVerdict::Same } else { HistoryVerdict::Unproven };
+    }
+    // The batch at which the fetch began may be uncommitted. A later leader may have replaced it here before this
+    // answer arrived.
+    let is_committed_there = (theirs.offset, theirs.epoch) != (at.offset - 1, at.epoch);
+    match own.epoch == theirs.epoch || (is_committed_there && own.offset < committed) {
+        true => HistoryVerdict::Other(OtherHistory::Record { offset: own.offset }),
+        false => HistoryVerdict::Unproven,
+    }
+}
+
+impl OtherHistory {
+    /// Tells the operator why the node ends, and what to do.
+    pub fn refusal(self, address: &str) -> String {
+        format!(
+            "the active controller at {address} lacks metadata that this node has: {self}. The controllers were \
+             started from a backup, or without their disks. Do not delete this node's metadata: it may be the \
+             newest copy. Start the controllers with their own disks. If those are lost, stop all nodes and make \
+             a new quorum with `ottla storage save-metadata` and `ottla storage recover-quorum`"
+        )
+    }
+}
+
+impl fmt::Display for OtherHistory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::EarlierEpoch { leader_epoch, own_epoch } => {
+                write!(
+                    f,
+                    "it leads epoch {leader_epoch}, and this node has records of epoch {own_epoch}"
+                )
+            }
+            Self::Record { offset } => write!(f, "its record at offset {offset} is another one"),
+            Self::Snapshot { end, own_epoch, committed } => write!(
+                f,
+                "its snapshot at offset {end} does not continue the records of epoch {own_epoch} below offset {committed}"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// This node's log ended here when it asked.
+    const AT: OffsetAndEpoch = OffsetAndEpoch { offset: 10, epoch: 3 };
+
+    #[test]
+    fn only_a_record_that_must_agree_proves_another_history() {
+        use HistoryVerdict::{Same, Unproven};
+        let other = |offset| HistoryVerdict::Other(OtherHistory::Record { offset });
+        for (offset, own_epoch, their_epoch, their_crc, committed, verdict, why) in [
+            (9, 3, 3, 0, 0, Same, "the last batch is the same"),
+            (5, 2, 2, 0, 8, Unproven, "an earlier batch says nothing of the last"),
+            (9, 3, 3, 1, 0, other(9), "one leader wrote two records at one offset"),
+            (5, 2, 1, 0, 6, other(5), "both are committed"),
+            (5, 2, 1, 0, 5, Unproven, "ours is not committed, and will be truncated"),
+            (9, 3, 4, 0, 10, other(9), "both are committed, at the end of the log"),
+            (9, 4, 3, 0, 10, Unproven, "a late answer about a record that was replaced here"),
+        ] {
+            let own = BatchPrint { offset, epoch: own_epoch, crc: 0 };
+            let theirs = BatchPrint { offset, epoch: their_epoch, crc: their_crc };
+            assert_eq!(compare(own, theirs, AT, committed), verdict, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_leader_offers_a_batch_of_another_epoch_only_if_it_is_committed() {
+        let print = |epoch| BatchPrint { offset: 9, epoch, crc: 0 };
+        assert_eq!(offer(Some(print(3)), AT, 4), HistoryOffer::This(print(3)));
+        assert_eq!(offer(Some(print(4)), AT, 4), HistoryOffer::Below(4));
+        assert_eq!(offer(None, AT, 40), HistoryOffer::Below(10));
+    }
+
+    #[test]
+    fn a_node_asks_each_process_until_it_agrees() {
+        let mut checks = HistoryChecks::default();
+        assert!(checks.must_ask("a", AT) && !checks.must_ask("a", OffsetAndEpoch::default()));
+        checks.note_same("a");
+        assert!(!checks.must_ask("a", AT) && checks.must_ask("b", AT));
+        checks.forget("a");
+        assert!(checks.must_ask("a", AT));
+    }
+
+    #[test]
+    fn a_replaced_leader_has_time_to_resign() {
+        assert_eq!(behind(3, AT), None);
+        assert_eq!(
+            behind(2, AT),
+            Some(OtherHistory::EarlierEpoch { leader_epoch: 2, own_epoch: 3 })
+        );
+        let refused_at = |mut seconds: &mut dyn Iterator<Item = u64>, fetch_timeout_ms| {
+            let mut checks = HistoryChecks::default();
+            Iterator::find(&mut seconds, |at| {
+                checks.stays_behind("a", Duration::from_secs(*at), fetch_timeout_ms)
+            })
+        };
+        assert_eq!(refused_at(&mut (0..999), 2_000), Some(30));
+        assert_eq!(refused_at(&mut (0..999), 60_000), Some(180));
+        assert_eq!(refused_at(&mut (0..20).chain(25..999), 2_000), Some(55), "after a silence");
+    }
+}

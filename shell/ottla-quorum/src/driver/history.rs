@@ -1,0 +1,163 @@
+//! Reads the batches that `ottla_raft::history` compares, and carries out its verdicts (ADR 28).
+
+use ottla_env::{Env, MonoTime};
+use ottla_log::ReadError;
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::private_fields::{BatchPrint, HistoryAnswer};
+use ottla_protocol::records::batches;
+use ottla_raft::OffsetAndEpoch;
+use ottla_raft::history::{self, HistoryOffer, HistoryVerdict, OtherHistory};
+
+use super::RaftDriver;
+
+/// The disk has failed a read. This proves nothing, so the step that needs the comparison is repeated.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct UnreadHistory;
+
+impl<E: Env> RaftDriver<E> {
+    /// The question for a fetch from `at`, unless the process at `address` has answered it.
+    pub(super) fn history_question(
+        &self,
+        address: &str,
+        at: OffsetAndEpoch,
+    ) -> Option<RawTaggedField> {
+        self.links.history.lock().must_ask(address, at).then(HistoryAnswer::question)
+    }
+
+    /// The leader's answer to a replica whose log ends at `at`.
+    pub(super) async fn history_answer(
+        &self,
+        asked: &[RawTaggedField],
+        at: OffsetAndEpoch,
+    ) -> Result<Option<RawTaggedField>, UnreadHistory> {
+        let view = self.view.borrow().clone();
+        if !view.is_me || !HistoryAnswer::is_asked(asked) {
+            return Ok(None);
+        }
+        let last = self.print_below(at.offset).await?;
+        let print = match history::offer(last, at, view.high_watermark) {
+            HistoryOffer::This(print) => Some(print),
+            HistoryOffer::Below(end) => self.print_below(end).await?,
+        };
+        Ok(Some(print.map_or_else(HistoryAnswer::empty, HistoryAnswer::field)))
+    }
+
+    /// Checks the answer of the leader of `epoch` to a fetch from `at`. If it has another history, this ends the
+    /// driver, so that the machine takes nothing from it.
+    pub(super) async fn check_history(
+        &self,
+        address: &str,
+        at: OffsetAndEpoch,
+        epoch: i32,
+        answered: &[RawTaggedField],
+    ) -> Result<(), UnreadHistory> {
+        if !HistoryAnswer::is_among(answered) {
+            return Ok(());
+        }
+        if let Some(proof) = history::behind(epoch, at) {
+            let now = self.env.now() - MonoTime::default();
+            let fetch_timeout_ms = self.core.lock().raft.settings().fetch_timeout_ms;
+            let is_proven = self.links.history.lock().stays_behind(address, now, fetch_timeout_ms);
+            if is_proven {
+                self.refuse_history(address, proof);
+                return Ok(());
+            }
+        }
+        let Some(theirs) = HistoryAnswer::among(answered) else { return Ok(()) };
+        // Before the read: a record that is committed later may replace the one that was read.
+        let committed = self.view.borrow().high_watermark.max(self.log.committed);
+        let Some(own) = self.print_below(theirs.offset.saturating_add(1)).await? else {
+            return Ok(());
+        };
+        match history::compare(own, theirs, at, committed) {
+            HistoryVerdict::Same => self.links.history.lock().note_same(address),
+            HistoryVerdict::Unproven => {}
+            HistoryVerdict::Other(proof) => self.refuse_history(address, proof),
+        }
+        Ok(())
+    }
+
+    pub(super) fn refuse_history(&self, address: &str, proof: OtherHistory) {
+        let mut core = self.core.lock();
+        if !core.is_over {
+            self.end_for(&mut core, &proof.refusal(address));
+        }
+    }
+
+    /// The batch with the last record below `end`. `None` if the log does not have it.
+    pub(super) async fn print_below(&self, end: i64) -> Result<Option<BatchPrint>, UnreadHistory> {
+        let offset = end.saturating_sub(1);
+        let offsets = self.log.partition.offsets();
+        if !(offsets.log_start..offsets.log_end).contains(&offset) {
+            return Ok(None);
+        }
+        let read = match self.log.read(&self.env, offset, 1, i64::MAX).await {
+            Ok(read) => read,
+            Err(error @ ReadError::Io { .. }) => {
+                if self.read_warning.is_over(&self.env) {
+                    tracing::warn!(%error, "cannot read the metadata log to compare it with another node's; retrying");
+                }
+                return Err(UnreadHistory);
+            }
+            Err(_) => return Ok(None),
+        };
+        let Some(Ok((header, _))) = batches(&read).next() else { return Ok(None) };
+        let print = BatchPrint { offset, epoch: header.partition_leader_epoch, crc: header.crc };
+        Ok((header.base_offset..header.next_offset()).contains(&offset).then_some(print))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_env::sim::{DiskFault, Errno, Sim};
+    use ottla_protocol::messages::NoOpRecord;
+
+    use super::super::tests::quorum_of_one;
+    use super::*;
+
+    /// Whether a node ends that has committed a record of epoch 1, when a leader names another one of `their_epoch` at
+    /// that offset. The node's log ended there in `fetched_epoch` when it asked.
+    fn ends(fetched_epoch: i32, their_epoch: i32) -> bool {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let record = [NoOpRecord::default().into()];
+            let offset = raft.append(1, raft.next_offset(), &record, 20).await.unwrap();
+            raft.committed(1, offset).await.unwrap();
+            let theirs = BatchPrint { offset, epoch: their_epoch, crc: 0 };
+            let answered = [HistoryAnswer::field(theirs)];
+            let at = OffsetAndEpoch::new(offset + 1, fetched_epoch);
+            raft.check_history("n2:9093", at, their_epoch, &answered).await.unwrap();
+            raft.core.lock().is_over
+        })
+    }
+
+    #[test]
+    fn a_late_answer_about_a_replaced_record_ends_no_node() {
+        assert!(!ends(0, 0));
+    }
+
+    #[test]
+    fn another_committed_record_ends_the_node() {
+        assert!(ends(1, 1), "the same epoch with other content");
+        assert!(ends(1, 2), "another epoch");
+    }
+
+    #[test]
+    fn a_failed_read_is_no_agreement() {
+        let sim = Sim::new(1);
+        let env = sim.node("n1");
+        sim.block_on(async { quorum_of_one(&env).await.data_dir.close().await });
+        sim.kill("n1");
+        let env = sim.restart("n1");
+        sim.block_on(async {
+            let raft = quorum_of_one(&env).await;
+            let fields = [HistoryAnswer::field(BatchPrint { offset: 0, epoch: 1, crc: 0 })];
+            let at = OffsetAndEpoch::new(1, 1);
+            sim.disk("n1").plan(DiskFault::new(Errno::InputOutput).at(".log").times(u64::MAX));
+            assert_eq!(raft.check_history("n2:9093", at, 1, &fields).await, Err(UnreadHistory));
+            assert_eq!(raft.history_answer(&fields, at).await, Err(UnreadHistory));
+        });
+    }
+}

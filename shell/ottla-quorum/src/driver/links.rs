@@ -1,0 +1,119 @@
+//! Connections to other replicas of the metadata log. Each carries one request at a time: the response to a fetch may
+//! be delayed, and must not delay the response to a later vote.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ClientOptions, Connection, Error};
+use ottla_env::Env;
+use ottla_env::probe::{ProbeResult, probe};
+use ottla_raft::endpoints::host_and_port;
+use ottla_raft::history::HistoryChecks;
+use ottla_raft::message::{QuorumRequest, QuorumResponse};
+use ottla_raft::{Endpoint, NodeId, RaftEvent};
+use parking_lot::Mutex;
+
+use super::{RaftDriver, outgoing};
+use crate::host::QuorumHost;
+
+/// Idle connections to keep for each address.
+const IDLE_MAX: usize = 2;
+
+pub(super) struct Links<E: Env> {
+    options: ClientOptions,
+    host: Arc<dyn QuorumHost<E>>,
+    idle: Mutex<BTreeMap<String, Vec<Connection<E>>>>,
+    pub(super) history: Mutex<HistoryChecks>,
+}
+
+impl<E: Env> Links<E> {
+    /// `limit` applies to each connection attempt and to each request.
+    pub(super) fn new(node_id: i32, limit: Duration, host: Arc<dyn QuorumHost<E>>) -> Self {
+        let options = ClientOptions {
+            client_id: format!("raft-client-{node_id}"),
+            topics_by_id: true,
+            connect_timeout: limit,
+            request_timeout: limit,
+            ..ClientOptions::default()
+        };
+        Self { options, host, idle: Mutex::default(), history: Mutex::default() }
+    }
+
+    /// Takes an idle connection or opens a new one. Return it with [`Links::give_back`].
+    pub(super) async fn take(
+        &self,
+        env: &E,
+        address: &str,
+    ) -> Result<Connection<E>, ottla_client::Error> {
+        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
+        match idle {
+            Some(connection) if !connection.is_spent() => Ok(connection),
+            _ => {
+                self.history.lock().forget(address);
+                self.host.connect(env, address, &self.options).await
+            }
+        }
+    }
+
+    pub(super) fn give_back(&self, connection: Connection<E>) {
+        if connection.is_failed() {
+            return;
+        }
+        let mut idle = self.idle.lock();
+        let kept = idle.entry(connection.address().to_owned()).or_default();
+        if kept.len() < IDLE_MAX {
+            kept.push(connection);
+        }
+    }
+}
+
+impl<E: Env> RaftDriver<E> {
+    /// Sends a request in a task of its own. The response becomes an event of the machine.
+    pub(super) fn send(
+        &self,
+        to: NodeId,
+        endpoint: Endpoint,
+        correlation: u64,
+        request: QuorumRequest,
+    ) {
+        let Some(driver) = self.this.upgrade() else { return };
+        let exchange = async move {
+            driver.twin.passed().await;
+            let address = host_and_port(&endpoint);
+            let limit = driver.links.options.request_timeout;
+            let exchange = outgoing::exchange(&driver, &address, request);
+            let (response, is_broken) = match driver.env.timeout(limit, exchange).await {
+                Ok(Ok(response)) => (response, false),
+                Ok(Err(error)) => {
+                    tracing::debug!(%address, %error, "a request to another controller failed");
+                    let is_broken =
+                        matches!(error, Error::Connect { .. } | Error::Disconnected { .. });
+                    (QuorumResponse::Failed, is_broken)
+                }
+                Err(_) => (QuorumResponse::Failed, false),
+            };
+            driver.step(RaftEvent::Response { from: to, correlation, response });
+            if is_broken {
+                driver.check_leader(to, &endpoint).await;
+            }
+        };
+        drop(self.env.spawn("raft-send", exchange));
+    }
+
+    /// Called after the connection to `peer` failed. If `peer` leads the quorum and its process is gone, the machine
+    /// need not wait for the fetch timeout.
+    async fn check_leader(&self, peer: NodeId, endpoint: &Endpoint) {
+        let epoch = {
+            let core = self.core.lock();
+            let election = core.raft.election();
+            if election.leader != Some(peer) {
+                return;
+            }
+            election.epoch
+        };
+        if probe(&self.env, &endpoint.host, endpoint.port).await == ProbeResult::Refused {
+            self.step(RaftEvent::LeaderGone { leader: peer, epoch });
+        }
+    }
+}

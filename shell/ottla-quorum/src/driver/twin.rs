@@ -1,0 +1,70 @@
+//! Asks which process answers at this voter's address, and ends a copy of a running voter (`ottla_raft::twin`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::private_fields::NodeProcess;
+use ottla_raft::twin;
+use tokio::sync::watch;
+
+use super::RaftDriver;
+use super::outgoing::NO_EXTRA_TIME;
+
+/// Time limit for the answer. A node may be unable to reach its own address.
+const ANSWER_MAX: Duration = Duration::from_millis(500);
+
+/// The state of the question.
+pub(super) struct TwinCheck {
+    /// The address to ask. `None` once that is done, or if there is no need.
+    address: watch::Sender<Option<String>>,
+    /// Tells this process from others with its node id.
+    own: NodeProcess,
+}
+
+impl TwinCheck {
+    pub(super) fn new(address: Option<String>, own: NodeProcess) -> Self {
+        Self { address: watch::Sender::new(address), own }
+    }
+
+    /// Waits until the question is answered, or has timed out.
+    pub(super) async fn passed(&self) {
+        // It cannot fail: `self` owns the sender.
+        let _ = self.address.subscribe().wait_for(Option::is_none).await;
+    }
+}
+
+/// Asks the question. The controller listeners must accept connections, because the answer mostly comes from them.
+pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
+    let Some(address) = driver.twin.address.borrow().clone() else { return };
+    let answer = driver.env.timeout(ANSWER_MAX, driver.ask_process(&address)).await;
+    if let Some(why) = twin::refusal(driver.twin.own, answer.ok().flatten(), &address) {
+        return driver.end_for(&mut driver.core.lock(), &why);
+    }
+    driver.twin.address.send_replace(None);
+}
+
+impl<E: Env> RaftDriver<E> {
+    /// The answer, if `request` is the question.
+    pub(super) fn twin_answer(&self, request: &FetchRequest) -> Option<FetchResponse> {
+        NodeProcess::is_asked(&request.unknown_tagged_fields).then(|| FetchResponse {
+            unknown_tagged_fields: vec![self.twin.own.field()],
+            ..FetchResponse::default()
+        })
+    }
+
+    /// The process that answers at `address`.
+    async fn ask_process(&self, address: &str) -> Option<NodeProcess> {
+        let request = FetchRequest {
+            cluster_id: Some(Str::copy_from(self.data_dir.cluster_id())),
+            unknown_tagged_fields: vec![NodeProcess::question()],
+            ..FetchRequest::default()
+        };
+        let connection = self.links.take(&self.env, address).await.ok()?;
+        NodeProcess::among(
+            &connection.call(&request, NO_EXTRA_TIME).await.ok()?.unknown_tagged_fields,
+        )
+    }
+}
