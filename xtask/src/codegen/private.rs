@@ -50,6 +50,7 @@ enum FieldForm {
     List,
     Lines,
     Json,
+    Bytes,
 }
 
 #[derive(Debug)]
@@ -102,7 +103,8 @@ fn head(item: &mut PrivateItem, line: &str) -> Result<(), &'static str> {
         "list" => FieldForm::List,
         "lines" => FieldForm::Lines,
         "json" => FieldForm::Json,
-        _ => return Err("the form is flag, one, list, lines or json"),
+        "bytes" => FieldForm::Bytes,
+        _ => return Err("the form is flag, one, list, lines, json or bytes"),
     };
     for word in rest {
         match *word {
@@ -135,7 +137,9 @@ fn check_content(item: &PrivateItem, items: &[PrivateItem]) -> Result<(), String
     let has_members = !item.members.is_empty();
     let is_binary = matches!(item.form, FieldForm::One | FieldForm::List);
     let fits_form = match item.form {
-        FieldForm::Flag | FieldForm::Json => !has_members && item.content.is_none(),
+        FieldForm::Flag | FieldForm::Json | FieldForm::Bytes => {
+            !has_members && item.content.is_none()
+        }
         FieldForm::One | FieldForm::List => has_members != item.content.is_some(),
         FieldForm::Lines => has_members && item.members.iter().all(|one| one.type_ == "text"),
     };

@@ -90,9 +90,10 @@ fn content(item: &PrivateItem) -> Vec<(String, String)> {
     };
     let (given, entries, read) = match item.form {
         FieldForm::Flag => return Vec::new(),
-        FieldForm::Json => {
-            let make = "RawTaggedField { tag: Self::TAG, data: json.into() }";
-            return vec![field("json: Vec<u8>", make.into()), among("&[u8]", found.into())];
+        FieldForm::Json | FieldForm::Bytes => {
+            let name = if item.form == FieldForm::Json { "json" } else { "bytes" };
+            let make = format!("RawTaggedField {{ tag: Self::TAG, data: {name}.into() }}");
+            return vec![field(&format!("{name}: Vec<u8>"), make), among("&[u8]", found.into())];
         }
         FieldForm::Lines => {
             let texts = each(item, |name, _| format!("one.{name}.as_str()"), ", ");

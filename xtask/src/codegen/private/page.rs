@@ -66,6 +66,7 @@ fn content(item: &PrivateItem) -> String {
             "a line of UTF-8 for each entry, with tabs between its members and no lengths".into()
         }
         FieldForm::Json => "JSON".into(),
+        FieldForm::Bytes => "as described above".into(),
     };
     if item.may_be_empty { content + ", or none" } else { content }
 }
