@@ -2,7 +2,7 @@
 # Those that call `optimized` share the binary of the part `install`.
 
 long_parts=(
-  install instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror chart
+  install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients http mirror chart
   suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
@@ -29,6 +29,18 @@ optimized() {
 long_install() {
   optimized
   step .ci/main-job "$ottla"
+}
+# The tests build all features together. Here each set compiles alone, and the smallest one runs.
+long_features() {
+  local set
+  for set in tools schemas console schemas,tools ""; do
+    step cargo clippy --quiet --locked -p ottla --no-default-features --features "$set" -- -D warnings
+  done
+  step cargo test --quiet --locked -p ottla-testing --features schemas --test it
+  must cargo build --quiet --locked -p ottla --no-default-features
+  cp "$target/debug/ottla" "$scratch/ottla-small"
+  optimized
+  step conformance/features.sh "$scratch/ottla-small" "$ottla"
 }
 long_instructions() {
   step "$xtask" instructions --if-possible

@@ -7,6 +7,7 @@ mod order;
 mod plants;
 mod prose;
 mod sizes;
+mod weight;
 mod words;
 
 use crate::{codegen, source};
@@ -15,6 +16,7 @@ use crate::{codegen, source};
 pub(crate) fn run() -> Result<(), String> {
     let rust = source::files(&[".rs"])?;
     let mut faults = floors::check()?;
+    faults.extend(weight::check()?);
     faults.extend(order::check(&rust));
     let (report, found) = sizes::check(&rust);
     faults.extend(found);

@@ -1,5 +1,5 @@
 //! The pages of the web console. A page is one struct: its template makes HTML of it, and serde makes JSON and CSV.
-//! Templates escape all text. `ottla-http` fills the structs (ADR 41).
+//! Templates escape all text. `ottla-http-console` fills the structs (ADR 41).
 //!
 //! A module uses only modules that stand before it in this file.
 

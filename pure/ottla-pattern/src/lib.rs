@@ -3,6 +3,7 @@
 //!
 //! A module uses only those listed above it.
 
+pub mod cursor;
 mod syntax;
 mod java;
 mod re2;

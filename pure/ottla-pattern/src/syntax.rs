@@ -6,6 +6,8 @@ mod escape;
 
 use escape::EscapeMeaning;
 
+use crate::cursor::{PatternCursor as _, by_number};
+
 /// Largest count of a repetition in RE2.
 const RE2_REPEATS_MAX: u32 = 1000;
 /// Most classes of Unicode in one expression. Each costs up to milliseconds before any limit of size applies.
@@ -50,7 +52,8 @@ struct PatternFlags {
 
 impl<'a> PatternReader<'a> {
     fn all(&mut self) -> Translated {
-        let (mut result, mut may_repeat) = (String::new(), false);
+        let mut result = String::new();
+        let mut may_repeat = false;
         loop {
             self.skip_comments();
             if let Some(repetition) = self.repetition()? {
@@ -60,7 +63,7 @@ impl<'a> PatternReader<'a> {
                 result.push_str(&repetition);
                 continue;
             }
-            let Some(next) = self.next() else { break };
+            let Some(next) = self.rest.next_char() else { break };
             may_repeat = !matches!(next, '(' | '|');
             result.push_str(&self.element(next)?);
         }
@@ -113,8 +116,8 @@ impl<'a> PatternReader<'a> {
         let (text, rest) = self.rest.split_at(length);
         self.rest = rest;
         let manner = match () {
-            () if self.eat("?") => "?",
-            () if self.is_java() && self.eat("+") => "+",
+            () if self.rest.eat("?") => "?",
+            () if self.is_java() && self.rest.eat("+") => "+",
             () => "",
         };
         Ok(Some(format!("{text}{manner}")))
@@ -123,20 +126,22 @@ impl<'a> PatternReader<'a> {
     /// Reads the start of a group, behind its bracket.
     fn group(&mut self) -> Translated {
         self.outer.push(self.flags);
-        if !self.eat("?") {
+        if !self.rest.eat("?") {
             return Ok("(".to_owned());
         }
-        if let Some(kind) = ["=", "!", "<=", "<!", ">"].into_iter().find(|kind| self.eat(kind)) {
+        if let Some(kind) = ["=", "!", "<=", "<!", ">"].into_iter().find(|kind| self.rest.eat(kind))
+        {
             return if self.is_java() { Ok(format!("(?{kind}")) } else { Err(UNSUPPORTED) };
         }
-        if self.eat("<") || !self.is_java() && self.eat("P<") {
+        if self.rest.eat("<") || !self.is_java() && self.rest.eat("P<") {
             let name = self.group_name()?;
             // Only Java's callers read groups.
             return Ok(if self.is_java() { format!("(?<{name}>") } else { "(".to_owned() });
         }
         let mut is_on = true;
         loop {
-            let (is_java, letter) = (self.is_java(), self.next().ok_or(UNSUPPORTED)?);
+            let is_java = self.is_java();
+            let letter = self.rest.next_char().ok_or(UNSUPPORTED)?;
             let own = &mut self.flags;
             match letter {
                 ':' => return Ok("(?:".to_owned()),
@@ -169,7 +174,7 @@ impl<'a> PatternReader<'a> {
     fn escape_outside_class(&mut self) -> Translated {
         let is_java = self.is_java();
         let before = self.rest;
-        let reference = match self.next() {
+        let reference = match self.rest.next_char() {
             Some('A') => return Ok("^".to_owned()),
             Some('z') => return Ok("$".to_owned()),
             Some('Z') if is_java => return Ok(r"(?=(?:\r\n|[\r\n])?$)".to_owned()),
@@ -184,7 +189,7 @@ impl<'a> PatternReader<'a> {
                 return Err("a back-reference has one digit; name the group");
             }
             Some(digit @ '1'..='9') if is_java => format!(r"\{digit}"),
-            Some('k') if is_java && self.eat("<") => format!(r"\k<{}>", self.group_name()?),
+            Some('k') if is_java && self.rest.eat("<") => format!(r"\k<{}>", self.group_name()?),
             _ => {
                 self.rest = before;
                 return match self.escape()? {
@@ -199,7 +204,7 @@ impl<'a> PatternReader<'a> {
     fn skip_comments(&mut self) {
         while self.flags.comments {
             self.rest = self.rest.trim_ascii_start();
-            if !self.eat("#") {
+            if !self.rest.eat("#") {
                 break;
             }
             self.rest = self.rest.split_once('\n').map_or("", |(_, after)| after);
@@ -217,16 +222,6 @@ impl<'a> PatternReader<'a> {
 
     fn is_java(&self) -> bool {
         self.dialect == Dialect::Java
-    }
-
-    fn next(&mut self) -> Option<char> {
-        let next = self.rest.chars().next()?;
-        self.rest = &self.rest[next.len_utf8()..];
-        Some(next)
-    }
-
-    fn eat(&mut self, text: &str) -> bool {
-        self.rest.strip_prefix(text).map(|rest| self.rest = rest).is_some()
     }
 
     /// The text before `end`. Skips both.
@@ -255,11 +250,6 @@ fn without_quotes(pattern: &str) -> String {
         }
     }
     plain + rest
-}
-
-/// A form that means this character in every dialect and every place.
-fn by_number(character: char) -> String {
-    format!(r"\x{{{:x}}}", u32::from(character))
 }
 
 const UNSUPPORTED: &str = "invalid or unsupported Perl syntax";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers};
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
-use ottla_registry::SchemaRegistry;
+use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
 use crate::drivers::audit;
@@ -67,7 +67,7 @@ pub struct Broker<E: Env> {
     bound: Vec<(String, SocketAddr)>,
     tasks: NodeTasks<E>,
     /// The node has only a weak reference, so this one keeps the registry.
-    schemas: Option<Arc<SchemaRegistry>>,
+    schemas: Option<Arc<dyn SchemaJudge>>,
 }
 
 /// Source of a node's id. This decides how long it waits if another live broker has the same id.
@@ -194,16 +194,12 @@ impl<E: Env> Broker<E> {
         let _first_stays = self.node.mirror_findings.set(findings);
     }
 
-    /// Gives this node the registry with which it validates records. Only the first call has an effect.
-    pub fn attach_schemas(&mut self, schemas: Arc<SchemaRegistry>) {
+    /// Gives this node the registry with which it validates records. Until then, topics with validation ask their
+    /// producers to retry. Only the first call has an effect.
+    pub fn attach_schemas(&mut self, schemas: Arc<dyn SchemaJudge>) {
         if self.node.schemas.set(Arc::downgrade(&schemas)).is_ok() {
             self.schemas = Some(schemas);
         }
-    }
-
-    /// The registry of [`Broker::attach_schemas`].
-    pub fn schemas(&self) -> Option<&Arc<SchemaRegistry>> {
-        self.schemas.as_ref()
     }
 
     /// The id of this node's cluster.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
-use ottla_registry::SchemaRegistry;
+use ottla_validation::SchemaJudge;
 
 use crate::drivers::NodeHandles;
 use crate::drivers::channel::ControllerChannel;
@@ -44,7 +44,7 @@ pub(crate) struct Node<E: Env> {
     /// The problems of the mirror that runs beside this node, if there is one.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
-    pub(crate) schemas: OnceLock<Weak<SchemaRegistry>>,
+    pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
     pub(crate) telemetry: ClientTelemetry,
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.

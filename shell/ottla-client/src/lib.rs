@@ -14,6 +14,8 @@ mod node_build;
 pub mod login;
 pub mod options;
 #[doc(hidden)]
+pub mod web;
+#[doc(hidden)]
 pub mod issuer;
 pub mod bearer;
 pub mod security;

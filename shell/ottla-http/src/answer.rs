@@ -13,13 +13,13 @@ use tokio::sync::mpsc;
 
 use crate::error::{HttpError, HttpResult};
 
-pub(crate) type HttpResponse = Response<HttpBody>;
+pub type HttpResponse = Response<HttpBody>;
 
-pub(crate) const JSON: &str = "application/json";
-pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
-pub(crate) const HTML: &str = "text/html; charset=utf-8";
+pub const JSON: &str = "application/json";
+pub const TEXT: &str = "text/plain; charset=utf-8";
+pub const HTML: &str = "text/html; charset=utf-8";
 
-pub(crate) enum HttpBody {
+pub enum HttpBody {
     Whole(Bytes),
     /// The connection polls the writer only when it wants a piece, and drops it when the client is gone.
     Stream {
@@ -32,22 +32,22 @@ pub(crate) enum HttpBody {
 type StreamWriter = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// Takes the pieces of a stream.
-pub(crate) struct PieceSender(mpsc::Sender<Bytes>);
+pub struct PieceSender(mpsc::Sender<Bytes>);
 
 impl PieceSender {
     /// Waits while the client has not taken the earlier pieces.
-    pub(crate) async fn send(&self, piece: impl Into<Bytes>) {
+    pub async fn send(&self, piece: impl Into<Bytes>) {
         let _dropped_together = self.0.send(piece.into()).await;
     }
 }
 
 /// Status 200 with these bytes.
-pub(crate) fn whole(media_type: &'static str, bytes: impl Into<Bytes>) -> HttpResponse {
+pub fn whole(media_type: &'static str, bytes: impl Into<Bytes>) -> HttpResponse {
     typed(media_type, HttpBody::Whole(bytes.into()))
 }
 
 /// Status 200 with a value as JSON.
-pub(crate) fn json(media_type: &'static str, value: &impl Serialize) -> HttpResult<HttpResponse> {
+pub fn json(media_type: &'static str, value: &impl Serialize) -> HttpResult<HttpResponse> {
     let bytes =
         serde_json::to_vec(value).map_err(|error| HttpError::new(500, error.to_string()))?;
     Ok(whole(media_type, bytes))
@@ -58,20 +58,17 @@ pub(crate) fn is_html_wanted(headers: &HeaderMap) -> bool {
 }
 
 /// Status 204.
-pub(crate) fn empty() -> HttpResponse {
+pub fn empty() -> HttpResponse {
     with_status(StatusCode::NO_CONTENT, Response::new(HttpBody::Whole(Bytes::new())))
 }
 
-pub(crate) fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpResponse {
+pub fn with_status(status: StatusCode, mut response: HttpResponse) -> HttpResponse {
     *response.status_mut() = status;
     response
 }
 
 /// Status 200 with the pieces that `write` sends. After an error the connection breaks off, so that the client can tell.
-pub(crate) fn stream<F>(
-    media_type: &'static str,
-    write: impl FnOnce(PieceSender) -> F,
-) -> HttpResponse
+pub fn stream<F>(media_type: &'static str, write: impl FnOnce(PieceSender) -> F) -> HttpResponse
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {

@@ -23,44 +23,46 @@ use crate::{base_url, fields};
 /// Most warnings in a response.
 const WARNINGS_MAX: usize = 8;
 
-pub(crate) struct HttpCall {
-    pub(crate) env: OsEnv,
+pub struct HttpCall {
+    pub env: OsEnv,
     /// `None` while the node starts. Only open routes are called then.
-    pub(crate) started: Option<Arc<StartedNode>>,
-    pub(crate) peer: Arc<HttpPeer>,
-    pub(crate) head: Parts,
+    pub started: Option<Arc<StartedNode>>,
+    pub peer: Arc<HttpPeer>,
+    pub head: Parts,
     /// The route's pattern: `/topics/{topic}`.
-    pub(crate) pattern: &'static str,
+    pub pattern: &'static str,
     /// The values for the pattern's names, decoded.
-    pub(crate) parameters: Vec<(&'static str, String)>,
-    pub(crate) caller: HttpCaller,
+    pub parameters: Vec<(&'static str, String)>,
+    pub caller: HttpCaller,
     /// `None` for an anonymous caller.
-    pub(crate) login: Option<CallerLogin>,
+    pub login: Option<CallerLogin>,
     /// Empty on a route that takes a stream.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
     /// The body on a route that takes a stream.
-    pub(crate) stream: Option<Incoming>,
+    pub stream: Option<Incoming>,
 }
 
 impl HttpCall {
-    pub(crate) fn node(&self) -> HttpResult<&Arc<StartedNode>> {
+    pub fn node(&self) -> HttpResult<&Arc<StartedNode>> {
         self.started.as_ref().ok_or_else(|| HttpError::new(503, "the node is starting"))
     }
 
     /// A client that acts as the caller. The brokers apply the caller's ACLs and quotas to it.
-    pub(crate) fn client(&self) -> HttpResult<Client<OsEnv>> {
+    pub fn client(&self) -> HttpResult<Client<OsEnv>> {
         Ok(self.node()?.client(&self.caller))
     }
 
     /// Work for the caller. If it `is_long`, it runs in the caller's turns and not on a network thread.
-    pub(crate) fn work(&self, is_long: bool) -> HttpResult<HttpWork> {
+    pub fn work(&self, is_long: bool) -> HttpResult<HttpWork> {
         Ok(self.node()?.workers.work(&WorkOwner::Caller(self.caller.clone()), is_long))
     }
 
     /// Tells the caller in a header `Warning`, and the operator in the log, that a part of the request had no effect.
-    pub(crate) fn warn(&self, text: String) {
+    pub fn warn(&self, text: String) {
         if self.started.as_ref().is_some_and(|node| node.logs_warning()) {
-            let (method, route, peer) = (&self.head.method, self.pattern, self.peer.address);
+            let method = &self.head.method;
+            let route = self.pattern;
+            let peer = self.peer.address;
             tracing::warn!("{method} {route} from {peer}: {}", text.escape_debug());
         }
         let mut warnings = self.peer.warnings.lock();
@@ -70,12 +72,12 @@ impl HttpCall {
     }
 
     /// The value for `{name}` in the route's pattern. Empty if the pattern has no such name.
-    pub(crate) fn parameter(&self, name: &str) -> &str {
+    pub fn parameter(&self, name: &str) -> &str {
         self.parameters.iter().find(|(own, _)| *own == name).map_or("", |(_, value)| value)
     }
 
     /// All values of a parameter of the query, decoded.
-    pub(crate) fn queries(&self, name: &str) -> impl Iterator<Item = String> {
+    pub fn queries(&self, name: &str) -> impl Iterator<Item = String> {
         let pairs = self.head.uri.query().unwrap_or_default().split('&');
         let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.filter(move |(own, _)| *own == name).map(|(_, value)| {
@@ -84,19 +86,19 @@ impl HttpCall {
     }
 
     /// The first value of a parameter of the query.
-    pub(crate) fn query<T: FromStr>(&self, name: &str) -> HttpResult<Option<T>> {
+    pub fn query<T: FromStr>(&self, name: &str) -> HttpResult<Option<T>> {
         let wrong = |text: &str| {
             HttpError::new(400, format!("{text:?} is not a value for the parameter {name}"))
         };
         self.queries(name).next().map(|text| text.parse().map_err(|_| wrong(&text))).transpose()
     }
 
-    pub(crate) fn header(&self, name: impl AsHeaderName) -> Option<&str> {
+    pub fn header(&self, name: impl AsHeaderName) -> Option<&str> {
         self.head.headers.get(name)?.to_str().ok()
     }
 
     /// The beginning of URLs in an answer: the advertised one, or that of the request.
-    pub(crate) fn base_url(&self) -> String {
+    pub fn base_url(&self) -> String {
         let config = self.started.as_ref().map(|node| node.gateway.config());
         match config.as_ref().and_then(|config| config.ottla.http_advertised_url.as_ref()) {
             Some(url) => url.trim_end_matches('/').to_owned(),
@@ -110,7 +112,7 @@ impl HttpCall {
     }
 
     /// For requests that last: fails once the caller's password has changed or its token has expired.
-    pub(crate) fn check_login(&self) -> HttpResult<()> {
+    pub fn check_login(&self) -> HttpResult<()> {
         match &self.login {
             Some(login) if !self.node()?.gateway.holds(login) => {
                 Err(HttpError::new(40101, "the login has ended"))
@@ -129,7 +131,7 @@ impl HttpCall {
 
     /// The body as a value. Text that is not JSON gets status 400, and JSON of another shape 422. With
     /// [`fields::Posted`] the unknown fields are checked.
-    pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self) -> HttpResult<T> {
+    pub fn json<'a, T: Deserialize<'a>>(&'a self) -> HttpResult<T> {
         let parsed = work::aside(self.body.len() > SHORT_BYTES_MAX, || fields::parse(&self.body));
         let (value, warning) = parsed.map_err(|error| match error.is_data() {
             true => HttpError::new(422, format!("the body does not fit this route: {error}")),
@@ -140,7 +142,7 @@ impl HttpCall {
     }
 
     /// The object in a body that may be left out, with its unknown fields checked.
-    pub(crate) fn optional_json<'a, T: Deserialize<'a> + fields::BodyObject>(
+    pub fn optional_json<'a, T: Deserialize<'a> + fields::BodyObject>(
         &'a self,
     ) -> HttpResult<Option<T>> {
         let posted = if self.body.is_empty() { None } else { self.json()? };
@@ -148,19 +150,14 @@ impl HttpCall {
     }
 
     /// Whether the ACLs allow the caller an operation. For lists, which leave out the rest.
-    pub(crate) fn may(
-        &self,
-        operation: AclOperation,
-        resource_type: AclResourceType,
-        name: &str,
-    ) -> bool {
+    pub fn may(&self, operation: AclOperation, resource_type: AclResourceType, name: &str) -> bool {
         self.started
             .as_ref()
             .is_some_and(|node| node.gateway.may(&self.caller, operation, (resource_type, name)))
     }
 
     /// Like [`Self::may`]. A denial gets status 403 and a line in the audit log.
-    pub(crate) fn require(
+    pub fn require(
         &self,
         operation: AclOperation,
         resource_type: AclResourceType,
@@ -182,7 +179,7 @@ impl HttpCall {
 }
 
 /// A text as one segment of a path, or as a value in a query.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, ESCAPED).to_string()

@@ -103,7 +103,7 @@ async fn handshake<'a>(
     stream: &'a mut OsStream,
     address: SocketAddr,
 ) -> Option<SecuredStream<'a>> {
-    let node = dispatcher.table.started.get();
+    let node = dispatcher.started.get();
     if node.is_some_and(|node| node.gateway.has_failed_too_often(address.ip())) {
         return None;
     }
@@ -120,7 +120,8 @@ async fn handshake<'a>(
         },
         Err(error) => handshake_failure(&error)?,
     };
-    let (node, reason) = (node?, format!("TLS: {reason}"));
+    let node = node?;
+    let reason = format!("TLS: {reason}");
     let _counted = ottla_on_os::log_in(&node.gateway, address, Credentials::Invalid(&reason)).await;
     None
 }
@@ -132,7 +133,8 @@ async fn exchange(
 ) {
     let Some(stream) = stream else { return };
     let service = service_fn(|request| {
-        let (dispatcher, peer) = (Arc::clone(dispatcher), Arc::clone(peer));
+        let dispatcher = Arc::clone(dispatcher);
+        let peer = Arc::clone(peer);
         async move { Ok::<_, Infallible>(dispatcher.answer(peer, request).await) }
     });
     let stream = BufReader::with_capacity(1, stream);

@@ -1,7 +1,7 @@
 //! Leads a request to its route: checks its site, admits its caller, reads its body, and completes the response.
 
 use std::io::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -17,13 +17,15 @@ use crate::admission::AdmissionRules;
 use crate::answer::{self, HTML, HttpBody, HttpResponse, JSON, TEXT};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
+use crate::memory::HttpMemory;
 use crate::peer::HttpPeer;
 use crate::prefix::{self, PathPrefixes};
 use crate::route::{HttpRoute, RouteRight};
 use crate::sites::SiteTarget;
+use crate::started::StartedNode;
 use crate::table::RouteTable;
 use crate::work::{self, SHORT_BYTES_MAX};
-use crate::{console, events, monitoring, parameters, request_body};
+use crate::{monitoring, parameters, request_body};
 
 /// Limit for the path and the headers of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -33,6 +35,10 @@ const PACKED_BYTES_MIN: usize = 8 << 10;
 pub(crate) struct HttpDispatcher {
     pub(crate) env: OsEnv,
     pub(crate) table: Arc<RouteTable>,
+    /// Empty while the node starts.
+    pub(crate) started: OnceLock<Arc<StartedNode>>,
+    /// Set in a process without a node. It has no users, so its routes are open to all.
+    pub(crate) own_memory: Option<Arc<HttpMemory>>,
     pub(crate) rules: AdmissionRules,
     pub(crate) prefixes: PathPrefixes,
 }
@@ -53,19 +59,21 @@ impl HttpDispatcher {
             .is_some_and(|route| matches!(route.right, RouteRight::Open | RouteRight::Metrics));
         let has_login =
             peer.certified.is_some() || head.headers.contains_key(header::AUTHORIZATION);
-        let is_console = self.table.has_console && console::has_path(path);
-        // A link from a chat or a ticket may open a page of the console.
-        let may_navigate = is_open || is_console && method == Method::GET;
-        let target = SiteTarget { may_navigate, is_console };
-        let granted =
-            check_size(&head).and_then(|()| match is_console && console::is_asset(path) {
-                true => Ok(HeaderMap::new()),
-                false => self.rules.sites.check_origin(&head, target, has_login),
-            });
-        let shows_errors = is_console && answer::is_html_wanted(&head.headers);
-        let place = shows_errors.then(|| console::place_of(&head));
-        let is_event_source =
-            route.is_some_and(|route| events::is_for_browser(route, &head.headers));
+        let pages = self.table.pages_at(path);
+        // A link from a chat or a ticket may open a page.
+        let may_navigate = is_open || pages.is_some() && method == Method::GET;
+        let target = SiteTarget { may_navigate, is_console: pages.is_some() };
+        let is_asset = pages.is_some_and(|pages| path.starts_with(pages.assets));
+        let granted = check_size(&head).and_then(|()| match is_asset {
+            true => Ok(HeaderMap::new()),
+            false => self.rules.sites.check_origin(&head, target, has_login),
+        });
+        let shown = pages.filter(|_| answer::is_html_wanted(&head.headers));
+        let write_page = shown.map(|pages| (pages.failure)(&head));
+        let accepted = head.headers.get(header::ACCEPT);
+        let try_again = route.and_then(|route| {
+            route.try_again.filter(|_| accepted.is_some_and(|only| only == route.answers.1))
+        });
         let error_type =
             route.map_or_else(|| wants_json(&head.headers).then_some(JSON), HttpRoute::error_type);
         let (answered, granted) = match (granted, route) {
@@ -73,14 +81,16 @@ impl HttpDispatcher {
             (Ok(granted), None) => (self.without_route(&head, error_type), granted),
             (Ok(granted), Some(route)) => (self.call(route, peer, head, body).await, granted),
         };
-        let mut response = answered.unwrap_or_else(|error| match &place {
-            _ if is_event_source && error.status.is_server_error() => events::try_again(&error),
-            Some(place) => console::failure(&error, place, failure(&error, Some(HTML))),
-            None => failure(&error, error_type),
+        let mut response = answered.unwrap_or_else(|error| match (try_again, write_page) {
+            (Some(try_again), _) if error.status.is_server_error() => try_again(&error),
+            (_, Some(write)) => {
+                failure(&error, Some(HTML)).map(|_| HttpBody::Whole(write(&error).into()))
+            }
+            (_, None) => failure(&error, error_type),
         });
         let headers = response.headers_mut();
-        // No other site may read the console's answers, not even one that may call the other routes.
-        headers.extend(if is_console { console::guards() } else { granted });
+        // No other site may read a page, not even one that may call the other routes.
+        headers.extend(pages.map_or(granted, |pages| (pages.guards)()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         response
@@ -96,7 +106,7 @@ impl HttpDispatcher {
         let parameters = route.parameters(head.uri.path());
         let mut call = HttpCall {
             env: self.env.clone(),
-            started: self.table.started.get().cloned(),
+            started: self.started.get().cloned(),
             pattern: route.pattern,
             parameters: parameters.ok_or_else(|| HttpError::new(400, "the path is not UTF-8"))?,
             caller: HttpCaller::anonymous(peer.address.ip()),
@@ -106,7 +116,7 @@ impl HttpDispatcher {
             peer,
             head,
         };
-        match &self.table.lone {
+        match &self.own_memory {
             Some(_) => self.rules.sites.check_host(&call.head.headers)?,
             None => self.rules.admit(route.right, &mut call).await?,
         }
@@ -114,8 +124,8 @@ impl HttpDispatcher {
         if route.takes_stream {
             call.stream = Some(body);
         } else if !matches!(route.right, RouteRight::Open | RouteRight::Metrics) {
-            let memory = match &self.table.lone {
-                Some(lone) => &lone.memory,
+            let memory = match &self.own_memory {
+                Some(memory) => memory,
                 None => &call.node()?.memory,
             };
             let (bytes, memory) = request_body::read(
@@ -128,7 +138,8 @@ impl HttpDispatcher {
             .await?;
             (call.body, _held) = (bytes, Some(memory));
         }
-        let (accepts_gzip, peer) = (call.accepts_gzip(), Arc::clone(&call.peer));
+        let accepts_gzip = call.accepts_gzip();
+        let peer = Arc::clone(&call.peer);
         peer.warnings.lock().clear();
         if route.checks_query {
             parameters::check(route, &call)?;
@@ -166,12 +177,19 @@ impl HttpDispatcher {
                 );
                 return Err(self.rules.sites.refusal(404, format!("no such route; {advice}")));
             }
-            let text = if error_type.is_some() {
-                "no such route; /openapi.json lists them"
-            } else {
-                monitoring::PATHS
+            let text = match error_type {
+                Some(_) => "no such route; /openapi.json lists them",
+                // A page would join the lines of the list.
+                None if self.table.pages_at(path).is_some()
+                    && answer::is_html_wanted(&head.headers) =>
+                {
+                    return Err(HttpError::new(404, "the console has no page at this address"));
+                }
+                None => monitoring::PATHS,
             };
-            return Err(HttpError::new(404, text));
+            let separator = if error_type.is_some() { "; " } else { "\n" };
+            let parts = [Some(text), self.table.left_out.as_deref()].into_iter().flatten();
+            return Err(HttpError::new(404, Vec::from_iter(parts).join(separator)));
         }
         let methods = methods.join(", ");
         let (mut response, name) = match head.method {

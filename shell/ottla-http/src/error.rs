@@ -6,23 +6,23 @@ use ottla_protocol::ErrorCode;
 
 /// A refused or failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HttpError {
-    pub(crate) status: StatusCode,
-    pub(crate) code: u32,
-    pub(crate) message: String,
+pub struct HttpError {
+    pub status: StatusCode,
+    pub code: u32,
+    pub message: String,
 }
 
-pub(crate) type HttpResult<T> = Result<T, HttpError>;
+pub type HttpResult<T> = Result<T, HttpError>;
 
 impl HttpError {
     /// `code` is a status, or a status with two more digits: 404, 40401.
-    pub(crate) fn new(code: u32, message: impl Into<String>) -> HttpError {
+    pub fn new(code: u32, message: impl Into<String>) -> HttpError {
         let status = u16::try_from(if code < 1000 { code } else { code / 100 }).unwrap_or(0);
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         HttpError { status, code, message: message.into() }
     }
 
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         serde_json::json!({"error_code": self.code, "message": self.message}).to_string()
     }
 }

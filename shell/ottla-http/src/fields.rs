@@ -20,13 +20,13 @@ const UNKNOWN_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 64;
 /// Most fields that a warning names.
 const NAMED_MAX: usize = 10;
-pub(crate) const IGNORED: &str = "these fields are unknown and were ignored";
+pub const IGNORED: &str = "these fields are unknown and were ignored";
 
 /// An object of a body, with its unknown fields checked.
-pub(crate) struct Posted<T>(pub(crate) T);
+pub struct Posted<T>(pub T);
 
 /// The rules for the unknown fields of a struct. One that resembles a field that is left out is always refused.
-pub(crate) trait BodyObject {
+pub trait BodyObject {
     /// An object without one of these fields does something else, such as a delete. It may have no unknown field.
     const DECISIVE: &'static [&'static str] = &[];
 
@@ -37,10 +37,9 @@ pub(crate) trait BodyObject {
 }
 
 /// Reads a body. Also returns a warning if it has fields that are ignored.
-pub(crate) fn parse<'a, T: Deserialize<'a>>(
-    json: &'a [u8],
-) -> serde_json::Result<(T, Option<String>)> {
-    let (parsed, unknown) = (serde_json::from_slice(json), UNKNOWN.take());
+pub fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> serde_json::Result<(T, Option<String>)> {
+    let parsed = serde_json::from_slice(json);
+    let unknown = UNKNOWN.take();
     let names: BTreeSet<String> = unknown.into_keys().map(|(_, name)| name).collect();
     let named: Vec<&str> = names.iter().take(NAMED_MAX).map(String::as_str).collect();
     let warning = || format!("{IGNORED}: {}", named.join(", "));
@@ -199,7 +198,7 @@ impl<A> KnownFields<A> {
 
 /// A number, a truth value or a text, with or without quotes. Confluent's proxy takes both.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Unquoted<T>(pub(crate) T);
+pub struct Unquoted<T>(pub T);
 
 impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Unquoted<T> {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
@@ -216,12 +215,12 @@ impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Unquoted<T> {
 }
 
 /// The value of a field that may be left out.
-pub(crate) fn given<T>(field: Option<Unquoted<T>>) -> Option<T> {
+pub fn given<T>(field: Option<Unquoted<T>>) -> Option<T> {
     field.map(|Unquoted(value)| value)
 }
 
 /// A list of at most `MAX` objects. An empty object has two bytes in the body, and far more in memory. `null` is empty.
-pub(crate) struct PostedList<T, const MAX: usize = { usize::MAX }>(pub(crate) Vec<T>);
+pub struct PostedList<T, const MAX: usize = { usize::MAX }>(pub Vec<T>);
 
 impl<T, const MAX: usize> Default for PostedList<T, MAX> {
     fn default() -> Self {

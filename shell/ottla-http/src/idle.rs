@@ -9,18 +9,18 @@ use parking_lot::Mutex;
 /// An entry without use for this time is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
-pub(crate) struct IdleTable<K, V> {
+pub struct IdleTable<K, V> {
     entries_max: usize,
     entries: Mutex<BTreeMap<K, (V, MonoTime)>>,
 }
 
 impl<K: Ord + Clone, V: Clone> IdleTable<K, V> {
-    pub(crate) fn new(entries_max: usize) -> Self {
+    pub fn new(entries_max: usize) -> Self {
         IdleTable { entries_max, entries: Mutex::default() }
     }
 
     /// In a full table, a new entry replaces the one that was unused for longest.
-    pub(crate) fn get(&self, key: &K, now: MonoTime, make: impl FnOnce() -> V) -> V {
+    pub fn get(&self, key: &K, now: MonoTime, make: impl FnOnce() -> V) -> V {
         let mut entries = self.entries.lock();
         if let Some((value, used_at)) = entries.get_mut(key) {
             *used_at = now;
@@ -35,7 +35,7 @@ impl<K: Ord + Clone, V: Clone> IdleTable<K, V> {
         entries.entry(key.clone()).or_insert((make(), now)).0.clone()
     }
 
-    pub(crate) fn sweep(&self, now: MonoTime) {
+    pub fn sweep(&self, now: MonoTime) {
         self.entries.lock().retain(|_, (_, used_at)| now < *used_at + IDLE_MAX);
     }
 }

@@ -1,71 +1,54 @@
-//! A node's HTTP server: the console, metrics, health checks, schemas and records. `table` lists the routes, and
-//! `dispatch` leads each request to one of them. Handlers act as their caller (ADR 39).
+//! An HTTP server, and a node's metrics and health checks. Other crates add their routes to its `table`, and `dispatch`
+//! leads each request to one of them. Handlers act as their caller (ADR 39).
 //!
 //! A module uses only modules that stand before it in this file.
 
-mod error;
+pub mod error;
 
-mod memory;
+pub mod memory;
 
-mod work;
+pub mod work;
 
-mod spelling;
+pub mod spelling;
 
-mod fields;
+pub mod fields;
 
 mod base_url;
 
-mod answer;
+pub mod answer;
 
 mod scrapes;
 
-mod idle;
+pub mod idle;
 
-mod together;
+pub mod started;
 
-mod pulse;
-
-mod started;
-
-mod lone;
+#[cfg(feature = "schemas")]
+mod registry;
 
 mod places;
 
-mod peer;
+pub mod peer;
 
-mod request_body;
+pub mod request_body;
 
-mod call;
+pub mod call;
 
-mod route;
+pub mod route;
 
 mod parameters;
 
-mod sites;
+pub mod sites;
 
 mod prefix;
 
 mod admission;
 
-mod monitoring;
-
-mod schemas;
-
-mod time_text;
-
-mod records;
-
-mod proxy;
-
-mod events;
-
-mod queues;
-
-mod console;
-
 mod openapi;
 
 mod table;
+
+pub mod monitoring;
 
 mod dispatch;
 
@@ -77,6 +60,8 @@ mod server;
 
 mod probe;
 
+pub use hyper::http::Extensions;
 pub use probe::probe;
 pub use scrapes::MirrorPage;
 pub use server::HttpServer;
+pub use table::{BrowserPages, FailureWriter, RouteTable};

@@ -9,12 +9,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::error::{HttpError, HttpResult};
 
 /// A scan of the console holds this much from its start. Each larger answer, batch, record or text counts by itself.
-pub(crate) const USUAL_BYTES_MAX: usize = 2 << 20;
+pub const USUAL_BYTES_MAX: usize = 2 << 20;
 
 /// HTTP's part of `ottla.memory.budget`.
 #[derive(Debug)]
-pub(crate) struct HttpMemory {
-    pub(crate) limit_bytes: usize,
+pub struct HttpMemory {
+    pub limit_bytes: usize,
     used: AtomicUsize,
     /// One permit for work that can wait, and that goes on although no memory is spare.
     exception: Arc<Semaphore>,
@@ -22,7 +22,7 @@ pub(crate) struct HttpMemory {
 
 /// Bytes that count as used until this is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldMemory {
+pub struct HeldMemory {
     memory: Arc<HttpMemory>,
     bytes: usize,
     _exception: Option<OwnedSemaphorePermit>,
@@ -37,13 +37,13 @@ impl HttpMemory {
         })
     }
 
-    pub(crate) fn hold(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
+    pub fn hold(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
         let mut held = HeldMemory { memory: Arc::clone(self), bytes: 0, _exception: None };
         held.resize(bytes).map(|()| held)
     }
 
     /// Holds nothing for up to [`USUAL_BYTES_MAX`].
-    pub(crate) fn hold_if_large(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
+    pub fn hold_if_large(self: &Arc<Self>, bytes: usize) -> HttpResult<HeldMemory> {
         self.hold(if bytes > USUAL_BYTES_MAX { bytes } else { 0 }).map_err(|_| {
             let message = format!(
                 "these records need {} MiB, and the node has not that much memory for HTTP free; \
@@ -55,14 +55,14 @@ impl HttpMemory {
     }
 
     /// For work that can wait. An eighth of the memory stays free for requests, and for the pieces of streams.
-    pub(crate) fn hold_unhurried(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
+    pub fn hold_unhurried(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
         let mut held = self.hold(bytes.saturating_add(self.limit_bytes / 8)).ok()?;
         held.resize(bytes).ok().map(|()| held)
     }
 
     /// For work that can wait. While half of the memory is in use, only one at a time gets any: consumer instances
     /// and open streams may keep that half for ever.
-    pub(crate) fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
+    pub fn hold_spare(self: &Arc<Self>, bytes: usize) -> Option<HeldMemory> {
         let exception = match self.used.load(Relaxed) < self.limit_bytes / 2 {
             true => None,
             false => Some(Arc::clone(&self.exception).try_acquire_owned().ok()?),
@@ -74,7 +74,7 @@ impl HttpMemory {
 
 impl HeldMemory {
     /// Holds `bytes` in all.
-    pub(crate) fn resize(&mut self, bytes: usize) -> HttpResult<()> {
+    pub fn resize(&mut self, bytes: usize) -> HttpResult<()> {
         let HttpMemory { limit_bytes, used, .. } = &*self.memory;
         let fits =
             |used: usize| (used - self.bytes).checked_add(bytes).filter(|sum| sum <= limit_bytes);
@@ -89,7 +89,7 @@ impl HeldMemory {
     }
 
     /// Bytes of a response that count until the socket has taken them.
-    pub(crate) fn with(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+    pub fn with(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         Bytes::from_owner(CountedBytes { bytes, _memory: self })
     }
 }

@@ -1,7 +1,7 @@
 //! The routes for metrics and health checks. They answer in plain text.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hyper::header::{ACCEPT_LANGUAGE, CONTENT_ENCODING, HeaderValue, LOCATION};
@@ -16,7 +16,7 @@ use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::HttpRoute;
 use crate::route::RouteRight::{Metrics, Open};
-use crate::scrapes::{MirrorSlot, PageKind};
+use crate::scrapes::{MirrorPage, PageKind};
 
 pub(crate) const PATHS: &str = "\
 /console/         the web console
@@ -31,7 +31,8 @@ const ONCE: &str = "once=true";
 /// Time limit for a client to take a page. A thread waits for it.
 const PAGE_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) fn routes() -> Vec<HttpRoute> {
+/// The routes of a node. With `has_console`, the root leads a browser there.
+pub fn routes(has_console: bool) -> Vec<HttpRoute> {
     let pages = [
         ("/metrics", PageKind::Node, "Metrics of this node"),
         ("/metrics/cluster", PageKind::Cluster, "Offsets and consumer lag of the whole cluster"),
@@ -47,7 +48,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
             ])
     });
     let short = [
-        HttpRoute::new((Method::GET, "/"), Open, "The most important paths", root),
+        HttpRoute::new((Method::GET, "/"), Open, "The most important paths", move |call| root(call, has_console)),
         HttpRoute::new(
             (Method::GET, "/healthz"),
             Open,
@@ -69,8 +70,8 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
     short.map(|route| route.answers(200, TEXT)).into_iter().chain(pages).collect()
 }
 
-/// The routes of `ottla mirror`.
-pub(crate) fn mirror_routes(mirror: &MirrorSlot) -> Vec<HttpRoute> {
+/// The routes of `ottla mirror`. Its page is empty until `mirror` is set.
+pub fn mirror_routes(mirror: &Arc<OnceLock<MirrorPage>>) -> Vec<HttpRoute> {
     let mirror = Arc::clone(mirror);
     let metrics = move |call: HttpCall| {
         let asked = options(call.head.uri.query().unwrap_or_default());
@@ -89,17 +90,17 @@ fn line(text: &str) -> HttpResult<HttpResponse> {
     Ok(answer::whole(TEXT, format!("{text}\n")))
 }
 
-/// A browser is led to the console.
-async fn root(call: HttpCall) -> HttpResult<HttpResponse> {
+async fn root(call: HttpCall, has_console: bool) -> HttpResult<HttpResponse> {
     // Clients of the schema registry test their connection here.
-    if call.header("accept").is_some_and(|types| types.contains("application/vnd.schemaregistry")) {
+    let is_of_registry = |types: &str| types.contains("application/vnd.schemaregistry");
+    if cfg!(feature = "schemas") && call.header("accept").is_some_and(is_of_registry) {
         return Ok(answer::whole("application/vnd.schemaregistry.v1+json", "{}"));
     }
-    let config = call.started.as_ref().map(|node| node.gateway.config());
-    let has_console = config.is_some_and(|config| config.ottla.console && config.is_broker());
+    let is_broker = call.started.as_ref().is_some_and(|node| node.gateway.config().is_broker());
     let mut response = line(PATHS)?;
     // Load balancers accept HTML too, but they ask for no language.
     if has_console
+        && is_broker
         && call.header(ACCEPT_LANGUAGE).is_some()
         && answer::is_html_wanted(&call.head.headers)
     {
@@ -140,10 +141,11 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
 }
 
 async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {
-    let (scrapes, gzip) = (&call.node()?.scrapes, call.accepts_gzip());
+    let scrapes = &call.node()?.scrapes;
+    let gzip = call.accepts_gzip();
     let query = call.head.uri.query().unwrap_or_default();
-    let (options, is_wanted_once) =
-        (options(query)?, query.split('&').any(|one| one.eq_ignore_ascii_case(ONCE)));
+    let options = options(query)?;
+    let is_wanted_once = query.split('&').any(|one| one.eq_ignore_ascii_case(ONCE));
     if kind == PageKind::Cluster && is_wanted_once && !scrapes.monitor.speaks_for_cluster() {
         return Ok(answer::whole(PAGE, ""));
     }

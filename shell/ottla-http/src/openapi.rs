@@ -2,13 +2,11 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::console;
 use crate::route::{HttpRoute, RouteRight};
 
-pub(crate) fn document(routes: &[HttpRoute]) -> Value {
+pub(crate) fn document<'a>(routes: impl Iterator<Item = &'a HttpRoute>) -> Value {
     let mut paths = json!({});
-    // The console's routes serve its own pages, and may change with each release.
-    for route in routes.iter().filter(|route| !console::has_path(route.pattern)) {
+    for route in routes {
         paths[route.pattern][route.method.as_str().to_ascii_lowercase()] = operation(route);
     }
     json!({

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::places::ConnectionPlace;
 
-pub(crate) struct HttpPeer {
+pub struct HttpPeer {
     pub(crate) address: SocketAddr,
     /// The address that the client has reached.
     pub(crate) local: SocketAddr,
@@ -25,9 +25,9 @@ pub(crate) struct HttpPeer {
     /// The time by which the client must have taken the page of metrics that it gets.
     pub(crate) page_until: Mutex<Option<MonoTime>>,
     /// A handler sets this if it needs `has_left`. It costs a read, so other connections do without.
-    pub(crate) is_watched: AtomicBool,
+    pub is_watched: AtomicBool,
     /// The client has closed its side of the connection.
-    pub(crate) has_left: AtomicBool,
+    pub has_left: AtomicBool,
     /// The warnings for the response to the current request.
     pub(crate) warnings: Mutex<Vec<String>>,
     pub(crate) place: ConnectionPlace,

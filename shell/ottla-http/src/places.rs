@@ -10,8 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::error::{HttpError, HttpResult};
-use crate::lone::LoneRegistry;
-use crate::memory::HeldMemory;
+use crate::memory::{HeldMemory, HttpMemory};
 use crate::started::StartedNode;
 
 /// Pending connections that need no place. More than the scrapes that can wait.
@@ -55,7 +54,8 @@ impl PendingConnections {
                 None => table.order.pop_first().iter().for_each(|(_, oldest)| oldest.notify_one()),
             }
         }
-        let (arrival, displaced) = (table.arrivals, Arc::new(Notify::new()));
+        let arrival = table.arrivals;
+        let displaced = Arc::new(Notify::new());
         table.arrivals += 1;
         table.order.insert((false, arrival), Arc::clone(&displaced));
         ConnectionPlace { pending: Arc::clone(self), arrival, displaced, own: Mutex::default() }
@@ -88,9 +88,9 @@ impl ConnectionPlace {
         Ok(())
     }
 
-    /// The same in a lone registry, whose open files are all for HTTP. Without memory it stays pending.
-    pub(crate) fn settle_alone(&self, lone: &LoneRegistry) {
-        if let Ok(memory) = lone.memory.hold(CONNECTION_BYTES) {
+    /// The same in a process without a node, whose open files are all for HTTP. Without memory it stays pending.
+    pub(crate) fn settle_alone(&self, memory: &Arc<HttpMemory>) {
+        if let Ok(memory) = memory.hold(CONNECTION_BYTES) {
             *self.own.lock() = Some((None, memory));
             self.leave();
         }

@@ -3,13 +3,15 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use hyper::Method;
+use ottla_client::web;
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::server::resolve;
 
-const RESPONSE_BYTES_MAX: u64 = 4096;
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+const LINE_CHARS_MAX: usize = 4096;
 
 /// Gets `path`, and returns the status and the first line of the body. A wildcard address means this machine.
 ///
@@ -24,16 +26,10 @@ pub async fn probe(env: &OsEnv, host: &str, port: u16, path: &str) -> io::Result
             Ipv6Addr::LOCALHOST.into()
         });
     }
-    let mut stream = env.connect(address).await?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-    let mut bytes = Vec::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut bytes).await?;
-    let mut headers = [httparse::EMPTY_HEADER; 32];
-    let mut response = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(head)) = response.parse(&bytes) else {
-        return Err(io::Error::other("the answer is not HTTP"));
-    };
-    let line =
-        String::from_utf8_lossy(&bytes[head..]).chars().take_while(|c| !c.is_control()).collect();
-    Ok((response.code.unwrap_or_default(), line))
+    let request = web::request(&Method::GET, &address.to_string(), path);
+    let stream = env.connect(address).await?;
+    let answer = web::exchange(stream, None, (request, String::new()), ANSWER_BYTES_MAX).await?;
+    let text = String::from_utf8_lossy(answer.body());
+    let line = text.chars().take_while(|c| !c.is_control()).take(LINE_CHARS_MAX).collect();
+    Ok((answer.status().as_u16(), line))
 }

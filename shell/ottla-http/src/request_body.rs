@@ -21,7 +21,7 @@ use crate::work::{self, SHORT_BYTES_MAX};
 /// Largest body, also after gzip is undone. A small memory budget lowers it.
 const BODY_BYTES_MAX: usize = 32 << 20;
 /// A body counts so many times: as text, as values and as records.
-pub(crate) const BODY_COPIES: usize = 3;
+pub const BODY_COPIES: usize = 3;
 /// One byte of gzip stands for so many at most.
 const GZIP_RATIO_MAX: usize = 1032;
 /// Time limit for a whole body.
@@ -29,7 +29,7 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 /// The length that a client announces is believed up to this size.
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
-pub(crate) fn bytes_max(node: &StartedNode) -> usize {
+pub fn bytes_max(node: &StartedNode) -> usize {
     bytes_within(&node.memory)
 }
 
@@ -37,11 +37,11 @@ fn bytes_within(memory: &HttpMemory) -> usize {
     BODY_BYTES_MAX.min(memory.limit_bytes / (BODY_COPIES + 1))
 }
 
-pub(crate) fn too_large(limit: usize) -> HttpError {
+pub fn too_large(limit: usize) -> HttpError {
     HttpError::new(413, format!("the body is larger than {limit} bytes; send less at a time"))
 }
 
-pub(crate) async fn read(
+pub async fn read(
     env: &OsEnv,
     memory: &Arc<HttpMemory>,
     headers: &HeaderMap,
@@ -55,7 +55,8 @@ pub(crate) async fn read(
             return Err(HttpError::new(415, "Content-Encoding must be gzip, or be left out"));
         }
     };
-    let (limit, mut held) = (bytes_max.min(bytes_within(memory)), memory.hold(0)?);
+    let limit = bytes_max.min(bytes_within(memory));
+    let mut held = memory.hold(0)?;
     if body.is_end_stream() {
         return Ok((Bytes::new(), held));
     }
@@ -72,7 +73,7 @@ pub(crate) async fn read(
 }
 
 /// The next piece of a body; `None` at its end.
-pub(crate) async fn next_piece(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
+pub async fn next_piece(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
     let frame = body.frame().await.transpose();
     let frame =
         frame.map_err(|error| HttpError::new(400, format!("the body broke off: {error}")))?;
@@ -96,7 +97,8 @@ async fn receive(mut body: Incoming, limit: usize, held: &mut HeldMemory) -> Htt
 
 fn unpack(packed: &[u8], limit: usize, held: &mut HeldMemory) -> HttpResult<Vec<u8>> {
     const STEP_BYTES: u64 = 256 << 10;
-    let (mut decoder, mut bytes) = (MultiGzDecoder::new(packed), Vec::new());
+    let mut decoder = MultiGzDecoder::new(packed);
+    let mut bytes = Vec::new();
     loop {
         match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut bytes) {
             Err(error) => {

@@ -10,39 +10,42 @@ use serde_json::Value;
 
 use crate::answer::{HttpResponse, JSON};
 use crate::call::HttpCall;
-use crate::error::HttpResult;
+use crate::error::{HttpError, HttpResult};
 
-pub(crate) struct HttpRoute {
-    pub(crate) method: Method,
+pub struct HttpRoute {
+    pub method: Method,
     /// `{name}` stands for one segment of the path.
-    pub(crate) pattern: &'static str,
-    pub(crate) right: RouteRight,
-    pub(crate) summary: &'static str,
+    pub pattern: &'static str,
+    pub right: RouteRight,
+    pub summary: &'static str,
     /// Name, JSON type and description of each parameter of the query.
-    pub(crate) query: &'static [(&'static str, &'static str, &'static str)],
+    pub query: &'static [(&'static str, &'static str, &'static str)],
     /// Other parameters than those of `query` get a refusal or a warning.
-    pub(crate) checks_query: bool,
+    pub checks_query: bool,
     /// The media types of the body, and its JSON Schema.
-    pub(crate) takes: Option<(&'static [&'static str], BodySchema)>,
+    pub takes: Option<(&'static [&'static str], BodySchema)>,
     /// The handler reads the body itself, from [`HttpCall::stream`].
-    pub(crate) takes_stream: bool,
+    pub takes_stream: bool,
     /// A limit for the body, if the route has a lower one than the node.
-    pub(crate) body_bytes_max: usize,
+    pub body_bytes_max: usize,
     /// Status and media type of a success.
-    pub(crate) answers: (u16, &'static str),
+    pub answers: (u16, &'static str),
     /// Further media types of a success.
-    pub(crate) other_answers: &'static [&'static str],
-    pub(crate) handler: RouteHandler,
+    pub other_answers: &'static [&'static str],
+    /// Answers a fault of the node to a client that accepts only the media type of a success, and would give up after an
+    /// error status.
+    pub try_again: Option<fn(&HttpError) -> HttpResponse>,
+    pub handler: RouteHandler,
 }
 
-pub(crate) type BodySchema = fn() -> Value;
+pub type BodySchema = fn() -> Value;
 type RouteHandler = Box<dyn Fn(HttpCall) -> Answering + Send + Sync>;
 type Answering = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Send>>;
 
 /// The right that a route needs. `admission` enforces it before the handler runs. All but the first two need a broker,
 /// and a login unless the node is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RouteRight {
+pub enum RouteRight {
     /// Nothing: the answer tells nothing about the cluster.
     Open,
     /// Nothing, or with `ottla.http.metrics.login.enable` a login that may describe the cluster.
@@ -58,7 +61,7 @@ pub(crate) enum RouteRight {
 
 impl HttpRoute {
     /// A route that answers 200 with `application/json`.
-    pub(crate) fn new<F>(
+    pub fn new<F>(
         (method, pattern): (Method, &'static str),
         right: RouteRight,
         summary: &'static str,
@@ -81,26 +84,20 @@ impl HttpRoute {
             body_bytes_max: usize::MAX,
             answers,
             other_answers: &[],
+            try_again: None,
             handler,
         }
     }
 
-    pub(crate) fn query(
-        self,
-        query: &'static [(&'static str, &'static str, &'static str)],
-    ) -> HttpRoute {
+    pub fn query(self, query: &'static [(&'static str, &'static str, &'static str)]) -> HttpRoute {
         HttpRoute { query, ..self }
     }
 
-    pub(crate) fn takes(
-        self,
-        media_types: &'static [&'static str],
-        schema: BodySchema,
-    ) -> HttpRoute {
+    pub fn takes(self, media_types: &'static [&'static str], schema: BodySchema) -> HttpRoute {
         HttpRoute { takes: Some((media_types, schema)), ..self }
     }
 
-    pub(crate) fn answers(self, status: u16, media_type: &'static str) -> HttpRoute {
+    pub fn answers(self, status: u16, media_type: &'static str) -> HttpRoute {
         HttpRoute { answers: (status, media_type), ..self }
     }
 
@@ -136,7 +133,7 @@ impl HttpRoute {
 }
 
 /// A handler that also gets a state of its own.
-pub(crate) fn with<S, F>(
+pub fn with<S, F>(
     state: &Arc<S>,
     handler: fn(Arc<S>, HttpCall) -> F,
 ) -> impl Fn(HttpCall) -> F + Send + Sync + use<S, F>

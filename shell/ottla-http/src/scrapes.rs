@@ -1,7 +1,7 @@
 //! Writes pages of metrics on threads of their own, so that the network threads only pass the pieces on.
 
 use std::io::Write as _;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -22,9 +22,7 @@ pub(crate) enum PageKind {
 }
 
 /// Writes the metrics of a mirror, with or without those of single partitions.
-pub type MirrorPage = Box<dyn Fn(bool) -> String + Send + Sync>;
-/// Empty in a process without a mirror.
-pub(crate) type MirrorSlot = Arc<OnceLock<MirrorPage>>;
+pub type MirrorPage = Arc<dyn Fn(bool) -> String + Send + Sync>;
 
 /// The flag asks for gzip.
 type ScrapeOrder = (PageKind, PageOptions, bool, mpsc::Sender<Vec<u8>>);
@@ -38,11 +36,11 @@ pub(crate) struct Scrapes {
 }
 
 impl Scrapes {
-    pub(crate) fn start(env: &OsEnv, monitor: Monitor<OsEnv>, mirror: &MirrorSlot) -> Self {
+    pub(crate) fn start(env: &OsEnv, monitor: Monitor<OsEnv>, mirror: Option<MirrorPage>) -> Self {
         let monitor = Arc::new(monitor);
         let [own, cluster] = ["ottla-metrics", "ottla-survey"].map(|name| {
             let (orders, queue) = mpsc::channel(WAITING_MAX);
-            drop(env.spawn_dedicated(name, work(Arc::clone(&monitor), Arc::clone(mirror), queue)));
+            drop(env.spawn_dedicated(name, work(Arc::clone(&monitor), mirror.clone(), queue)));
             orders
         });
         Self { monitor, own, cluster }
@@ -63,7 +61,7 @@ impl Scrapes {
 
 async fn work(
     monitor: Arc<Monitor<OsEnv>>,
-    mirror: MirrorSlot,
+    mirror: Option<MirrorPage>,
     mut queue: mpsc::Receiver<ScrapeOrder>,
 ) {
     while let Some((kind, options, gzip, pieces)) = queue.recv().await {
@@ -83,7 +81,7 @@ async fn work(
         match kind {
             _ if pieces.is_closed() => {}
             PageKind::Node => {
-                let lines = mirror.get().map(|page| page(!options.without_partitions));
+                let lines = mirror.as_ref().map(|page| page(!options.without_partitions));
                 monitor.node_page(options, sink).await;
                 sink(lines.unwrap_or_default().into_bytes());
             }

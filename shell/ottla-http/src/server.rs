@@ -3,25 +3,26 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hyper::http::Extensions;
 use ottla_broker::Broker;
 use ottla_broker::callers::login_listener;
 use ottla_config::{BrokerConfig, HttpAddress, http_addresses};
 use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
-use ottla_registry::SchemaRegistry;
 
 use crate::admission::AdmissionRules;
 use crate::base_url;
 use crate::connection::{self, AcceptedPeer};
 use crate::dispatch::HttpDispatcher;
-use crate::lone::LoneRegistry;
+use crate::memory::HttpMemory;
 use crate::places::PendingConnections;
 use crate::prefix::PathPrefixes;
 use crate::scrapes::MirrorPage;
 use crate::sites::SiteRules;
+use crate::started::StartedNode;
 use crate::table::RouteTable;
 use crate::tls::HttpsKeys;
 
@@ -29,6 +30,8 @@ const KEY: &str = "ottla.http.listen";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// Time between two looks at the keystore, and at all that callers have left behind.
 const UPKEEP_EVERY: Duration = Duration::from_secs(2);
+/// Memory for connections and bodies in a process without a node.
+const OWN_MEMORY_BYTES: usize = 128 << 20;
 
 /// The listeners. They close when this is dropped.
 pub struct HttpServer {
@@ -38,41 +41,36 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// `None` if HTTP is turned off, or if no address is configured and the default is taken.
+    /// Until [`HttpServer::attach`], only the routes that need no right work. `None` if HTTP is turned off, or if no address
+    /// is configured and the default is taken.
     ///
     /// # Errors
     /// The reason why a configured address cannot be used.
-    pub async fn start(env: &OsEnv, config: &BrokerConfig) -> Result<Option<Self>, String> {
-        Self::open(env, config, RouteTable::new(None, config.ottla.console)).await
+    pub async fn start(
+        env: &OsEnv,
+        config: &BrokerConfig,
+        table: Arc<RouteTable>,
+    ) -> Result<Option<Self>, String> {
+        Self::open(env, config, table, None).await
     }
 
-    /// Serves only a schema registry, to everybody. `config` has the addresses, the keystore and the allowed sites.
+    /// Serves all routes to everybody. `config` has the addresses, the keystore and the allowed sites.
     ///
     /// # Errors
     /// See [`HttpServer::start`].
-    pub async fn start_lone_registry(
+    pub async fn start_without_node(
         env: &OsEnv,
         config: &BrokerConfig,
-        schemas: Arc<SchemaRegistry>,
+        table: Arc<RouteTable>,
     ) -> Result<Option<Self>, String> {
-        Self::open(env, config, RouteTable::new(Some(LoneRegistry::new(schemas)), false)).await
-    }
-
-    /// Serves only the metrics of [`HttpServer::attach_mirror`].
-    ///
-    /// # Errors
-    /// See [`HttpServer::start`].
-    pub async fn start_lone_mirror(
-        env: &OsEnv,
-        config: &BrokerConfig,
-    ) -> Result<Option<Self>, String> {
-        Self::open(env, config, RouteTable::of_lone_mirror()).await
+        Self::open(env, config, table, Some(HttpMemory::new(OWN_MEMORY_BYTES))).await
     }
 
     async fn open(
         env: &OsEnv,
         config: &BrokerConfig,
         table: Arc<RouteTable>,
+        own_memory: Option<Arc<HttpMemory>>,
     ) -> Result<Option<Self>, String> {
         let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
         let listeners = match bind_all(env, config, &wanted).await {
@@ -107,10 +105,17 @@ impl HttpServer {
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let own_hosts = own_hosts.chain(advertised.transpose()?);
         let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts));
-        let console_url = listeners.first().filter(|_| table.has_console && config.is_broker());
+        let console_url = listeners.first().filter(|_| table.pages.is_some() && config.is_broker());
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
         let prefixes = PathPrefixes::new(config, &table.routes)?;
-        let dispatcher = Arc::new(HttpDispatcher { env: env.clone(), table, rules, prefixes });
+        let dispatcher = Arc::new(HttpDispatcher {
+            env: env.clone(),
+            table,
+            started: OnceLock::new(),
+            own_memory,
+            rules,
+            prefixes,
+        });
         let pending = Arc::new(PendingConnections::default());
         let mut tasks =
             vec![env.spawn_lasting("http upkeep", upkeep(Arc::clone(&dispatcher), keys.clone()))];
@@ -122,12 +127,7 @@ impl HttpServer {
                 accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&pending));
             tasks.push(env.spawn_lasting("http", accepting));
         }
-        if config.has_authorizer() && !config.ottla.http_metrics_login {
-            tracing::warn!(
-                "/metrics tells everybody who reaches {KEY} the names of all topics and groups, whatever the ACLs \
-                 say; set ottla.http.metrics.login.enable=true to ask for a login"
-            );
-        }
+        warn_of_open_metrics(config);
         Ok(Some(Self { dispatcher, tasks, console_url }))
     }
 
@@ -136,14 +136,15 @@ impl HttpServer {
         self.console_url.as_deref()
     }
 
-    /// Adds the metrics of a mirror to `/metrics`. Only the first call has an effect.
-    pub fn attach_mirror(&self, page: MirrorPage) {
-        self.dispatcher.table.mirror.get_or_init(|| page);
-    }
-
-    /// Begins to serve the routes that need a node that has started.
-    pub fn attach(&self, broker: &Broker<OsEnv>) {
-        self.dispatcher.table.attach(&self.dispatcher.env, broker);
+    /// Begins to serve the routes that need a node that has started. `mirror` adds to its metrics, and routes find `parts`
+    /// in [`StartedNode::parts`]. Only the first call has an effect.
+    pub fn attach(&self, broker: &Broker<OsEnv>, mirror: Option<MirrorPage>, parts: Extensions) {
+        let HttpDispatcher { env, table, started, .. } = &*self.dispatcher;
+        started.get_or_init(|| {
+            let mut node = StartedNode::new(env, broker, mirror, parts);
+            table.starts.iter().for_each(|start| start(&mut node));
+            Arc::new(node)
+        });
     }
 }
 
@@ -153,8 +154,18 @@ impl Drop for HttpServer {
     }
 }
 
+fn warn_of_open_metrics(config: &BrokerConfig) {
+    if config.has_authorizer() && !config.ottla.http_metrics_login {
+        tracing::warn!(
+            "/metrics tells everybody who reaches {KEY} the names of all topics and groups, whatever the ACLs \
+             say; set ottla.http.metrics.login.enable=true to ask for a login"
+        );
+    }
+}
+
 fn url_of(wanted: &HttpAddress, bound: SocketAddr) -> String {
-    let (scheme, ip) = (if wanted.has_tls { "https" } else { "http" }, bound.ip());
+    let scheme = if wanted.has_tls { "https" } else { "http" };
+    let ip = bound.ip();
     match ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST {
         true => format!("{scheme}://localhost:{}", bound.port()),
         false if bound.is_ipv6() => format!("{scheme}://{bound}"),
@@ -213,12 +224,13 @@ async fn accept(
     keys: Option<Arc<HttpsKeys>>,
     pending: Arc<PendingConnections>,
 ) {
-    let (env, is_private) = (&dispatcher.env, bound.ip().to_canonical().is_loopback());
+    let env = &dispatcher.env;
+    let is_private = bound.ip().to_canonical().is_loopback();
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                let place = pending.enter(dispatcher.table.started.get().map(|node| &**node));
-                dispatcher.table.lone.iter().for_each(|lone| place.settle_alone(lone));
+                let place = pending.enter(dispatcher.started.get().map(|node| &**node));
+                dispatcher.own_memory.iter().for_each(|memory| place.settle_alone(memory));
                 let tls = keys.as_deref().map(HttpsKeys::get);
                 let accepted = AcceptedPeer { stream, address, is_private, tls, place };
                 drop(env.spawn(
@@ -237,12 +249,15 @@ async fn accept(
 }
 
 async fn upkeep(dispatcher: Arc<HttpDispatcher>, keys: Option<Arc<HttpsKeys>>) {
-    let HttpDispatcher { env, table, .. } = &*dispatcher;
+    let HttpDispatcher { env, table, started, .. } = &*dispatcher;
     loop {
         env.sleep(UPKEEP_EVERY).await;
-        table.sweep();
-        if let (Some(keys), Some(node)) = (keys.clone(), table.started.get()) {
-            let (reading, config) = (env.clone(), node.gateway.config());
+        let Some(node) = started.get() else { continue };
+        table.sweeps.iter().for_each(|sweep| sweep(env.now()));
+        node.sweep();
+        if let Some(keys) = keys.clone() {
+            let reading = env.clone();
+            let config = node.gateway.config();
             let _stopped = env.run_blocking(move || keys.refresh(&reading, &config.layers)).await;
         }
     }

@@ -74,7 +74,8 @@ impl SiteRules {
 
     /// An error that names a setting. The operator gets it too, because a page or a program may hide it.
     pub(crate) fn refusal(&self, code: u32, text: String) -> HttpError {
-        let (now, line) = (self.env.now(), &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);
+        let now = self.env.now();
+        let line = &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)];
         let (until, lines) = &mut *self.logged.lock();
         if now >= *until {
             (*until, *lines) = (now + LOG_ROUND, BTreeSet::new());
@@ -136,7 +137,8 @@ impl SiteRules {
                 |allowed: &String| allowed == "*" || allowed.eq_ignore_ascii_case(origin);
             !headers.contains_key("sec-fetch-site") && !self.origins.iter().any(is_allowed)
         });
-        let (host, page) = (text("host"), origin.as_deref().and_then(authority));
+        let host = text("host");
+        let page = origin.as_deref().and_then(authority);
         host.as_deref().into_iter().chain(page).try_for_each(|host| self.check_name(host))
     }
 
@@ -173,7 +175,7 @@ fn authority(url: &str) -> Option<&str> {
 }
 
 /// Whether one of the console's scripts has sent the request.
-pub(crate) fn is_from_script(headers: &HeaderMap) -> bool {
+pub fn is_from_script(headers: &HeaderMap) -> bool {
     headers.contains_key(SCRIPT_HEADER)
 }
 

@@ -5,8 +5,10 @@ const FILLERS: [&str; 5] = ["id", "name", "count", "only", "ms"];
 
 /// Whether `unknown` has the words of `known` or some of them, or differs from it by a slip of the hand.
 pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
-    let (theirs, ours) = (words(unknown), words(known));
-    let (their_letters, our_letters) = (theirs.concat(), ours.concat());
+    let theirs = words(unknown);
+    let ours = words(known);
+    let their_letters = theirs.concat();
+    let our_letters = ours.concat();
     let slips_max = match our_letters.len() {
         0..4 => 0,
         4..8 => 1,
@@ -18,16 +20,17 @@ pub(crate) fn resembles(unknown: &str, known: &str) -> bool {
     };
     is_within(&theirs, &ours)
         || is_within(&ours, &theirs)
-        || slips(their_letters.as_bytes(), our_letters.as_bytes(), slips_max)
+        || slips(&their_letters, &our_letters, slips_max)
 }
 
 /// A name in lower case, without its separators and plurals: `dryRun` and `dry_run` are the same.
-pub(crate) fn letters(name: &str) -> String {
+pub fn letters(name: &str) -> String {
     words(name).concat()
 }
 
 fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut last) = (String::new(), ' ');
+    let mut spaced = String::new();
+    let mut last = ' ';
     for letter in name.chars() {
         if letter.is_uppercase() && last.is_lowercase() {
             spaced.push(' ');
@@ -42,20 +45,11 @@ fn words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(singular).collect()
 }
 
-/// Whether at most `most` letters are added, left out, replaced, or exchanged with their neighbour.
-fn slips(one: &[u8], other: &[u8], most: usize) -> bool {
-    let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    match (&one[same..], &other[same..], most.checked_sub(1)) {
-        ([], rest, _) | (rest, [], _) => rest.len() <= most,
-        (_, _, None) => false,
-        (one, other, Some(fewer)) => {
-            let is_exchange = one.get(1) == other.first() && other.get(1) == one.first();
-            slips(&one[1..], other, fewer)
-                || slips(one, &other[1..], fewer)
-                || slips(&one[1..], &other[1..], fewer)
-                || is_exchange && slips(&one[2..], &other[2..], fewer)
-        }
-    }
+/// Whether at most `most` bytes are added, left out, replaced, or exchanged with their neighbour.
+fn slips(one: &str, other: &str, most: usize) -> bool {
+    let by_bytes = |text: &str| String::from_iter(text.bytes().map(char::from));
+    one.len().abs_diff(other.len()) <= most
+        && strsim::osa_distance(&by_bytes(one), &by_bytes(other)) <= most
 }
 
 #[cfg(test)]

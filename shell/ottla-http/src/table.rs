@@ -1,96 +1,67 @@
-//! The only list of routes, and the state that their handlers keep.
+//! The routes of one server. Each crate with routes adds its own, and the work that they need beside requests.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
-use hyper::Method;
-use ottla_broker::Broker;
-use ottla_env::Env;
-use ottla_env::os::OsEnv;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method};
+use ottla_env::MonoTime;
 
 use crate::answer::{self, JSON};
-use crate::events::{self, TopicTails};
-use crate::lone::LoneRegistry;
-use crate::proxy::{self, ProxyState};
-use crate::queues::{self, QueueCallers};
+use crate::error::HttpError;
+use crate::openapi;
 use crate::route::{HttpRoute, RouteRight};
-use crate::scrapes::MirrorSlot;
 use crate::started::StartedNode;
-use crate::{console, monitoring, openapi, schemas};
 
-pub(crate) struct RouteTable {
+#[derive(Default)]
+pub struct RouteTable {
     /// The first row that fits a request serves it.
-    pub(crate) routes: Vec<HttpRoute>,
-    /// Empty while the node starts.
-    pub(crate) started: OnceLock<Arc<StartedNode>>,
-    /// Set in a process that is only a schema registry. No node starts there.
-    pub(crate) lone: Option<LoneRegistry>,
-    pub(crate) has_console: bool,
-    pub(crate) mirror: MirrorSlot,
-    proxy: Arc<ProxyState>,
-    queues: Arc<QueueCallers>,
+    pub routes: Vec<HttpRoute>,
+    /// Each runs once, when the node has started and before a route gets it.
+    pub starts: Vec<fn(&mut StartedNode)>,
+    /// Each runs every few seconds, and drops what callers have left behind.
+    pub sweeps: Vec<Box<dyn Fn(MonoTime) + Send + Sync>>,
+    pub pages: Option<BrowserPages>,
+    /// A sentence about the routes that this program was built without. The answer to an unknown path has it.
+    pub left_out: Option<String>,
 }
 
+/// The routes below one path that people open in a browser. No other site may read their answers.
+pub struct BrowserPages {
+    /// With a slash at its beginning, and none at its end.
+    pub path: &'static str,
+    /// The beginning of the paths of styles and scripts. They tell nothing about the cluster, so a page of any site may
+    /// ask for them.
+    pub assets: &'static str,
+    /// The headers of every answer.
+    pub guards: fn() -> HeaderMap,
+    pub failure: fn(&Parts) -> FailureWriter,
+}
+
+/// Writes the HTML for the failure of one request.
+pub type FailureWriter = Box<dyn FnOnce(&HttpError) -> String + Send>;
+
 impl RouteTable {
-    pub(crate) fn new(lone: Option<LoneRegistry>, has_console: bool) -> Arc<RouteTable> {
+    /// Completes the table with `/openapi.json`, which describes it.
+    pub fn with_document(mut self) -> Arc<RouteTable> {
         Arc::new_cyclic(|table| {
-            let mut routes = monitoring::routes();
-            routes.extend(schemas::routes(None));
-            let proxy = ProxyState::new();
-            routes.extend(proxy::routes(&proxy));
-            routes.extend(events::routes(&TopicTails::new()));
-            let queues = QueueCallers::new();
-            routes.extend(queues::routes(&queues));
-            if has_console {
-                routes.extend(console::routes());
-            }
-            if let Some(lone) = &lone {
-                routes = schemas::routes(Some(&lone.schemas));
-            }
-            routes.push(document_route(table.clone()));
-            RouteTable {
-                routes,
-                started: OnceLock::new(),
-                lone,
-                has_console,
-                mirror: MirrorSlot::default(),
-                proxy,
-                queues,
-            }
+            self.routes.push(document_route(table.clone()));
+            self
         })
     }
 
-    /// The routes of a process that is only a mirror.
-    pub(crate) fn of_lone_mirror() -> Arc<RouteTable> {
-        let mirror = MirrorSlot::default();
-        Arc::new(RouteTable {
-            routes: monitoring::mirror_routes(&mirror),
-            started: OnceLock::new(),
-            lone: None,
-            has_console: false,
-            mirror,
-            proxy: ProxyState::new(),
-            queues: QueueCallers::new(),
-        })
-    }
-
-    /// Opens the routes that need the node.
-    pub(crate) fn attach(&self, env: &OsEnv, broker: &Broker<OsEnv>) {
-        self.started.get_or_init(|| Arc::new(StartedNode::new(env, broker, &self.mirror)));
-    }
-
-    /// Drops all that callers have left behind.
-    pub(crate) fn sweep(&self) {
-        if let Some(node) = self.started.get() {
-            self.queues.sweep(node.env.now());
-            node.sweep();
-            self.proxy.sweep(node.env.now());
-        }
+    pub(crate) fn pages_at(&self, path: &str) -> Option<&BrowserPages> {
+        let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
+        self.pages.as_ref().filter(|pages| path.strip_prefix(pages.path).is_some_and(is_below))
     }
 }
 
 fn document_route(table: Weak<RouteTable>) -> HttpRoute {
     HttpRoute::new((Method::GET, "/openapi.json"), RouteRight::Open, "This document", move |call| {
-        let mut document = table.upgrade().map(|table| openapi::document(&table.routes));
+        let mut document = table.upgrade().map(|table| {
+            // Pages may change with each release.
+            let is_for_programs = |route: &&HttpRoute| table.pages_at(route.pattern).is_none();
+            openapi::document(table.routes.iter().filter(is_for_programs))
+        });
         // Without a server, the paths of the document begin at the root of its host.
         let url = call.base_url();
         if let Some(document) = document.as_mut().filter(|_| url.matches('/').count() > 2) {

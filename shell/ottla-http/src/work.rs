@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// One pass over so many bytes takes less than a millisecond, and may run on a network thread.
-pub(crate) const SHORT_BYTES_MAX: usize = 256 << 10;
+pub const SHORT_BYTES_MAX: usize = 256 << 10;
 /// The memory that a turn may use while it converts one key or value. A larger conversion also needs a room.
 const TURN_BYTES: usize = 8 << 20;
 const ROOM_BYTES: usize = 128 << 20;
@@ -28,26 +28,26 @@ const TURNS_MAX: usize = 64;
 const TURN_TIME: Duration = Duration::from_millis(20);
 
 /// The turns and rooms of a node.
-pub(crate) struct HttpWorkers {
+pub struct HttpWorkers {
     env: OsEnv,
     turns: Arc<Semaphore>,
     turns_per_owner: usize,
     owners: Mutex<BTreeMap<WorkOwner, Arc<Semaphore>>>,
     rooms: Arc<Semaphore>,
     /// A conversion that is known to need more memory is refused.
-    pub(crate) room_bytes_max: usize,
+    pub room_bytes_max: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum WorkOwner {
+pub enum WorkOwner {
     Caller(HttpCaller),
     /// The reader that all event streams of a topic share.
     Topic(Uuid),
 }
 
 /// One piece of work. A short one needs no turn, and runs where it is.
-pub(crate) struct HttpWork {
-    pub(crate) workers: Arc<HttpWorkers>,
+pub struct HttpWork {
+    pub workers: Arc<HttpWorkers>,
     /// The turns of the owner. `None` for short work.
     own_turns: Option<Arc<Semaphore>>,
     progress: Mutex<WorkProgress>,
@@ -75,7 +75,7 @@ impl HttpWorkers {
         })
     }
 
-    pub(crate) fn work(self: &Arc<Self>, owner: &WorkOwner, is_long: bool) -> HttpWork {
+    pub fn work(self: &Arc<Self>, owner: &WorkOwner, is_long: bool) -> HttpWork {
         let own_turns = is_long.then(|| {
             let fresh = || Arc::new(Semaphore::new(self.turns_per_owner));
             Arc::clone(self.owners.lock().entry(owner.clone()).or_insert_with(fresh))
@@ -84,7 +84,7 @@ impl HttpWorkers {
     }
 
     /// Waits until a conversion may use so much memory. Nothing may be awaited while the room is held.
-    pub(crate) async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         if bytes <= TURN_BYTES { None } else { Arc::clone(&self.rooms).acquire_owned().await.ok() }
     }
 
@@ -97,7 +97,7 @@ impl HttpWorkers {
 impl HttpWork {
     /// Runs `future` in turns. It keeps its turn while it waits, because it may hold a lock that others need. So it must
     /// wait neither for a client nor for records, and not for other work.
-    pub(crate) async fn run<F: Future>(&self, future: F) -> F::Output {
+    pub async fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         if self.own_turns.is_none() {
             return future.await;
@@ -109,7 +109,7 @@ impl HttpWork {
     }
 
     /// Lets waiting work go first if this turn has had its time. Call it between records, inside [`Self::run`].
-    pub(crate) async fn give_way(&self) {
+    pub async fn give_way(&self) {
         let began = self.progress.lock().turn.as_ref().map(|(_, began)| *began);
         if began.is_some_and(|began| self.workers.env.now().since(began) >= TURN_TIME) {
             self.end_turn();
@@ -118,7 +118,7 @@ impl HttpWork {
     }
 
     /// The time of the turns that have ended, without the waits for them.
-    pub(crate) fn spent(&self) -> Duration {
+    pub fn spent(&self) -> Duration {
         self.progress.lock().spent
     }
 
@@ -139,7 +139,7 @@ impl HttpWork {
 
 /// Runs `work` on this thread. If it `is_long`, another thread takes over the network tasks meanwhile. Without a turn
 /// this is only for one pass over bytes whose memory is counted.
-pub(crate) fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     match is_long && Handle::try_current().is_ok_and(has_threads) {
         true => tokio::task::block_in_place(work),
@@ -167,7 +167,8 @@ mod tests {
                 let mut releases = Vec::new();
                 for _ in 0..2 * TURNS_MIN {
                     let (release, released) = mpsc::channel::<()>();
-                    let (work, has_begun) = (workers.work(&topic(1), true), has_begun.clone());
+                    let work = workers.work(&topic(1), true);
+                    let has_begun = has_begun.clone();
                     releases.push(release);
                     drop(env.spawn("endless", async move {
                         let endless = async move { has_begun.send(()).map(|()| released.recv()) };
@@ -190,7 +191,8 @@ mod tests {
     #[test]
     fn long_work_gives_way_to_its_own_owner() {
         let spent = ottla_env::os::run(Some(1), async |env| {
-            let (workers, is_over) = (HttpWorkers::new(&env, 0), Mutex::new(false));
+            let workers = HttpWorkers::new(&env, 0);
+            let is_over = Mutex::new(false);
             let [first, second, short] = [(); 3].map(|()| workers.work(&topic(1), true));
             let long = async |work: &HttpWork| {
                 while !*is_over.lock() {

@@ -1,8 +1,7 @@
 //! A mirror's metrics in Prometheus' text format.
 
-use std::fmt::Write as _;
-
 use ottla_env::MonoTime;
+use ottla_prometheus::{PageText, series};
 
 use crate::progress::MirrorProgress;
 
@@ -34,11 +33,11 @@ impl MirrorProgress {
             ("target_up", "1 while the target works.", Some(all.is_target_up.into())),
             ("standby", "1 while another instance copies.", Some(all.is_standby.into())),
         ];
-        let mut page = String::new();
+        let mut page = Vec::new();
         for (name, help, value) in rows {
             if let Some(value) = value {
                 describe(&mut page, name, help);
-                let _ = writeln!(page, "ottla_mirror_{name} {value}");
+                series(&mut page, [PREFIX, name], [], &value);
             }
         }
         if with_partitions {
@@ -48,20 +47,21 @@ impl MirrorProgress {
                 "Offsets of a source partition that are still to be copied.",
             );
             for (source, progress) in &self.lock().partitions {
-                let topic = source.topic.escape_default();
                 if let Some(lag) = progress.lag() {
-                    let labels = format!("topic=\"{topic}\",partition=\"{}\"", source.partition);
-                    let _ = writeln!(page, "ottla_mirror_{PARTITION_LAG}{{{labels}}} {lag}");
+                    let labels: [(_, &dyn PageText); 2] =
+                        [("topic", &source.topic), ("partition", &source.partition)];
+                    series(&mut page, [PREFIX, PARTITION_LAG], labels, &lag);
                 }
             }
         }
-        page
+        String::from_utf8_lossy(&page).into_owned()
     }
 }
 
-fn describe(page: &mut String, name: &str, help: &str) {
+fn describe(page: &mut Vec<u8>, name: &str, help: &str) {
     let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-    let _ = writeln!(page, "# HELP ottla_mirror_{name} {help}\n# TYPE ottla_mirror_{name} {kind}");
+    ottla_prometheus::describe(page, [PREFIX, name], help, Some(kind));
 }
 
+const PREFIX: &str = "ottla_mirror_";
 const PARTITION_LAG: &str = "partition_lag_records";

@@ -5,7 +5,6 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 
 use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
 use ottla_broker::storage::{self, SavedMetadata};
@@ -15,7 +14,6 @@ use ottla_config::{BrokerConfig, Layers};
 use ottla_env::os::{OsEnv, OsStream};
 use ottla_log::{DataDirOptions, DataDirs, OpenError};
 use ottla_raft::OffsetAndEpoch;
-use ottla_registry::{RegistryOptions, SchemaRegistry};
 
 /// A node that starts.
 pub type StartingOsNode = Pin<Box<dyn Future<Output = Result<Broker<OsEnv>, StartError>> + Send>>;
@@ -25,24 +23,10 @@ pub fn start(env: OsEnv, layers: Layers) -> StartingOsNode {
     start_as(Claim::Own, env, layers)
 }
 
-/// Starts a node with its schema registry: see [`Broker::start_as`].
+/// Starts a node: see [`Broker::start_as`].
 #[inline(never)]
 pub fn start_as(claim: Claim, env: OsEnv, layers: Layers) -> StartingOsNode {
-    Box::pin(async move {
-        let mut broker = Broker::start_as(claim, env, layers).await?;
-        let client = client_of(&broker.callers(), &HttpCaller::node());
-        // A quarter of the budget, as for HTTP.
-        let memory_bytes = broker.callers().memory_bytes();
-        let options = RegistryOptions { memory_bytes, ..RegistryOptions::default() };
-        broker.attach_schemas(schemas_of(client, options));
-        Ok(broker)
-    })
-}
-
-/// A schema registry: see [`SchemaRegistry::new`].
-#[inline(never)]
-pub fn schemas_of(client: Client<OsEnv>, options: RegistryOptions) -> Arc<SchemaRegistry> {
-    Arc::new(SchemaRegistry::new(client, options))
+    Box::pin(Broker::start_as(claim, env, layers))
 }
 
 /// Stops a node: see [`Broker::shutdown`].

@@ -82,6 +82,12 @@ impl SchemaRegistry {
         }
     }
 
+    /// The registry inside a node. `client` acts as the node, and `memory_bytes` is the registry's part of its budget.
+    pub fn of_node<E: Env>(client: Client<E>, memory_bytes: usize) -> Arc<SchemaRegistry> {
+        let options = RegistryOptions { memory_bytes, ..RegistryOptions::default() };
+        Arc::new(SchemaRegistry::new(client, options))
+    }
+
     pub fn options(&self) -> &RegistryOptions {
         &self.options
     }

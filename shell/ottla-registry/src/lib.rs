@@ -22,4 +22,3 @@ mod validation;
 pub use driver::{ParsedVersion, SchemaRegistry};
 pub use fence::batch_for as fenced_batch;
 pub use options::RegistryOptions;
-pub use validation::{BatchVerdict, TopicValidation};

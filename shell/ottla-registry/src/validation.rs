@@ -3,70 +3,72 @@
 use bytes::Bytes;
 use ottla_protocol::records::{BatchError, BatchHeader, RecordRef, records, verify_crc};
 use ottla_schema::framing::{KEY_HEADER, VALUE_HEADER};
-use ottla_schema::registry::{Registry, SchemaCheck, SubjectRule, Unfit};
+use ottla_schema::registry::{Registry, SchemaCheck, SubjectRule, SubjectStrategy, Unfit};
+use ottla_validation::{
+    BatchVerdict, ReadingSchemas, RegistryWait, SchemaDemand, SchemaJudge, TopicValidation,
+};
 
 use crate::driver::SchemaRegistry;
-
-/// The demands of a topic: one rule for its keys, one for its values, or both.
-#[derive(Debug, PartialEq, Eq)]
-pub struct TopicValidation {
-    pub rules: Vec<SubjectRule>,
-    /// Limit for a decompressed batch.
-    pub unpacked_bytes_max: usize,
-}
-
-/// The result of the check of a batch.
-#[derive(Debug, PartialEq, Eq)]
-pub enum BatchVerdict {
-    Accepted,
-    /// The registry's state is old. Call [`SchemaRegistry::refresh`], and check again.
-    NeedsRefresh,
-    /// The registry is not loaded, lacks a schema, or is too busy. Call [`SchemaRegistry::catch_up`], and check again.
-    NeedsCatchUp,
-    /// The index of each bad record, with the reason.
-    Refused(Vec<(i32, String)>),
-    Unreadable(BatchError),
-}
 
 /// Most bad records that an answer names.
 const FAULTS_MAX: usize = 100;
 
-impl SchemaRegistry {
-    /// Checks one batch without a request. `is_refreshed` and `is_caught_up` say which calls were made since the batch
-    /// arrived.
-    pub fn check_batch(
+impl SchemaJudge for SchemaRegistry {
+    fn check_batch(
         &self,
         (topic, validation): (&str, &TopicValidation),
         batch: &Bytes,
-        (is_refreshed, is_caught_up): (bool, bool),
+        waited: RegistryWait,
     ) -> BatchVerdict {
-        if !is_refreshed && !is_caught_up && self.is_due() {
+        if waited == RegistryWait::None && self.is_due() {
             return BatchVerdict::NeedsRefresh;
         }
-        let checking =
-            |registry: &Registry| check(registry, topic, validation, batch, is_caught_up);
-        let checked = match validation.rules.iter().any(SubjectRule::parses) {
+        let rules = Vec::from_iter(validation.demands.iter().map(rule_of));
+        let limited = (batch, validation.unpacked_bytes_max);
+        let is_caught_up = waited == RegistryWait::CaughtUp;
+        let checking = |registry: &Registry| check(registry, topic, &rules, limited, is_caught_up);
+        let checked = match rules.iter().any(SubjectRule::parses) {
             true => self.checks.run_for(Some(topic), || self.parsing(checking)).flatten().flatten(),
             false => self.peek(checking),
         };
         checked.unwrap_or(Ok(BatchVerdict::NeedsCatchUp)).unwrap_or_else(BatchVerdict::Unreadable)
     }
+
+    fn read_schemas(&self, may_be_brief: bool) -> ReadingSchemas<'_> {
+        Box::pin(async move {
+            if may_be_brief && self.is_due() {
+                self.refresh().await;
+                return RegistryWait::Refreshed;
+            }
+            self.catch_up().await.map_or(RegistryWait::Failed, |()| RegistryWait::CaughtUp)
+        })
+    }
+}
+
+fn rule_of(demand: &SchemaDemand) -> SubjectRule {
+    let strategy = match demand.strategy.rsplit('.').next() {
+        Some("RecordNameStrategy") => SubjectStrategy::RecordName,
+        Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
+        _ => SubjectStrategy::TopicName,
+    };
+    let context = demand.context.clone();
+    SubjectRule { is_key: demand.is_key, strategy, context, decodes: demand.decodes }
 }
 
 fn check(
     registry: &Registry,
     topic: &str,
-    validation: &TopicValidation,
-    batch: &Bytes,
+    rules: &[SubjectRule],
+    (batch, unpacked_bytes_max): (&Bytes, usize),
     is_caught_up: bool,
 ) -> Result<BatchVerdict, BatchError> {
     // A batch that was damaged on its way must get the error after which its producer retries.
     verify_crc(batch)?;
-    let mut records = records(&BatchHeader::parse(batch)?, batch, validation.unpacked_bytes_max)?;
-    let rules = validation.rules.iter();
+    let mut records = records(&BatchHeader::parse(batch)?, batch, unpacked_bytes_max)?;
     let mut checks: Vec<_> =
-        rules.map(|rule| (rule, SchemaCheck::new(registry, topic, rule))).collect();
-    let (mut faults, mut index) = (Vec::new(), 0);
+        rules.iter().map(|rule| (rule, SchemaCheck::new(registry, topic, rule))).collect();
+    let mut faults = Vec::new();
+    let mut index = 0;
     while let Some(record) = records.next_ref().filter(|_| faults.len() < FAULTS_MAX) {
         let record = record?;
         let unfit = checks.iter_mut().find_map(|(rule, check)| {

@@ -7,12 +7,14 @@
 //! ```
 //!
 //! The broker has threads of its own, so the test may use any async runtime, or none. It reads no `KAFKA_*` variable.
+//! Topics with schema validation need the feature `schemas`.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
+use ottla_broker::Broker;
 use ottla_client::{Admin, Client, ClientOptions, NewTopic};
 use ottla_config::{Layers, Remark, Setting, providers, remarks};
 use ottla_env::Disk;
@@ -133,7 +135,8 @@ impl TestBrokerBuilder {
     /// If a key is unknown, a value or a topic is invalid, or the broker cannot start.
     pub fn start(self) -> io::Result<TestBroker> {
         let name = format!("ottla-{:016x}", RandomState::new().hash_one(std::process::id()));
-        let (address, folder) = ("127.0.0.1:0".to_owned(), std::env::temp_dir().join(name));
+        let address = "127.0.0.1:0".to_owned();
+        let folder = std::env::temp_dir().join(name);
         let mut broker = TestBroker { address, folder, settings: self.settings, stop: None };
         broker.launch(self.topics)?;
         Ok(broker)
@@ -161,8 +164,9 @@ async fn serve(
     ready: mpsc::SyncSender<String>,
     released: oneshot::Receiver<()>,
 ) -> Result<(), String> {
-    let broker =
+    let mut broker =
         ottla_on_os::start(env.clone(), layers).await.map_err(|error| error.to_string())?;
+    attach_schemas(&mut broker);
     let serving = async {
         let address =
             broker.local_addrs().first().ok_or("the broker has no listener")?.1.to_string();
@@ -178,6 +182,18 @@ async fn serve(
     };
     ottla_on_os::shutdown(broker).await;
     result
+}
+
+#[cfg(feature = "schemas")]
+fn attach_schemas(broker: &mut Broker<OsEnv>) {
+    let callers = broker.callers();
+    let client = ottla_on_os::client_of(&callers, &ottla_broker::callers::HttpCaller::node());
+    broker.attach_schemas(ottla_registry::SchemaRegistry::of_node(client, callers.memory_bytes()));
+}
+
+#[cfg(not(feature = "schemas"))]
+fn attach_schemas(broker: &mut Broker<OsEnv>) {
+    broker.attach_schemas(std::sync::Arc::new(ottla_validation::WithoutSchemas));
 }
 
 async fn create(env: OsEnv, address: &str, topics: Vec<(String, i32)>) -> ottla_client::Result<()> {

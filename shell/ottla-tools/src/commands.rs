@@ -6,37 +6,59 @@
 use clap::ValueEnum;
 
 use crate::exit::Exit;
+#[cfg(feature = "commands")]
 use crate::{position, template, text_input};
 
 mod failure;
 mod login;
 mod profiles;
 mod connection;
+#[cfg(feature = "commands")]
 mod registry;
+#[cfg(feature = "commands")]
 mod decoding;
 pub mod record_json;
 pub mod table;
+#[cfg(feature = "commands")]
 mod stall;
 
+#[cfg(feature = "commands")]
 pub mod acl;
+#[cfg(feature = "commands")]
 pub mod queue;
+#[cfg(feature = "commands")]
 pub mod quota;
+#[cfg(feature = "commands")]
 pub mod cluster;
+#[cfg(feature = "commands")]
 pub mod cert;
+#[cfg(feature = "commands")]
 pub mod config;
+#[cfg(feature = "commands")]
 pub mod consume;
 pub mod endpoint;
+#[cfg(feature = "commands")]
 pub mod group;
+#[cfg(feature = "commands")]
 pub mod names;
+#[cfg(feature = "commands")]
 pub mod perf;
+#[cfg(feature = "commands")]
 pub mod produce;
+#[cfg(feature = "commands")]
 pub mod profile;
+#[cfg(feature = "commands")]
 pub mod token;
 pub mod scripts;
+#[cfg(feature = "commands")]
 pub mod top;
+#[cfg(feature = "commands")]
 pub mod topic;
+#[cfg(feature = "commands")]
 pub mod schema;
+#[cfg(feature = "commands")]
 pub mod txn;
+#[cfg(feature = "commands")]
 pub mod user;
 
 pub use connection::ClusterFlags;

@@ -3,6 +3,11 @@
 //!
 //! Modules are listed lowest first: each uses only those above it.
 
+#![cfg_attr(
+    not(feature = "commands"),
+    allow(dead_code, reason = "the rest has parts that only commands use")
+)]
+
 pub mod exit;
 pub mod output;
 pub use ottla_config::units;
@@ -11,10 +16,14 @@ pub mod outside;
 
 pub mod jaas_file;
 pub mod position;
+#[cfg(feature = "commands")]
 pub mod schedule;
+#[cfg(feature = "commands")]
 pub mod template;
+#[cfg(feature = "commands")]
 pub mod text_input;
 
+#[cfg(feature = "commands")]
 pub mod scripts;
 
 pub mod commands;

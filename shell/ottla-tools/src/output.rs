@@ -40,6 +40,18 @@ pub fn log(lines: &str) {
     NODE_ERR.write(lines);
 }
 
+/// Erases the line of a terminal that shows progress.
+pub const CLEAR_LINE: &str = "\r\x1b[K";
+
+/// Bytes for people, in decimal units.
+pub fn size(bytes: u64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "KB")];
+    match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
+        None => format!("{bytes} B"),
+    }
+}
+
 /// Escapes control characters, Unicode's line breaks and its changes of direction. The escapes are those of JSON, so a
 /// line of JSON keeps its meaning.
 pub fn shown(text: &str) -> Cow<'_, str> {

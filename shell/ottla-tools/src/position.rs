@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_client::admin::OffsetGoal;
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::os::OsEnv;
+use time::{Date, Month};
 
 use crate::units;
 
@@ -108,14 +109,10 @@ pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
         Some((date, time)) => (date, time),
         None => (text, "00:00:00Z"),
     };
-    let mut date = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
-    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-    let plausible = (1970..10_000).contains(&year) && (1..=12).contains(&month);
-    let last_day =
-        || days_from_civil(year + month / 12, month % 12 + 1, 1) - days_from_civil(year, month, 1);
-    if !plausible || !(1..=last_day()).contains(&day) {
-        return None;
-    }
+    let mut date = date.splitn(3, '-');
+    let year = date.next()?.parse().ok().filter(|year| (1970..10_000).contains(year))?;
+    let month = Month::try_from(date.next()?.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year, month, date.next()?.parse().ok()?).ok()?;
     let (clock, zone) = match time.find(['Z', 'z', '+', '-']) {
         Some(at) => time.split_at(at),
         None => (time, "Z"),
@@ -128,8 +125,7 @@ pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
         return None;
     }
     let offset = zone_minutes(zone)?;
-    let days = days_from_civil(year, month, day);
-    let minutes = (days * 24 + hour) * 60 + minute - offset;
+    let minutes = date.midnight().assume_utc().unix_timestamp() / 60 + hour * 60 + minute - offset;
     Some(minutes * 60_000 + (seconds * 1000.0).round() as i64)
 }
 
@@ -144,13 +140,6 @@ fn zone_minutes(zone: &str) -> Option<i64> {
     let minutes: i64 = if minutes.is_empty() { 0 } else { minutes.parse().ok()? };
     let hours: i64 = hours.parse().ok()?;
     ((0..24).contains(&hours) && (0..60).contains(&minutes)).then(|| sign * (hours * 60 + minutes))
-}
-
-/// Days since 1970-01-01 in the Gregorian calendar. Years begin in March here, so that the leap day is the last day.
-pub(crate) fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468
 }
 
 #[cfg(test)]

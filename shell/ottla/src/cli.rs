@@ -4,24 +4,14 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use ottla_tools::commands::Format;
-use ottla_tools::commands::acl::AclCommand;
-use ottla_tools::commands::cert::CertCommand;
-use ottla_tools::commands::cluster::ClusterCommand;
-use ottla_tools::commands::config::RunningConfigCommand;
-use ottla_tools::commands::consume::Consume;
-use ottla_tools::commands::group::GroupCommand;
-use ottla_tools::commands::perf::PerfCommand;
-use ottla_tools::commands::produce::Produce;
-use ottla_tools::commands::profile::ProfileCommand;
-use ottla_tools::commands::queue::QueueCommand;
-use ottla_tools::commands::quota::QuotaCommand;
-use ottla_tools::commands::schema::SchemaCommand;
-use ottla_tools::commands::scripts::ScriptsCommand;
-use ottla_tools::commands::token::DelegationCommand;
-use ottla_tools::commands::top::Top;
-use ottla_tools::commands::topic::TopicCommand;
-use ottla_tools::commands::txn::TxnCommand;
-use ottla_tools::commands::user::UserCommand;
+#[cfg(feature = "tools")]
+use ottla_tools::commands::{
+    acl::AclCommand, cert::CertCommand, cluster::ClusterCommand, config::RunningConfigCommand,
+    consume::Consume, group::GroupCommand, perf::PerfCommand, produce::Produce,
+    profile::ProfileCommand, queue::QueueCommand, quota::QuotaCommand, schema::SchemaCommand,
+    scripts::ScriptsCommand, token::DelegationCommand, top::Top, topic::TopicCommand,
+    txn::TxnCommand, user::UserCommand,
+};
 
 /// Apache Kafka, rebuilt in Rust: broker, controller and command-line tool.
 #[derive(Debug, Parser)]
@@ -39,53 +29,71 @@ pub(crate) enum Command {
     Server(ServerFlags),
     /// Create, list, describe, empty, delete and alter topics.
     #[command(subcommand, alias = "topics")]
+    #[cfg(feature = "tools")]
     Topic(TopicCommand),
     /// Send the lines or the table on standard input as records.
+    #[cfg(feature = "tools")]
     Produce(Produce),
     /// Write the records of topics to standard output.
+    #[cfg(feature = "tools")]
     Consume(Consume),
     /// List, describe, move and delete consumer groups.
     #[command(subcommand, alias = "groups")]
+    #[cfg(feature = "tools")]
     Group(GroupCommand),
     /// Use topics as work queues: run a command for each record, show share groups, send dead letters back.
     #[command(subcommand, alias = "queues")]
+    #[cfg(feature = "tools")]
     Queue(QueueCommand),
     /// Copy topics from one cluster to another, exactly once.
+    #[cfg(feature = "schemas")]
     Mirror(MirrorFlags),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
+    #[cfg(feature = "tools")]
     Txn(TxnCommand),
     /// List, show, add, check, compare and delete the schemas of the registry.
     #[command(subcommand, alias = "schemas")]
+    #[cfg(feature = "tools")]
     Schema(SchemaCommand),
     /// List, add and delete the ACLs that give users their rights.
     #[command(subcommand, alias = "acls")]
+    #[cfg(feature = "tools")]
     Acl(AclCommand),
     /// List, set and delete the quotas of users, client ids and addresses.
     #[command(subcommand, alias = "quotas")]
+    #[cfg(feature = "tools")]
     Quota(QuotaCommand),
     /// List, create and delete the users who may log in.
     #[command(subcommand, alias = "users")]
+    #[cfg(feature = "tools")]
     User(UserCommand),
     /// Create, list, renew and expire delegation tokens.
     #[command(subcommand, alias = "tokens")]
+    #[cfg(feature = "tools")]
     Token(DelegationCommand),
     /// Run a cluster on this machine, show a cluster's state, move its leaders and replicas.
     #[command(subcommand)]
+    #[cfg(feature = "tools")]
     Cluster(ClusterCommand),
     /// Show rates, lag and health live.
+    #[cfg(feature = "tools")]
     Top(Top),
     /// Measure how fast a cluster takes and returns records.
     #[command(subcommand)]
+    #[cfg(feature = "tools")]
     Perf(PerfCommand),
     /// List and link the names of Kafka's scripts. `ottla kafka-topics …` runs one, and `ottla cat` takes kcat's flags.
     #[command(subcommand)]
+    #[cfg(feature = "tools")]
     Scripts(ScriptsCommand),
     /// Make certificates for development, and check certificates.
     #[command(subcommand)]
+    #[cfg(feature = "tools")]
     Cert(CertCommand),
     /// Name the connections to clusters, and choose the one that commands use.
     #[command(subcommand, alias = "profiles")]
+    #[cfg(feature = "tools")]
     Profile(ProfileCommand),
     /// Explain, list and check a node's settings; get and set those of a running cluster.
     #[command(subcommand)]
@@ -142,6 +150,7 @@ pub(crate) struct ServerFlags {
     pub(crate) as_kafka: bool,
 }
 
+#[cfg(feature = "schemas")]
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct MirrorFlags {
@@ -173,6 +182,7 @@ pub(crate) struct MirrorFlags {
     pub(crate) with_parent: Option<u32>,
 }
 
+#[cfg(feature = "schemas")]
 #[derive(Debug, Subcommand)]
 pub(crate) enum MirrorCommand {
     /// Compare both sides: each record, and the settings, schemas and groups. Fails if they differ.
@@ -185,6 +195,7 @@ pub(crate) enum MirrorCommand {
 }
 
 /// The two clusters, and the things that go from one to the other.
+#[cfg(feature = "schemas")]
 #[derive(Debug, Args)]
 pub(crate) struct MirrorScope {
     /// Topics to copy, as regular expressions for whole names. New topics that match are copied too.
@@ -251,6 +262,7 @@ pub(crate) struct HealthFlags {
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
     #[command(flatten)]
+    #[cfg(feature = "tools")]
     Running(RunningConfigCommand),
     /// Show a key's value, its source, its default and the allowed values.
     Explain {
@@ -283,5 +295,5 @@ pub(crate) enum ConfigCommand {
     },
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "schemas", feature = "tools"))]
 mod tests;

@@ -28,6 +28,7 @@ pub(crate) fn run(command: &ConfigCommand) -> Exit {
                 list(scope, *changed, *output, &loaded.layers)
             })
         }
+        #[cfg(feature = "tools")]
         ConfigCommand::Running(command) => ottla_tools::commands::config::run(command),
         ConfigCommand::Check { sources } => with(sources, check),
     }
@@ -153,6 +154,7 @@ fn check(loaded: &Loaded) -> Exit {
         let texts = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
         let config = BrokerConfig::build(loaded.layers.clone()).map_err(texts)?;
         ottla_broker::check_security(&env, &config).map_err(texts)?;
+        crate::features::check(&config).map_err(|fault| vec![fault])?;
         crate::node_mirror::NodeMirror::read(&env, &config).map(drop).map_err(|fault| vec![fault])
     });
     match checked {

@@ -11,12 +11,15 @@ use ottla_tools::{commands, output};
 mod cli;
 mod drop_in;
 mod exposure;
+mod features;
 mod join;
 mod loading;
 mod logging;
 mod manuals;
 mod readiness;
+#[cfg(feature = "schemas")]
 mod mirror;
+#[cfg_attr(not(feature = "schemas"), path = "node_mirror/absent.rs")]
 mod node_mirror;
 
 mod config_command;
@@ -24,7 +27,7 @@ mod health;
 mod server;
 mod storage;
 
-#[cfg(test)]
+#[cfg(all(test, feature = "schemas", feature = "tools"))]
 mod tests;
 
 use cli::{Cli, Command};
@@ -38,34 +41,58 @@ fn main() -> ExitCode {
     ottla_env::os::use_small_pages();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     NodeBuild::name_own_commit(env!("OWN_COMMIT"));
-    if let Some(exit) = server_scripts::run().or_else(drop_in::schema_registry::run) {
+    if let Some(exit) = server_scripts::run().or_else(drop_in::run_schema_registry) {
         return exit.into();
     }
     manuals::complete();
     let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
         ControlFlow::Break(exit) => return exit,
-        ControlFlow::Continue(line) => Cli::parse_from(line),
+        ControlFlow::Continue(line) => {
+            Cli::try_parse_from(line).unwrap_or_else(|error| features::refuse_line(&error))
+        }
     };
-    let exit = match cli.command {
+    run(cli).into()
+}
+
+fn run(cli: Cli) -> Exit {
+    match cli.command {
         None => server::run(&cli.server),
         Some(Command::Server(flags)) => server::run(&flags),
+        #[cfg(feature = "tools")]
         Some(Command::Topic(command)) => commands::topic::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Produce(flags)) => commands::produce::run(flags),
+        #[cfg(feature = "tools")]
         Some(Command::Consume(flags)) => commands::consume::run(flags),
+        #[cfg(feature = "schemas")]
         Some(Command::Mirror(flags)) => mirror::run(&flags),
+        #[cfg(feature = "tools")]
         Some(Command::Group(command)) => commands::group::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Queue(command)) => commands::queue::run(&command),
+        #[cfg(feature = "tools")]
         Some(Command::Schema(command)) => commands::schema::run(&command),
+        #[cfg(feature = "tools")]
         Some(Command::Txn(command)) => commands::txn::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Acl(command)) => commands::acl::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Quota(command)) => commands::quota::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::User(command)) => commands::user::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Token(command)) => commands::token::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Cluster(command)) => commands::cluster::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Top(flags)) => commands::top::run(&flags),
+        #[cfg(feature = "tools")]
         Some(Command::Perf(command)) => commands::perf::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Scripts(command)) => commands::scripts::run(&command),
+        #[cfg(feature = "tools")]
         Some(Command::Cert(command)) => commands::cert::run(command),
+        #[cfg(feature = "tools")]
         Some(Command::Profile(command)) => commands::profile::run(&command),
         Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
@@ -76,6 +103,5 @@ fn main() -> ExitCode {
             output::print(&format!("ottla {}\n", NodeBuild::own()));
             Exit::Done
         }
-    };
-    exit.into()
+    }
 }

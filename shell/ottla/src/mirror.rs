@@ -3,20 +3,21 @@
 use std::convert::Infallible;
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_client::Client;
 use ottla_config::{BrokerConfig, Layers, Setting};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
-use ottla_http::{HttpServer, MirrorPage};
+use ottla_http::{HttpServer, MirrorPage, RouteTable, monitoring};
 use ottla_mirror::{
     Mirror, MirrorError, MirrorLine, MirrorOptions, MirrorProgress, MirrorReport, MirrorSummary,
     NameChoice,
 };
 use ottla_tools::commands::{Format, endpoint};
 use ottla_tools::exit::Exit;
-use ottla_tools::output;
+use ottla_tools::output::{self, CLEAR_LINE, size};
 
 use crate::cli::{MirrorCommand, MirrorFlags, MirrorScope};
 use crate::logging;
@@ -44,24 +45,30 @@ pub(crate) fn run(flags: &MirrorFlags) -> Exit {
 
 /// The metrics of a mirror, for the HTTP server.
 pub(crate) fn page(env: &OsEnv, mirror: &Mirror) -> MirrorPage {
-    let (env, progress) = (env.clone(), mirror.progress().clone());
-    Box::new(move |with_partitions| progress.metrics(env.now(), with_partitions))
+    let env = env.clone();
+    let progress = mirror.progress().clone();
+    Arc::new(move |with_partitions| progress.metrics(env.now(), with_partitions))
 }
 
 async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
-    let (usage, failed) = (|reason| (Exit::Usage, reason), |reason| (Exit::Failed, reason));
+    let usage = |reason| (Exit::Usage, reason);
+    let failed = |reason| (Exit::Failed, reason);
     let options = flags.options().map_err(usage)?;
-    let http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
-        Some(config) => HttpServer::start_lone_mirror(env, &config).await.map_err(|fault| {
-            failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
-        })?,
+    let metrics = Arc::new(OnceLock::new());
+    let table = RouteTable { routes: monitoring::mirror_routes(&metrics), ..RouteTable::default() };
+    let _http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
+        Some(config) => {
+            HttpServer::start(env, &config, Arc::new(table)).await.map_err(|fault| {
+                failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
+            })?
+        }
         None => None,
     };
     let (source, target) = flags.scope.connect(env).await?;
     let mut signals = os::shutdown_signal()
         .map_err(|error| failed(format!("cannot listen for signals: {error}")))?;
     let mut mirror = Mirror::start(source, target, options);
-    http.iter().for_each(|http| http.attach_mirror(page(env, &mirror)));
+    metrics.get_or_init(|| page(env, &mirror));
     let progress = mirror.progress().clone();
     let ended = tokio::select! {
         biased;
@@ -110,7 +117,8 @@ fn print(report: &MirrorReport, format: Format, failure: &str) -> Result<(), (Ex
     let width =
         report.lines.iter().map(|line| line.name.len()).max().unwrap_or(0).min(NAME_WIDTH_MAX);
     let text = |line: &MirrorLine| {
-        let (name, detail) = (output::shown(&line.name), output::shown(&line.detail));
+        let name = output::shown(&line.name);
+        let detail = output::shown(&line.detail);
         format!("{:8}  {:6}  {name:width$}  {detail}\n", line.verdict.word(), line.kind)
     };
     output::print(&match format {
@@ -170,7 +178,8 @@ impl MirrorScope {
 
 /// Finds a missing or wrong login at once. A cluster that does not answer is no error: the mirror waits for it.
 async fn knock(client: &Client<OsEnv>) -> ottla_client::Result<()> {
-    let (env, options) = (client.env(), client.options().clone());
+    let env = client.env();
+    let options = client.options().clone();
     let connecting = Client::connect_with(env.clone(), options, client.security().clone());
     match env.timeout(KNOCK_MAX, connecting).await {
         Ok(Err(error)) if !error.is_retriable() => Err(error),
@@ -231,16 +240,7 @@ fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {
     parts.join(" | ")
 }
 
-fn size(bytes: u64) -> String {
-    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "KB")];
-    match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
-        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
-        None => format!("{bytes} B"),
-    }
-}
-
 const NAME_WIDTH_MAX: usize = 40;
 const WORKERS: usize = 2;
 const HTTP_KEY: &str = "ottla.http.listen";
 const KNOCK_MAX: Duration = Duration::from_secs(2);
-const CLEAR_LINE: &str = "\r\x1b[K";

@@ -9,24 +9,29 @@ use ottla_client::Client;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
+use ottla_http::MirrorPage;
 use ottla_mirror::{Mirror, MirrorOptions, NameChoice};
 use ottla_tools::commands::endpoint;
 
 use crate::mirror::CLIENT_ID;
 
-/// A mirror whose settings have been checked.
-pub(crate) struct NodeMirror {
+/// The mirror of a node, if it has one. Its settings have been checked.
+pub(crate) struct NodeMirror(Option<CheckedMirror>);
+
+/// Empty without a mirror, and after its end.
+pub(crate) struct RunningMirror(Option<Mirror>);
+
+struct CheckedMirror {
     other: Client<OsEnv>,
     is_outgoing: bool,
     options: MirrorOptions,
 }
 
 impl NodeMirror {
-    /// `None` if the node has no mirror.
-    pub(crate) fn read(env: &OsEnv, config: &BrokerConfig) -> Result<Option<NodeMirror>, String> {
+    pub(crate) fn read(env: &OsEnv, config: &BrokerConfig) -> Result<NodeMirror, String> {
         let keys = &config.ottla;
         let address = match (&keys.mirror_to, &keys.mirror_from) {
-            (None, None) if keys.mirror_topics.is_empty() => return Ok(None),
+            (None, None) if keys.mirror_topics.is_empty() => return Ok(NodeMirror(None)),
             (Some(address), None) | (None, Some(address)) => address,
             _ => {
                 return Err("a mirror needs either ottla.mirror.to or ottla.mirror.from".to_owned());
@@ -60,37 +65,52 @@ impl NodeMirror {
         options.check().map_err(named)?;
         let file = keys.mirror_client_file.as_deref().map(Path::new);
         let other = endpoint::client(env, CLIENT_ID, (address, file)).map_err(named)?;
-        Ok(Some(NodeMirror { other, is_outgoing: keys.mirror_to.is_some(), options }))
+        Ok(NodeMirror(Some(CheckedMirror {
+            other,
+            is_outgoing: keys.mirror_to.is_some(),
+            options,
+        })))
     }
 
-    pub(crate) fn start(self, broker: &Broker<OsEnv>) -> Mirror {
+    pub(crate) fn start(self, broker: &Broker<OsEnv>) -> RunningMirror {
+        let Some(CheckedMirror { other, is_outgoing, options }) = self.0 else {
+            return RunningMirror(None);
+        };
         let own = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
         let env = own.env().clone();
-        let mirror = match self.is_outgoing {
-            true => Mirror::start(own, self.other, self.options),
-            false => Mirror::start(self.other, own, self.options),
+        let mirror = match is_outgoing {
+            true => Mirror::start(own, other, options),
+            false => Mirror::start(other, own, options),
         };
         let progress = mirror.progress().clone();
         broker.attach_mirror(Box::new(move || progress.problems(env.now())));
-        mirror
+        RunningMirror(Some(mirror))
     }
 }
 
-/// Logs the end of a mirror. The node goes on without it.
-pub(crate) async fn watch(mirror: &mut Option<Mirror>) -> Infallible {
-    if let Some(running) = mirror {
-        if let Err(error) = running.ended().await {
-            tracing::error!("this node's mirror has ended, until the node's next start: {error}");
+impl RunningMirror {
+    pub(crate) fn page(&self, env: &OsEnv) -> Option<MirrorPage> {
+        self.0.as_ref().map(|mirror| crate::mirror::page(env, mirror))
+    }
+
+    /// Logs the end of the mirror. The node goes on without it.
+    pub(crate) async fn watch(&mut self) -> Infallible {
+        if let Some(running) = &mut self.0 {
+            if let Err(error) = running.ended().await {
+                tracing::error!(
+                    "this node's mirror has ended, until the node's next start: {error}"
+                );
+            }
+            self.0 = None;
         }
-        *mirror = None;
+        std::future::pending().await
     }
-    std::future::pending().await
-}
 
-/// Lets the mirror commit, so that readers of the target need not wait for its transaction's time-out.
-pub(crate) async fn stop(mirror: Option<Mirror>) {
-    if let Some(mut mirror) = mirror {
-        mirror.stop();
-        let _next_start_goes_on = mirror.ended().await;
+    /// Lets the mirror commit, so that readers of the target need not wait for its transaction's time-out.
+    pub(crate) async fn stop(self) {
+        if let Some(mut mirror) = self.0 {
+            mirror.stop();
+            let _next_start_goes_on = mirror.ended().await;
+        }
     }
 }

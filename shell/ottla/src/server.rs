@@ -10,19 +10,17 @@ use ottla_config::{BrokerConfig, Remark, SettingOrigin, remarks};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
 use ottla_http::HttpServer;
-use ottla_mirror::Mirror;
 use ottla_tools::exit::Exit;
 use ottla_tools::output::announce;
 
 use crate::cli::ServerFlags;
 use crate::drop_in::container;
 use crate::drop_in::zookeeper::meeting::{self, Meeting};
-use crate::exposure;
 use crate::join::{self, Joining};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
-use crate::node_mirror::{self, NodeMirror};
-use crate::{mirror, readiness};
+use crate::node_mirror::{NodeMirror, RunningMirror};
+use crate::{exposure, features, readiness};
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
@@ -147,7 +145,8 @@ async fn serve(
     loaded: &Loaded,
     mut signals: ShutdownSignals,
 ) -> Served {
-    let (started, joining) = (env.now(), loaded.joining);
+    let started = env.now();
+    let joining = loaded.joining;
     let disk_limit = u64::try_from(config.ottla.disk_timeout_ms).unwrap_or(0);
     let watched = env.start_watchdog(Duration::from_millis(disk_limit), Exit::Failed as i32, log);
     if let Err(error) = watched {
@@ -168,15 +167,15 @@ async fn serve(
             return Served::Ended(Exit::Done);
         }
     };
-    let broker = match broker {
+    let mut broker = match broker {
         Ok(broker) => broker,
         Err(error) => return not_started(&error, &config, joining),
     };
+    let parts = features::attach_schemas(&mut broker);
     logging::attach(&broker);
-    let mut mirror = mirror.map(|mirror| mirror.start(&broker));
+    let mut mirror = mirror.start(&broker);
     if let Some(http) = &http {
-        http.attach(&broker);
-        mirror.iter().for_each(|mirror| http.attach_mirror(mirror::page(&env, mirror)));
+        http.attach(&broker, mirror.page(&env), parts);
     }
     if joining != Joining::Done
         && let Err(error) = join::keep(&config)
@@ -187,11 +186,7 @@ async fn serve(
     let console_url = http.as_ref().and_then(ottla_http::HttpServer::console_url);
     announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
     readiness::ready(config.node_id, loaded.as_kafka);
-    container::address_notes(&config).iter().for_each(|note| tracing::info!("{note}"));
-    let exposed = exposure::warnings(&config, broker.local_addrs());
-    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
-        tracing::warn!("{warning}");
-    }
+    warn_of_settings(&broker, &config, loaded);
     let failed = tokio::select! {
         biased;
         (_, signal) = signals.next_named() => {
@@ -202,23 +197,33 @@ async fn serve(
             tracing::error!(reason, "this node cannot go on and stops");
             true
         }
-        never = node_mirror::watch(&mut mirror) => match never {},
+        never = mirror.watch() => match never {},
         never = give_back_memory(&env) => match never {},
         never = readiness::feed_watchdog(&env) => match never {},
     };
     readiness::stopping();
-    stop(broker, mirror.filter(|_| !failed), signals).await;
+    stop(broker, (!failed).then_some(mirror), signals).await;
     tracing::info!("stopped");
     Served::Ended(if failed { Exit::Failed } else { Exit::Done })
+}
+
+/// These lines follow the banner, where people read them.
+fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Loaded) {
+    container::address_notes(config).iter().for_each(|note| tracing::info!("{note}"));
+    let exposed = exposure::warnings(config, broker.local_addrs());
+    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// The parts beside the broker whose settings can prevent its start.
 async fn prepare(
     env: &OsEnv,
     config: &BrokerConfig,
-) -> Result<(Option<HttpServer>, Option<NodeMirror>), String> {
+) -> Result<(Option<HttpServer>, NodeMirror), String> {
+    features::check(config)?;
     let mirror = NodeMirror::read(env, config)?;
-    let http = match HttpServer::start(env, config).await {
+    let http = match HttpServer::start(env, config, features::routes(config)).await {
         // Containers on the host's network share its ports.
         Err(error) if container::is_default(config, "ottla.http.listen") => {
             tracing::warn!("this node runs without metrics and health checks: {error}");
@@ -272,9 +277,11 @@ async fn give_back_memory(env: &OsEnv) -> Infallible {
 }
 
 /// Stops in good order, or at once at a second signal.
-async fn stop(broker: Broker<OsEnv>, mirror: Option<Mirror>, mut signals: ShutdownSignals) {
+async fn stop(broker: Broker<OsEnv>, mirror: Option<RunningMirror>, mut signals: ShutdownSignals) {
     let stopping = async {
-        node_mirror::stop(mirror).await;
+        if let Some(mirror) = mirror {
+            mirror.stop().await;
+        }
         ottla_on_os::shutdown(broker).await;
     };
     tokio::select! {

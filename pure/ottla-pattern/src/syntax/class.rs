@@ -4,7 +4,8 @@
 use std::fmt::Write as _;
 
 use super::escape::EscapeMeaning;
-use super::{PatternReader, Translated, by_number};
+use super::{PatternReader, Translated};
+use crate::cursor::{PatternCursor as _, by_number};
 
 /// Most classes inside each other.
 const DEPTH_MAX: usize = 32;
@@ -38,16 +39,16 @@ impl PatternReader<'_> {
         if depth > DEPTH_MAX {
             return Err("classes are nested too deeply");
         }
-        let opening = if self.eat("^") { "[^" } else { "[" };
+        let opening = if self.rest.eat("^") { "[^" } else { "[" };
         let mut items = String::new();
         loop {
             self.skip_comments();
-            if !items.is_empty() && self.eat("]") {
+            if !items.is_empty() && self.rest.eat("]") {
                 return Ok(format!("{opening}{items}]"));
             }
-            let item = if self.is_java() && self.eat("[") {
+            let item = if self.is_java() && self.rest.eat("[") {
                 self.nested_class(depth + 1, is_wide)?
-            } else if self.is_java() && self.eat("&&") {
+            } else if self.is_java() && self.rest.eat("&&") {
                 let has_operands = !items.is_empty() && !self.rest.starts_with([']', '&']);
                 has_operands.then(|| "&&".to_owned()).ok_or("&& needs a class on each side")?
             } else if let Some(class) = self.bracketed_name()? {
@@ -78,7 +79,7 @@ impl PatternReader<'_> {
         };
         let is_last = self.rest.starts_with("-]") || self.is_java() && self.rest.starts_with("-[");
         let mut last = first;
-        if !is_last && self.eat("-") {
+        if !is_last && self.rest.eat("-") {
             last = match self.member()? {
                 EscapeMeaning::Character(last) if first <= last => last,
                 _ => return Err(BAD_RANGE),
@@ -89,7 +90,7 @@ impl PatternReader<'_> {
     }
 
     fn member(&mut self) -> Translated<EscapeMeaning> {
-        match self.next().ok_or(UNCLOSED)? {
+        match self.rest.next_char().ok_or(UNCLOSED)? {
             '\\' => self.escape(),
             other => Ok(EscapeMeaning::Character(other)),
         }
@@ -100,7 +101,8 @@ impl PatternReader<'_> {
         let mut text = format!("{}-{}", by_number(first), by_number(last));
         let other = |letter: char| char::from(letter as u8 ^ b' ');
         for (start, end) in [('a', 'z'), ('A', 'Z')] {
-            let (start, end) = (first.max(start), last.min(end));
+            let start = first.max(start);
+            let end = last.min(end);
             if self.flags.any_case && start <= end {
                 let _infallible = write!(text, "{}-{}", other(start), other(end));
             }

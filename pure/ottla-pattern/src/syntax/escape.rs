@@ -1,6 +1,7 @@
 //! The escapes that mean the same inside and outside of square brackets.
 
 use super::{PatternReader, Translated};
+use crate::cursor::PatternCursor as _;
 
 pub(super) enum EscapeMeaning {
     Character(char),
@@ -18,7 +19,7 @@ impl PatternReader<'_> {
     pub(super) fn escape(&mut self) -> Translated<EscapeMeaning> {
         let is_java = self.is_java();
         let before = self.rest;
-        let kind = self.next().ok_or("trailing backslash at end of expression")?;
+        let kind = self.rest.next_char().ok_or("trailing backslash at end of expression")?;
         let code = match kind {
             'd' | 'D' | 's' | 'S' | 'w' | 'W' => return self.short_class(kind),
             'h' | 'H' | 'v' | 'V' if is_java => return self.short_class(kind),
@@ -30,18 +31,18 @@ impl PatternReader<'_> {
             'f' => Some(0x0c),
             'r' => Some(0x0d),
             'e' if is_java => Some(0x1b),
-            'c' if is_java => self.next().map(|letter| u32::from(letter) ^ 0x40),
-            'u' if is_java => self.number(16, 4, 4),
-            'x' if self.eat("{") => self.number(16, 1, 8).filter(|_| self.eat("}")),
-            'x' => self.number(16, 2, 2),
+            'c' if is_java => self.rest.next_char().map(|letter| u32::from(letter) ^ 0x40),
+            'u' if is_java => self.rest.number(16, 4, 4),
+            'x' if self.rest.eat("{") => self.rest.number(16, 1, 8).filter(|_| self.rest.eat("}")),
+            'x' => self.rest.number(16, 2, 2),
             '0' if is_java => {
                 let most = if self.rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
-                self.number(8, 1, most)
+                self.rest.number(8, 1, most)
             }
             // One digit other than 0 would be a back-reference.
             '0'..='7' if !is_java => {
                 self.rest = before;
-                self.number(8, if kind == '0' { 1 } else { 2 }, 3)
+                self.rest.number(8, if kind == '0' { 1 } else { 2 }, 3)
             }
             _ if kind.is_ascii_alphanumeric() => None,
             _ => Some(kind.into()),
@@ -73,11 +74,11 @@ impl PatternReader<'_> {
 
     /// Reads the rest of `\pL` or `\p{Name}`.
     fn named_class(&mut self, mut is_negated: bool) -> Translated {
-        let name = if self.eat("{") {
-            is_negated ^= !self.is_java() && self.eat("^");
+        let name = if self.rest.eat("{") {
+            is_negated ^= !self.is_java() && self.rest.eat("^");
             self.until('}').map(str::to_owned)
         } else {
-            self.next().map(String::from)
+            self.rest.next_char().map(String::from)
         };
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b == b'_' || b == b'=';
         let name = name.filter(|name| name.bytes().all(is_plain)).ok_or(UNKNOWN_CLASS)?;
@@ -105,14 +106,6 @@ impl PatternReader<'_> {
         };
         self.count_wide_class()?;
         Ok(bracketed(&format!(r"\p{{{property}}}"), is_negated))
-    }
-
-    /// Reads from `least` to `most` digits.
-    fn number(&mut self, radix: u32, least: usize, most: usize) -> Option<u32> {
-        let length = self.rest.chars().take(most).take_while(|one| one.is_digit(radix)).count();
-        let (digits, rest) = self.rest.split_at(length);
-        self.rest = rest;
-        u32::from_str_radix(digits, radix).ok().filter(|_| length >= least)
     }
 }
 

@@ -10,5 +10,6 @@ mod model;
 mod outline;
 mod print;
 mod read;
+mod structure;
 
 pub(crate) use model::AvroSchema;

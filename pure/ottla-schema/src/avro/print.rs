@@ -20,11 +20,6 @@ impl AvroSchema {
         self.print_from(0, form)
     }
 
-    /// The schema for `apache-avro` to judge. It lacks defaults and aliases, whose cost in the library has no bound.
-    pub(super) fn structure(&self) -> String {
-        self.print(AvroForm::Structure)
-    }
-
     fn print(&self, form: AvroForm) -> String {
         self.print_from(self.first_own, form)
     }
@@ -40,7 +35,6 @@ impl AvroSchema {
 enum AvroForm {
     Canonical,
     Normalized,
-    Structure,
 }
 
 struct AvroPrinter<'a> {
@@ -53,8 +47,8 @@ struct AvroPrinter<'a> {
 }
 
 impl AvroPrinter<'_> {
-    /// A type is defined at its first use, so the text can nest deeper than its source. The library refuses a text that
-    /// reaches the cut.
+    /// A type is defined at its first use, so the text can nest deeper than its source. `structure` refuses a schema
+    /// whose own types reach the cut.
     fn of(&mut self, at: usize, enclosing: &str) -> JsonText {
         const CUT: usize = 130;
         self.depth += 1;
@@ -70,35 +64,16 @@ impl AvroPrinter<'_> {
         } else {
             this.keyword()
         };
-        let mut members = vec![member(
-            "type",
-            if self.form == AvroForm::Structure { this.keyword() } else { keyword },
-        )];
+        let mut members = vec![member("type", keyword)];
         let mut inner = enclosing;
         if let Some(name) = &this.name {
             let (namespace, simple) = split_name(&name.full);
-            let (foreign, first_use) = (at < self.first_own, self.defined.insert(at));
-            if self.form == AvroForm::Structure {
-                // Without namespaces, a name means the same everywhere.
-                let flat = member("name", &*format!("{}_", legal(&name.full.replace('.', "__"))));
-                match (first_use, foreign) {
-                    (false, _) => return flat.1,
-                    (true, true) => {
-                        return JsonText::Object(vec![
-                            member("type", "fixed"),
-                            flat,
-                            member("size", number(1)),
-                        ]);
-                    }
-                    (true, false) => members.push(flat),
-                }
-            } else if foreign || !first_use {
+            if at < self.first_own || !self.defined.insert(at) {
                 return if namespace == enclosing { simple } else { &name.full }.into();
-            } else {
-                members.push(member("name", simple));
-                members.extend((namespace != enclosing).then(|| member("namespace", namespace)));
-                members.extend(name.doc.as_deref().map(|doc| member("doc", doc)));
             }
+            members.push(member("name", simple));
+            members.extend((namespace != enclosing).then(|| member("namespace", namespace)));
+            members.extend(name.doc.as_deref().map(|doc| member("doc", doc)));
             inner = namespace;
         }
         match &this.shape {
@@ -107,13 +82,15 @@ impl AvroPrinter<'_> {
             }
             AvroShape::Array(of) => members.push(member("items", self.of(*of, inner))),
             AvroShape::Map(of) => members.push(member("values", self.of(*of, inner))),
-            AvroShape::Fixed(size) => members.push(member("size", number(*size))),
+            AvroShape::Fixed(size) => {
+                members.push(member("size", JsonText::Number(size.to_string())))
+            }
             AvroShape::Enum { symbols, default, .. } => {
                 members.push(member(
                     "symbols",
-                    JsonText::Array(symbols.iter().map(|symbol| self.word(symbol)).collect()),
+                    JsonText::Array(symbols.iter().map(|symbol| symbol.as_str().into()).collect()),
                 ));
-                members.extend(default.as_ref().map(|symbol| member("default", self.word(symbol))));
+                members.extend(default.as_deref().map(|symbol| member("default", symbol)));
             }
             AvroShape::Record { fields, .. } => {
                 members.push(member(
@@ -135,50 +112,30 @@ impl AvroPrinter<'_> {
     }
 
     fn field(&mut self, field: &AvroField, namespace: &str) -> JsonText {
-        let mut members = vec![
-            member("name", self.word(&field.name)),
-            member("type", self.of(field.of, namespace)),
-        ];
-        if self.form != AvroForm::Structure {
-            members.extend(field.doc.as_deref().map(|doc| member("doc", doc)));
-            members.extend(field.default.as_ref().map(|default| {
-                member(
-                    "default",
-                    if self.form == AvroForm::Normalized {
-                        default.sorted()
-                    } else {
-                        default.clone()
-                    },
-                )
-            }));
-            members.extend(field.order.as_deref().map(|order| member("order", order)));
-        }
+        let mut members =
+            vec![member("name", field.name.as_str()), member("type", self.of(field.of, namespace))];
+        members.extend(field.doc.as_deref().map(|doc| member("doc", doc)));
+        members.extend(field.default.as_ref().map(|default| match self.form {
+            AvroForm::Canonical => member("default", default.clone()),
+            AvroForm::Normalized => member("default", default.sorted()),
+        }));
+        members.extend(field.order.as_deref().map(|order| member("order", order)));
         members.extend(self.aliases(field.aliases.clone()));
         members.extend(self.properties(&field.properties));
         JsonText::Object(members)
-    }
-
-    fn word(&self, name: &str) -> JsonText {
-        JsonText::String(if self.form == AvroForm::Structure {
-            legal(name)
-        } else {
-            name.to_owned()
-        })
     }
 
     fn aliases(&self, mut aliases: Vec<String>) -> Option<(String, JsonText)> {
         if self.form == AvroForm::Normalized {
             aliases.sort();
         }
-        let shown = self.form != AvroForm::Structure && !aliases.is_empty();
-        shown.then(|| {
+        (!aliases.is_empty()).then(|| {
             member("aliases", JsonText::Array(aliases.into_iter().map(JsonText::String).collect()))
         })
     }
 
     fn properties(&self, properties: &JsonMembers) -> JsonMembers {
         match self.form {
-            AvroForm::Structure => Vec::new(),
             AvroForm::Canonical => properties.clone(),
             AvroForm::Normalized => {
                 let mut sorted: JsonMembers =
@@ -192,30 +149,4 @@ impl AvroPrinter<'_> {
 
 fn member(name: &str, value: impl Into<JsonText>) -> (String, JsonText) {
     (name.to_owned(), value.into())
-}
-
-fn number(value: usize) -> JsonText {
-    JsonText::Number(value.to_string())
-}
-
-/// The most bytes that [`legal`] makes of a name.
-pub(super) fn spelled_bytes(name: &str) -> usize {
-    let is_kept = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    name.bytes().map(|byte| if is_kept(byte) { 1 } else { "_u2d_".len() }).sum()
-}
-
-/// Spells a name in the specification's alphabet.
-fn legal(name: &str) -> String {
-    let mut spelled = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_alphabetic()
-            || letter == '_'
-            || letter.is_ascii_digit() && !spelled.is_empty()
-        {
-            spelled.push(letter);
-        } else {
-            spelled.push_str(&format!("_u{:x}_", u32::from(letter)));
-        }
-    }
-    spelled
 }

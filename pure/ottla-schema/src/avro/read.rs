@@ -1,4 +1,4 @@
-//! Reads the text of an Avro schema into the table of types. `apache-avro` judges the structure.
+//! Reads the text of an Avro schema into the table of types. `structure` judges that table.
 //!
 //! It takes defaults of the wrong type and names outside the specification's alphabet, because registries in use hold many
 //! of both. `flaws` finds them in a new schema.
@@ -10,7 +10,6 @@ use super::logical::AvroTime;
 use super::model::{
     AvroField, AvroName, AvroSchema, AvroShape, AvroType, DecimalDigits, split_name,
 };
-use super::print::spelled_bytes;
 use crate::error::SchemaError;
 use crate::json_text::{JsonMembers, JsonText, comment_length, string_length, syntax_fault};
 use crate::limits::{MAX_FULL_NAME_BYTES, MAX_SPELLED_OUT_BYTES};
@@ -57,7 +56,7 @@ impl<'j> TypeReader<'j> {
                 "the type {name:?} is unknown: define it, or add a reference to it"
             )));
         }
-        apache_avro::Schema::parse_str(&self.schema.structure()).map(drop).map_err(SchemaError::new)
+        self.schema.check_structure()
     }
 
     fn read(&mut self, json: &'j JsonText, namespace: &str) -> Result<usize, SchemaError> {
@@ -252,8 +251,8 @@ fn json_of(text: &str) -> Result<JsonText, SchemaError> {
 /// The specification says to ignore a logical type that is invalid.
 fn decimal_digits(json: &JsonText) -> Option<DecimalDigits> {
     json.get("logicalType").filter(|name| name.as_str() == Some("decimal"))?;
-    let (precision, scale) =
-        (whole_number(json, "precision")?, whole_number(json, "scale").unwrap_or(0));
+    let precision = whole_number(json, "precision")?;
+    let scale = whole_number(json, "scale").unwrap_or(0);
     ((1..=MAX_DECIMAL_DIGITS).contains(&precision) && scale <= precision)
         .then_some(DecimalDigits { precision, scale })
 }
@@ -266,6 +265,11 @@ fn full_name(name: &str, namespace: &str) -> Result<String, SchemaError> {
         )));
     }
     Ok(if namespace.is_empty() { simple.to_owned() } else { format!("{namespace}.{simple}") })
+}
+
+/// The size of a name for [`MAX_SPELLED_OUT_BYTES`]. A byte outside the specification's alphabet counts five times.
+fn spelled_bytes(name: &str) -> usize {
+    name.bytes().map(|byte| if byte.is_ascii_alphanumeric() || byte == b'_' { 1 } else { 5 }).sum()
 }
 
 fn required<'a>(json: &'a JsonText, member: &str) -> Result<&'a JsonText, SchemaError> {
@@ -311,7 +315,8 @@ fn members_except(json: &JsonText, these: &[&str], those: &[&str]) -> JsonMember
 
 /// Java's parser allows comments, so `.avsc` files have them. Blanks keep the line and column of an error right.
 fn without_comments(text: &str) -> String {
-    let (mut bytes, mut at) = (text.as_bytes().to_vec(), 0);
+    let mut bytes = text.as_bytes().to_vec();
+    let mut at = 0;
     while at < bytes.len() {
         if let Some(length) = comment_length(&bytes[at..]) {
             bytes[at..at + length]

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use ottla_pattern::cursor::{PatternCursor as _, by_number};
+
 /// Most classes inside each other.
 const CLASS_DEPTH_MAX: usize = 32;
 const NO_CHARACTER: &str = r"[^\x{0}-\x{10ffff}]";
@@ -30,10 +32,10 @@ enum PatternAtom {
 impl DialectReader<'_> {
     fn all(&mut self) -> Result<String, &'static str> {
         let mut text = String::new();
-        while let Some(next) = self.next() {
+        while let Some(next) = self.rest.next_char() {
             match next {
                 '[' => text += &self.class(0)?,
-                '\\' if self.eat("Q") => {
+                '\\' if self.rest.eat("Q") => {
                     let (quoted, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
                     text.extend(quoted.chars().map(by_number));
                     self.rest = rest;
@@ -55,17 +57,17 @@ impl DialectReader<'_> {
         if depth > CLASS_DEPTH_MAX {
             return Err("its classes nest too deeply");
         }
-        let opening = if self.eat("^") { "[^" } else { "[" };
+        let opening = if self.rest.eat("^") { "[^" } else { "[" };
         let mut items = String::new();
-        if self.nests_classes && self.eat("]") {
+        if self.nests_classes && self.rest.eat("]") {
             items += r"\]";
         }
-        while !self.eat("]") {
+        while !self.rest.eat("]") {
             if let Some(name) = self.posix_class() {
                 items += &name;
-            } else if self.nests_classes && self.eat("[") {
+            } else if self.nests_classes && self.rest.eat("[") {
                 items += &self.class(depth + 1)?;
-            } else if !items.is_empty() && !self.rest.starts_with("&&]") && self.eat("&&") {
+            } else if !items.is_empty() && !self.rest.starts_with("&&]") && self.rest.eat("&&") {
                 items += "&&";
             } else {
                 self.member_or_range(&mut items)?;
@@ -87,13 +89,13 @@ impl DialectReader<'_> {
             PatternAtom::Code(first) => first,
             PatternAtom::Spelled(class) => {
                 *items += &class;
-                if self.eat("-") {
+                if self.rest.eat("-") {
                     put_range(items, '-'.into(), '-'.into());
                 }
                 return Ok(());
             }
         };
-        if self.rest.starts_with("-]") || !self.eat("-") {
+        if self.rest.starts_with("-]") || !self.rest.eat("-") {
             put_range(items, first, first);
             return Ok(());
         }
@@ -109,8 +111,8 @@ impl DialectReader<'_> {
     }
 
     fn member(&mut self) -> Result<PatternAtom, &'static str> {
-        match self.next().ok_or("a class lacks its ]")? {
-            '\\' if self.eat("b") => Ok(PatternAtom::Code(8)),
+        match self.rest.next_char().ok_or("a class lacks its ]")? {
+            '\\' if self.rest.eat("b") => Ok(PatternAtom::Code(8)),
             '\\' => self.escape(),
             other => Ok(PatternAtom::Code(other.into())),
         }
@@ -118,7 +120,7 @@ impl DialectReader<'_> {
 
     /// Reads an escape, behind its backslash.
     fn escape(&mut self) -> Result<PatternAtom, &'static str> {
-        let kind = self.next().ok_or("it ends in a backslash")?;
+        let kind = self.rest.next_char().ok_or("it ends in a backslash")?;
         let class = |members: &str| {
             let sign = if kind.is_ascii_uppercase() { "^" } else { "" };
             Ok(PatternAtom::Spelled(format!("[{sign}{members}]")))
@@ -136,12 +138,18 @@ impl DialectReader<'_> {
             'f' => Some(0x0c),
             'r' => Some(0x0d),
             'e' => Some(0x1b),
-            '0' => Some(self.number(8, 1, 3).unwrap_or(0)),
-            'c' => self.next().filter(char::is_ascii_alphabetic).map(|one| u32::from(one) % 32),
-            'x' | 'u' if self.eat("{") => self.number(16, 1, 6).filter(|_| self.eat("}")),
-            'x' => self.number(16, 2, 2),
-            'u' => self.number(16, 4, 4).map(|unit| self.with_low_surrogate(unit)),
-            'U' => self.number(16, 8, 8),
+            '0' => Some(self.rest.number(8, 1, 3).unwrap_or(0)),
+            'c' => self
+                .rest
+                .next_char()
+                .filter(char::is_ascii_alphabetic)
+                .map(|one| u32::from(one) % 32),
+            'x' | 'u' if self.rest.eat("{") => {
+                self.rest.number(16, 1, 6).filter(|_| self.rest.eat("}"))
+            }
+            'x' => self.rest.number(16, 2, 2),
+            'u' => self.rest.number(16, 4, 4).map(|unit| self.with_low_surrogate(unit)),
+            'U' => self.rest.number(16, 8, 8),
             _ if kind.is_ascii_alphanumeric() => {
                 return Ok(PatternAtom::Spelled(format!("\\{kind}")));
             }
@@ -153,8 +161,8 @@ impl DialectReader<'_> {
 
     /// The members of `\p{Name}` or `\pL`. Some of Java's names are those of POSIX.
     fn property(&mut self) -> Option<String> {
-        if !self.eat("{") {
-            return self.next().map(|letter| format!(r"\p{{{letter}}}"));
+        if !self.rest.eat("{") {
+            return self.rest.next_char().map(|letter| format!(r"\p{{{letter}}}"));
         }
         let (name, rest) = self.rest.split_once('}')?;
         self.rest = rest;
@@ -169,31 +177,13 @@ impl DialectReader<'_> {
     fn with_low_surrogate(&mut self, high: u32) -> u32 {
         let before = self.rest;
         if (0xd800..0xdc00).contains(&high)
-            && self.eat(r"\u")
-            && let Some(low @ 0xdc00..0xe000) = self.number(16, 4, 4)
+            && self.rest.eat(r"\u")
+            && let Some(low @ 0xdc00..0xe000) = self.rest.number(16, 4, 4)
         {
             return 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
         }
         self.rest = before;
         high
-    }
-
-    /// Reads from `least` to `most` digits.
-    fn number(&mut self, radix: u32, least: usize, most: usize) -> Option<u32> {
-        let length = self.rest.chars().take(most).take_while(|one| one.is_digit(radix)).count();
-        let (digits, rest) = self.rest.split_at(length);
-        self.rest = rest;
-        u32::from_str_radix(digits, radix).ok().filter(|_| length >= least)
-    }
-
-    fn next(&mut self) -> Option<char> {
-        let next = self.rest.chars().next()?;
-        self.rest = &self.rest[next.len_utf8()..];
-        Some(next)
-    }
-
-    fn eat(&mut self, text: &str) -> bool {
-        self.rest.strip_prefix(text).map(|rest| self.rest = rest).is_some()
     }
 }
 
@@ -204,8 +194,4 @@ fn put_range(items: &mut String, first: u32, last: u32) {
     if first <= last {
         let _infallible = write!(items, "{}-{}", by_number(first), by_number(last));
     }
-}
-
-fn by_number(character: char) -> String {
-    format!(r"\x{{{:x}}}", u32::from(character))
 }

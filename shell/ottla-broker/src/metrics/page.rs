@@ -1,9 +1,8 @@
-//! Writes Prometheus' text format, in pieces: the page of a large node has tens of megabytes.
-
-use std::io::Write;
+//! Writes a page of metrics, in pieces: that of a large node has tens of megabytes.
 
 use ottla_env::BucketCounts;
-use ottla_protocol::Str;
+pub(super) use ottla_prometheus::PageText;
+use ottla_prometheus::{describe, series};
 
 use super::catalogue::{Metric, MetricKind};
 
@@ -73,17 +72,13 @@ impl<'a> MetricsPage<'a> {
                 // Collectors would add `_total` to such a counter, and Prometheus 3 would respell a summary's `0.50`.
                 MetricKind::Counter | MetricKind::Quantiles => "untyped",
             };
-            let _in_memory =
-                writeln!(self.piece, "# HELP {name} {}\n# TYPE {name} {kind}", metric.help);
+            describe(&mut self.piece, [name, ""], metric.help, Some(kind));
             (self.name, self.labels, self.is_count) = (name, metric.labels, false);
             rows(self);
             // The count of an untyped metric is a family of its own.
             if metric.kind == MetricKind::Quantiles {
-                let _in_memory = writeln!(
-                    self.piece,
-                    "# HELP {name}_count Events since the start. The recent ones are in {name}.\n\
-                     # TYPE {name}_count untyped"
-                );
+                let help = format!("Events since the start. The recent ones are in {name}.");
+                describe(&mut self.piece, [name, "_count"], &help, Some("untyped"));
                 self.is_count = true;
                 rows(self);
             }
@@ -155,8 +150,8 @@ impl<'a> MetricsPage<'a> {
     }
 
     /// The first line of a family that is not in the catalogue.
-    pub(super) fn help(&mut self, [prefix, name]: [&str; 2], text: &str) {
-        let _in_memory = writeln!(self.piece, "# HELP {prefix}{name} {text}");
+    pub(super) fn help(&mut self, name: [&str; 2], text: &str) {
+        describe(&mut self.piece, name, text, None);
     }
 
     /// Any series. The caller sees to valid names; the values of labels may be any text.
@@ -167,21 +162,7 @@ impl<'a> MetricsPage<'a> {
         value: &dyn PageText,
     ) {
         let out = &mut self.piece;
-        name.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
-        let mut separator = b'{';
-        for (label, text) in labels {
-            out.push(std::mem::replace(&mut separator, b','));
-            out.extend_from_slice(label.as_bytes());
-            out.extend_from_slice(b"=\"");
-            text.write_to(out);
-            out.push(b'"');
-        }
-        if separator == b',' {
-            out.push(b'}');
-        }
-        out.push(b' ');
-        value.write_to(out);
-        out.push(b'\n');
+        series(out, name, labels, value);
         if out.len() >= PIECE_BYTES {
             (self.sink)(std::mem::replace(out, Vec::with_capacity(PIECE_BYTES + 1024)));
         }
@@ -193,42 +174,3 @@ impl<'a> MetricsPage<'a> {
         }
     }
 }
-
-/// The value of a series or of a label.
-pub(super) trait PageText {
-    fn write_to(&self, out: &mut Vec<u8>);
-}
-
-impl PageText for str {
-    fn write_to(&self, out: &mut Vec<u8>) {
-        let mut rest = self.as_bytes();
-        while let Some(at) = rest.iter().position(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
-            out.extend_from_slice(&rest[..at]);
-            out.extend_from_slice(&[b'\\', if rest[at] == b'\n' { b'n' } else { rest[at] }]);
-            rest = &rest[at + 1..];
-        }
-        out.extend_from_slice(rest);
-    }
-}
-
-impl<T: PageText + ?Sized> PageText for &T {
-    fn write_to(&self, out: &mut Vec<u8>) {
-        (**self).write_to(out);
-    }
-}
-
-macro_rules! page_text {
-    ($($type:ty),* => |$value:ident, $out:ident| $body:expr) => {$(
-        impl PageText for $type {
-            fn write_to(&self, $out: &mut Vec<u8>) {
-                let $value = self;
-                $body;
-            }
-        }
-    )*};
-}
-
-page_text!(Str, String => |text, out| text.as_str().write_to(out));
-page_text!(i32, i64, u64, usize => |number, out| out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes()));
-page_text!(f64 => |number, out| write!(out, "{number}").unwrap_or_default());
-page_text!(bool => |yes, out| out.push(b'0' + u8::from(*yes)));

@@ -22,7 +22,7 @@ use crate::log::{self, LogConfig, LogError, ProgressListener};
 /// The settings of a topic that concern its partitions.
 pub(crate) struct TopicSettings {
     pub(crate) log: Arc<LogConfig>,
-    pub(crate) validation: Option<Arc<ottla_registry::TopicValidation>>,
+    pub(crate) validation: Option<Arc<ottla_validation::TopicValidation>>,
     pub(crate) throttled_leaders: ThrottledReplicas,
     pub(crate) throttled_followers: ThrottledReplicas,
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use ottla_env::Env;
 use ottla_metadata::image;
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_registry::TopicValidation;
 use ottla_replica::PartitionState;
+use ottla_validation::TopicValidation;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 

@@ -39,6 +39,20 @@ pub struct AclFilter {
     pub permission: Option<AclPermission>,
 }
 
+/// Selects this ACL alone.
+impl From<AclBinding> for AclFilter {
+    fn from(acl: AclBinding) -> AclFilter {
+        AclFilter {
+            resource_type: Some(acl.resource_type),
+            names: Some(AclNames::Exactly(acl.pattern_type, acl.name)),
+            principal: Some(acl.principal),
+            host: Some(acl.host),
+            operation: Some(acl.operation),
+            permission: Some(acl.permission),
+        }
+    }
+}
+
 /// Selects ACLs by the name of their resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AclNames {

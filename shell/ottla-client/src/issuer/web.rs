@@ -1,24 +1,15 @@
-//! One request over HTTP, by hyper on the environment's sockets, and its redirects.
+//! The address of an issuer on the web, and its redirects.
 
-use std::error::Error as _;
-use std::pin::pin;
 use std::{fmt, io};
 
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1;
-use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, LOCATION,
-    TRANSFER_ENCODING, USER_AGENT,
-};
-use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
+use hyper::{Method, Response};
 use ottla_env::Env;
 use ottla_tls::{ClientTls, TlsSettings};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::DOCUMENT_BYTES_MAX;
 use crate::options::host_and_port;
+use crate::web;
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -67,31 +58,20 @@ impl WebEndpoint {
         address: &WebAddress,
         post: Option<(&str, &str)>,
     ) -> io::Result<Response<Vec<u8>>> {
-        let head = Request::builder().uri(&address.target).header(HOST, &address.authority);
-        let head =
-            head.header(USER_AGENT, "ottla").header(ACCEPT, "*/*").header(CONNECTION, "close");
+        let method = if post.is_some() { Method::POST } else { Method::GET };
+        let head = web::request(&method, &address.authority, &address.target).header(ACCEPT, "*/*");
         let request = match post {
-            None => head.body(Full::default()),
-            Some((authorization, form)) => head
-                .method("POST")
-                .header(AUTHORIZATION, authorization)
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Full::from(form.to_owned())),
-        };
-        let request = request.map_err(io::Error::other)?;
-        let mut stream = Err(io::Error::other("the host name has no address"));
-        for socket in env.resolve(&address.host, address.port).await? {
-            stream = env.connect(socket).await;
-            if stream.is_ok() {
-                break;
+            None => (head, String::new()),
+            Some((authorization, form)) => {
+                let head = head.header(AUTHORIZATION, authorization);
+                (head.header(CONTENT_TYPE, "application/x-www-form-urlencoded"), form.to_owned())
             }
-        }
-        if !address.is_secure {
-            return exchange(stream?, request).await;
-        }
-        let settings = self.tls_towards(address).map_err(io::Error::other)?;
-        let tls = ClientTls::new(&settings).map_err(io::Error::other)?;
-        exchange(tls.connect(&address.host, stream?).await?, request).await
+        };
+        let tls = address.is_secure.then(|| ClientTls::new(&self.tls_towards(address)?));
+        let tls = tls.transpose().map_err(io::Error::other)?;
+        let stream = web::connect(env, &address.host, address.port).await?;
+        let tls = tls.as_ref().map(|tls| (tls, address.host.as_str()));
+        web::exchange(stream, tls, request, DOCUMENT_BYTES_MAX as usize).await
     }
 
     fn tls_towards(&self, address: &WebAddress) -> Result<TlsSettings, String> {
@@ -167,50 +147,6 @@ impl WebAddress {
 impl fmt::Display for WebAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.authority, self.path())
-    }
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-) -> io::Result<Response<Vec<u8>>> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(fault)?;
-    let mut answer = pin!(async {
-        let (head, mut body) = sender.send_request(request).await.map_err(fault)?.into_parts();
-        let has_length =
-            [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| head.headers.contains_key(name));
-        let mut document = Vec::new();
-        while let Some(frame) = body.frame().await {
-            match frame.map_err(fault) {
-                // Many servers close without ending TLS. A document that is cut short is not valid JSON.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !has_length => break,
-                frame => document.extend_from_slice(&frame?.into_data().unwrap_or_default()),
-            }
-            if document.len() as u64 > DOCUMENT_BYTES_MAX {
-                return Err(io::Error::other("the answer is larger than 1 MiB"));
-            }
-        }
-        Ok(Response::from_parts(head, document))
-    });
-    // The connection moves the bytes. When it ends, the answer has them all, or gets its error.
-    tokio::select! {
-        biased;
-        answer = &mut answer => return answer,
-        _ended = connection => {}
-    }
-    answer.await
-}
-
-fn fault(error: hyper::Error) -> io::Error {
-    match error.source().and_then(|source| source.downcast_ref::<io::Error>()) {
-        Some(cause) => {
-            let text = ottla_tls::handshake_failure(cause).unwrap_or_else(|| cause.to_string());
-            io::Error::new(cause.kind(), text)
-        }
-        None if error.is_parse() => {
-            io::Error::other("the answer is not HTTP; check the scheme and the port")
-        }
-        None => io::Error::other(error),
     }
 }
 

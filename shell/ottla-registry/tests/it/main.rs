@@ -10,10 +10,13 @@ use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
-use ottla_registry::{BatchVerdict, RegistryOptions, SchemaRegistry, TopicValidation};
+use ottla_registry::{RegistryOptions, SchemaRegistry};
 use ottla_schema::registry::{
     Registry, RegistryChange, RegistryCode, RegistryError, RegistryRecord, SchemaDraft,
-    SoftDeleted, Subject, SubjectRule, SubjectStrategy,
+    SoftDeleted, Subject,
+};
+use ottla_validation::{
+    BatchVerdict, RegistryWait, SchemaDemand, SchemaJudge as _, TopicValidation,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -64,8 +67,8 @@ impl World {
 
 async fn register(registry: &SchemaRegistry, subject: &str) -> Result<i32, RegistryError> {
     let schema = format!(r#"{{"type":"string","of":"{subject}"}}"#);
-    let (subject, draft) =
-        (Subject::new(subject), SchemaDraft { schema, ..SchemaDraft::default() });
+    let subject = Subject::new(subject);
+    let draft = SchemaDraft { schema, ..SchemaDraft::default() };
     Ok(registry.write(|known| known.register(&subject, &draft, false)).await?.0.id)
 }
 
@@ -92,7 +95,8 @@ fn rivals_never_get_the_same_id() {
             }
             let (sender, mut answers) = mpsc::unbounded_channel();
             for writer in 0..4 {
-                let (registry, sender) = (world.registry(), sender.clone());
+                let registry = world.registry();
+                let sender = sender.clone();
                 drop(world.env.spawn("writer", async move {
                     for subject in (0..12).map(|number| format!("w{writer}-{number}")) {
                         let id = loop {
@@ -140,7 +144,8 @@ fn rivals_never_get_the_same_id() {
 #[test]
 fn an_idle_registry_does_not_miss_a_delete() {
     World::run(1, async |world| {
-        let (busy, idle) = (world.registry(), world.registry());
+        let busy = world.registry();
+        let idle = world.registry();
         assert_eq!((register(&busy, "kept").await, register(&idle, "gone").await), (Ok(1), Ok(2)));
         for is_permanent in [false, true] {
             let deleted =
@@ -167,7 +172,8 @@ fn an_idle_registry_does_not_miss_a_delete() {
 #[test]
 fn a_registry_that_cannot_read_does_not_guess() {
     World::run(1, async |world| {
-        let (loaded, empty) = (world.registry(), world.registry());
+        let loaded = world.registry();
+        let empty = world.registry();
         assert_eq!(register(&loaded, "t-value").await, Ok(1));
         world.sim.kill(BROKER);
         world.env.sleep(Duration::from_secs(2)).await;
@@ -178,15 +184,15 @@ fn a_registry_that_cannot_read_does_not_guess() {
         assert_eq!(find(&loaded, 1).await, Ok(1));
         assert_eq!(find(&loaded, 2).await, Err(RegistryCode::Store));
         assert_eq!(find(&empty, 1).await, Err(RegistryCode::Store));
-        let rule = SubjectRule {
+        let demand = SchemaDemand {
             is_key: false,
-            strategy: SubjectStrategy::TopicName,
+            strategy: "TopicNameStrategy".to_owned(),
             context: String::new(),
             decodes: true,
         };
-        let validation = TopicValidation { rules: vec![rule], unpacked_bytes_max: 1 << 20 };
+        let validation = TopicValidation { demands: vec![demand], unpacked_bytes_max: 1 << 20 };
         let check = |registry: &SchemaRegistry, id| {
-            registry.check_batch(("t", &validation), &batch(id), (true, false))
+            registry.check_batch(("t", &validation), &batch(id), RegistryWait::Refreshed)
         };
         assert_eq!(check(&loaded, 1), BatchVerdict::Accepted);
         assert_eq!(check(&loaded, 2), BatchVerdict::NeedsCatchUp);

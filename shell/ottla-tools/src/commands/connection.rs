@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ottla_client::{Client, ClientOptions};
+use ottla_client::{Admin, Client, ClientOptions};
 use ottla_env::os::OsEnv;
 
 use super::profiles::{ConnectionProfile, ProfileFile};
@@ -42,6 +42,15 @@ impl ClusterFlags {
         Fut: Future<Output = CommandResult>,
     {
         Self::run_unconnected(|env| async move { work(self.connect(env).await?).await })
+    }
+
+    /// Runs `command` with a connected admin and its flags.
+    pub(super) fn administer<F>(
+        &self,
+        command: impl AsyncFnOnce(&Admin<OsEnv>, &F) -> CommandResult,
+        flags: &F,
+    ) -> Exit {
+        self.run(|client| async move { command(&Admin::new(client), flags).await })
     }
 
     /// Runs `work`, which connects to the cluster itself.

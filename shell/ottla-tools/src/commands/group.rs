@@ -89,22 +89,10 @@ pub struct DeleteGroups {
 
 pub fn run(command: GroupCommand) -> Exit {
     match command {
-        GroupCommand::List(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
-        }
-        GroupCommand::Describe(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { describe(&Admin::new(client), &flags).await })
-        }
-        GroupCommand::Seek(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { seek(&Admin::new(client), &flags).await })
-        }
-        GroupCommand::Delete(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { delete(&Admin::new(client), &flags).await })
-        }
+        GroupCommand::List(flags) => flags.connection.administer(list, &flags),
+        GroupCommand::Describe(flags) => flags.connection.administer(describe, &flags),
+        GroupCommand::Seek(flags) => flags.connection.administer(seek, &flags),
+        GroupCommand::Delete(flags) => flags.connection.administer(delete, &flags),
     }
 }
 
@@ -117,10 +105,11 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
             output::shown(&error)
         ));
     }
-    let (mut table, mut objects) =
-        (table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR", "LAG"]), Vec::new());
+    let mut table = table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR", "LAG"]);
+    let mut objects = Vec::new();
     for group in &survey.groups {
-        let (listed, lag) = (&group.listing, group.lag());
+        let listed = &group.listing;
+        let lag = group.lag();
         table.add_row([
             &*listed.group,
             &*listed.kind,
@@ -299,8 +288,8 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
         let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
         admin.set_group_offsets(&group, &offsets.collect()).await?;
     }
-    let (mut table, mut objects) =
-        (table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]), Vec::new());
+    let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
+    let mut objects = Vec::new();
     for (TopicPartition { topic, partition }, OffsetMove { before, after, .. }) in &moves {
         let earlier = before.map_or("-".to_owned(), |offset| offset.to_string());
         table.add_row([topic.to_string(), partition.to_string(), earlier, after.to_string()]);
@@ -352,7 +341,8 @@ pub(super) async fn named_partitions(
 
 async fn delete(admin: &Admin<OsEnv>, flags: &DeleteGroups) -> CommandResult {
     for name in &flags.groups {
-        let (group, name) = (Str::from(name), output::shown(name));
+        let group = Str::from(name);
+        let name = output::shown(name);
         let name =
             flags.topic.as_ref().map_or(name.to_string(), |topic| format!("{name} in {topic}"));
         let deleted = match &flags.topic {

@@ -3,6 +3,7 @@
 //! Keys, values and header values are strings if they are valid UTF-8. Otherwise they are in base64, in `key_base64` or
 //! `value_base64`. A null value is null. A line that would lose anything on its way into a record is refused.
 
+#[cfg(feature = "commands")]
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
@@ -15,7 +16,9 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
+#[cfg(feature = "commands")]
 use super::Format;
+#[cfg(feature = "commands")]
 use super::decoding::DecodedPart;
 
 /// Most fields of a record, and most entries of its headers. Each takes more memory than its text.
@@ -51,6 +54,7 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
 }
 
 /// Like [`to_json`], with the JSON of a decoded key or value in its place, and its schema's id or guid beside it.
+#[cfg(feature = "commands")]
 pub(super) fn with_decoded(
     record: &ConsumedRecord,
     parts: &[Option<DecodedPart>; 2],
@@ -81,8 +85,11 @@ pub(super) fn from_json(
     const PLAIN: &str = "to send each line as a value, leave out -i jsonl";
     let items: JsonItems<'_> = serde_json::from_str(line)
         .map_err(|error| format!("not a record in JSON: {}; {PLAIN}", fault(&error)))?;
-    let (mut key, mut value, mut headers, mut partition, mut timestamp) =
-        (None, None, None, None, None);
+    let mut key = None;
+    let mut value = None;
+    let mut headers = None;
+    let mut partition = None;
+    let mut timestamp = None;
     for (name, json) in items.0 {
         let name = name.ok_or_else(|| format!("a record is an object, not an array; {PLAIN}"))?;
         let is_repeated = match name.as_str() {
@@ -163,7 +170,8 @@ fn take_bytes(name: &str, json: &RawValue) -> Result<Option<Bytes>, String> {
 /// Takes `[{"key":"a","value":"b"}]`, `{"a":"b"}` and kcat's `["a","b"]`.
 fn take_headers(json: &RawValue) -> Result<Vec<(Str, Option<Bytes>)>, String> {
     let items: Option<JsonItems<'_>> = parsed("headers", json)?;
-    let (mut items, mut headers) = (items.into_iter().flat_map(|items| items.0), Vec::new());
+    let mut items = items.into_iter().flat_map(|items| items.0);
+    let mut headers = Vec::new();
     while let Some((name, json)) = items.next() {
         let (key, value) = match name {
             Some(key) => (key, take_bytes("a header", json)?),
@@ -180,7 +188,8 @@ fn take_headers(json: &RawValue) -> Result<Vec<(Str, Option<Bytes>)>, String> {
 
 fn take_header(json: &RawValue) -> Result<(String, Option<Bytes>), String> {
     const SHAPE: &str = "a header in a list has one key and one value";
-    let (mut key, mut value) = (None, None);
+    let mut key = None;
+    let mut value = None;
     for (name, json) in parsed::<JsonItems<'_>>("a header", json)?.0 {
         match name.as_deref() {
             Some("key") if key.is_none() => key = Some(parsed("the key of a header", json)?),

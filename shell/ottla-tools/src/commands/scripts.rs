@@ -1,19 +1,18 @@
-//! Kafka's script names: finds the script that a command line means, and `ottla scripts`.
+//! Kafka's script names: finds the script that a command line means.
 
 use std::ffi::{OsStr, OsString};
-use std::io::ErrorKind;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
-use crate::scripts::SCRIPTS;
-use clap::{Args, Subcommand};
-use ottla_env::Disk as _;
-use ottla_env::os::OsDisk;
-
-use super::{CommandResult, Failure, login};
 use crate::exit::Exit;
 use crate::output;
+
+#[cfg(feature = "commands")]
+mod links;
+
+#[cfg(feature = "commands")]
+pub use links::{ScriptsCommand, run};
 
 /// How the program ends, or the command line of `ottla` to go on with.
 pub type Dispatched = ControlFlow<ExitCode, Vec<OsString>>;
@@ -61,14 +60,14 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
     let program = line.first().and_then(|path| Path::new(path).file_name());
     for (at, word) in [program, line.get(1).map(OsString::as_os_str)].into_iter().enumerate() {
         let Some(word) = word.and_then(OsStr::to_str) else { continue };
-        let (name, arguments) = (word.strip_suffix(".sh").unwrap_or(word), &line[at + 1..]);
+        let name = word.strip_suffix(".sh").unwrap_or(word);
+        let arguments = &line[at + 1..];
         let name = if matches!((at, name), (1, "cat") | (_, "kafkacat")) { "kcat" } else { name };
         if let Some((_, run)) = NODE_SCRIPTS.iter().find(|(known, _)| *known == name) {
             return run(arguments);
         }
-        if let Some(script) = SCRIPTS.iter().find(|script| script.name() == name) {
-            let code = script.run(arguments, |value| login::security(value));
-            return ControlFlow::Break(code.into());
+        if let Some(code) = run_client(name, arguments) {
+            return ControlFlow::Break(code);
         }
         // Otherwise a link with the name of a missing script would start a node.
         if name.starts_with("kafka-") {
@@ -77,6 +76,23 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
         }
     }
     ControlFlow::Continue(line)
+}
+
+#[cfg(feature = "commands")]
+fn run_client(name: &str, arguments: &[OsString]) -> Option<ExitCode> {
+    let script = crate::scripts::SCRIPTS.iter().find(|script| script.name() == name)?;
+    Some(script.run(arguments, |value| super::login::security(value)).into())
+}
+
+#[cfg(not(feature = "commands"))]
+fn run_client(name: &str, _: &[OsString]) -> Option<ExitCode> {
+    let mut known = CLASSES.iter().map(|(_, script)| *script).chain(["kcat", "cub"]);
+    known.any(|script| script == name).then(|| {
+        output::complain(&format!(
+            "error: {name} needs the feature `tools`, which this ottla was built without"
+        ));
+        Exit::Usage.into()
+    })
 }
 
 fn storage(arguments: &[OsString]) -> Dispatched {
@@ -106,92 +122,4 @@ fn run_class(arguments: &[OsString]) -> Dispatched {
     };
     output::complain(&fault);
     ControlFlow::Break(Exit::Failed.into())
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ScriptsCommand {
-    /// Print the names that this program answers to.
-    List,
-    /// Make symbolic links to this program with the names of Kafka's scripts, with and without `.sh`.
-    Link(LinkFlags),
-}
-
-#[derive(Debug, Args)]
-pub struct LinkFlags {
-    /// Directory for the links. It is created if it is missing.
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
-    /// Path that the links point to, if it differs from the path of this program.
-    #[arg(long, value_name = "PATH")]
-    target: Option<PathBuf>,
-    /// Replace files that have these names.
-    #[arg(long)]
-    force: bool,
-}
-
-pub fn run(command: &ScriptsCommand) -> Exit {
-    match command {
-        ScriptsCommand::List => {
-            output::print(&(names().join("\n") + "\n"));
-            Exit::Done
-        }
-        ScriptsCommand::Link(flags) => link(flags).unwrap_or_else(|failure| failure.report()),
-    }
-}
-
-/// kcat is left out: it is no part of Kafka, and a link would hide an installed one.
-fn names() -> Vec<&'static str> {
-    let names = SCRIPTS.iter().map(|script| script.name()).filter(|name| *name != "kcat");
-    let mut names: Vec<_> = names.chain(NODE_SCRIPTS.iter().map(|(name, _)| *name)).collect();
-    names.extend(SERVER_SCRIPTS);
-    names.sort_unstable();
-    names
-}
-
-fn link(flags: &LinkFlags) -> CommandResult {
-    let target = flags.target.clone().map_or_else(std::env::current_exe, Ok)?;
-    let failed =
-        |path: &Path, error| Failure::Other(format!("cannot make {}: {error}", path.display()));
-    OsDisk.create_dir_all(&flags.directory).map_err(|error| failed(&flags.directory, error))?;
-    let with_ending =
-        names().into_iter().filter(|name| name.contains('-')).map(|name| format!("{name}.sh"));
-    // All names are checked first, so that a directory with Kafka's own scripts is not left half replaced.
-    let mut missing = Vec::new();
-    for name in names().into_iter().map(str::to_owned).chain(with_ending) {
-        let path = flags.directory.join(name);
-        match path.read_link() {
-            Ok(found) if found == target => {}
-            Err(error) if error.kind() == ErrorKind::NotFound => missing.push((path, false)),
-            Err(error) if error.kind() != ErrorKind::InvalidInput => {
-                return Err(failed(&path, error));
-            }
-            _ if flags.force => missing.push((path, true)),
-            _ => {
-                let text = format!("{} exists: use another directory, or --force", path.display());
-                return Err(Failure::Other(text));
-            }
-        }
-    }
-    for (path, is_taken) in &missing {
-        if *is_taken {
-            OsDisk.remove_file(path).map_err(|error| failed(path, error))?;
-        }
-        std::os::unix::fs::symlink(&target, path).map_err(|error| failed(path, error))?;
-    }
-    output::complain(&format!("made {} links in {}", missing.len(), flags.directory.display()));
-    Ok(Exit::Done)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_tool_of_kafka_has_its_class() {
-        let mut tools = names();
-        tools.retain(|name| {
-            !SERVER_SCRIPTS.contains(name) && !["cub", "kafka-run-class"].contains(name)
-        });
-        assert_eq!(Vec::from_iter(CLASSES.iter().map(|(_, script)| *script)), tools);
-    }
 }

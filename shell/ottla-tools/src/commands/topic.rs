@@ -139,30 +139,12 @@ pub struct Alter {
 
 pub fn run(command: TopicCommand) -> Exit {
     match command {
-        TopicCommand::Create(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { create(&Admin::new(client), &flags).await })
-        }
-        TopicCommand::List(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
-        }
-        TopicCommand::Describe(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { describe(&Admin::new(client), &flags).await })
-        }
-        TopicCommand::Delete(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { delete(&Admin::new(client), &flags).await })
-        }
-        TopicCommand::Empty(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { empty(&Admin::new(client), &flags).await })
-        }
-        TopicCommand::Alter(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { alter(&Admin::new(client), &flags).await })
-        }
+        TopicCommand::Create(flags) => flags.connection.administer(create, &flags),
+        TopicCommand::List(flags) => flags.connection.administer(list, &flags),
+        TopicCommand::Describe(flags) => flags.connection.administer(describe, &flags),
+        TopicCommand::Delete(flags) => flags.connection.administer(delete, &flags),
+        TopicCommand::Empty(flags) => flags.connection.administer(empty, &flags),
+        TopicCommand::Alter(flags) => flags.connection.administer(alter, &flags),
     }
 }
 

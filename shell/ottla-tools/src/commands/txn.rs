@@ -90,22 +90,10 @@ pub struct FindHanging {
 
 pub fn run(command: TxnCommand) -> Exit {
     match command {
-        TxnCommand::List(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
-        }
-        TxnCommand::Describe(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { describe(&Admin::new(client), &flags).await })
-        }
-        TxnCommand::Abort(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { abort(&Admin::new(client), &flags).await })
-        }
-        TxnCommand::FindHanging(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { find_hanging(&Admin::new(client), &flags).await })
-        }
+        TxnCommand::List(flags) => flags.connection.administer(list, &flags),
+        TxnCommand::Describe(flags) => flags.connection.administer(describe, &flags),
+        TxnCommand::Abort(flags) => flags.connection.administer(abort, &flags),
+        TxnCommand::FindHanging(flags) => flags.connection.administer(find_hanging, &flags),
     }
 }
 
@@ -127,8 +115,8 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListTransactions) -> CommandResult {
             let mut table =
                 table::table(&["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"]);
             for listed in &transactions {
-                let (producer, coordinator) =
-                    (listed.producer_id.to_string(), listed.coordinator.to_string());
+                let producer = listed.producer_id.to_string();
+                let coordinator = listed.coordinator.to_string();
                 table.add_row([&*listed.transactional_id, &*listed.state, &producer, &coordinator]);
             }
             output::print(&table::text(&table));
@@ -153,7 +141,8 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTransaction) -> CommandR
         .collect();
     let TransactionDescription { producer_id, producer_epoch, timeout_ms, start_ms, .. } =
         described;
-    let (state, coordinator) = (&*described.state, described.coordinator);
+    let state = &*described.state;
+    let coordinator = described.coordinator;
     let json = json!({
         "transactional_id": &flags.id,
         "state": state,

@@ -43,10 +43,7 @@ pub struct ChangeUser {
 
 pub fn run(command: UserCommand) -> Exit {
     match command {
-        UserCommand::List(flags) => {
-            let connection = flags.connection.clone();
-            connection.run(|client| async move { list(&Admin::new(client), &flags).await })
-        }
+        UserCommand::List(flags) => flags.connection.administer(list, &flags),
         UserCommand::Set(flags) => {
             let password = match password() {
                 Ok(password) => password,

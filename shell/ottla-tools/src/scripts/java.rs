@@ -4,8 +4,7 @@ use std::fmt::{Debug, UpperExp};
 
 use ottla_client::Error;
 use ottla_protocol::ErrorCode;
-
-use crate::position::days_from_civil;
+use time::OffsetDateTime;
 
 /// The error as `getMessage` of Kafka's exception gives it. Scripts search for the texts of the common ones.
 pub(crate) fn message(error: &Error) -> String {
@@ -92,11 +91,10 @@ pub(crate) fn duration_ms(text: &str) -> Option<i64> {
 
 /// A time in UTC, by a pattern of `SimpleDateFormat` that has only numbers.
 pub(crate) fn date(pattern: &str, ms: i64) -> Result<String, String> {
-    let days = ms / 86_400_000;
-    let year =
-        (1970..).take_while(|year| days_from_civil(*year, 1, 1) <= days).last().unwrap_or(1970);
-    let month = (1..=12).rfind(|month| days_from_civil(year, *month, 1) <= days).unwrap_or(1);
-    let (mut text, mut is_quoted) = (String::new(), false);
+    let time = OffsetDateTime::from_unix_timestamp(ms / 1000).map_err(|error| error.to_string())?;
+    let year = i64::from(time.year());
+    let mut text = String::new();
+    let mut is_quoted = false;
     for run in Vec::from_iter(pattern.chars()).chunk_by(|a, b| a == b) {
         let number = match run[0] {
             '\'' => {
@@ -110,11 +108,11 @@ pub(crate) fn date(pattern: &str, ms: i64) -> Result<String, String> {
             }
             'y' if run.len() == 2 => year % 100,
             'y' => year,
-            'M' => month,
-            'd' => days - days_from_civil(year, month, 1) + 1,
-            'H' => ms / 3_600_000 % 24,
-            'm' => ms / 60_000 % 60,
-            's' => ms / 1000 % 60,
+            'M' => u8::from(time.month()).into(),
+            'd' => time.day().into(),
+            'H' => time.hour().into(),
+            'm' => time.minute().into(),
+            's' => time.second().into(),
             'S' => ms % 1000,
             other => {
                 return Err(format!(

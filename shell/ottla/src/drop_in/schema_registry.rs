@@ -2,6 +2,7 @@
 //! file and the variables of Confluent's registry.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,40 +11,26 @@ use ottla_client::{Client, ClientOptions};
 use ottla_config::{BrokerConfig, Layers, Setting, SettingOrigin, list};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
-use ottla_http::HttpServer;
-use ottla_registry::RegistryOptions;
+use ottla_http::{HttpServer, RouteTable};
+use ottla_registry::{RegistryOptions, SchemaRegistry};
 use ottla_schema::CompatibilityLevel;
 use ottla_tools::commands::client_security;
-use ottla_tools::exit::Exit;
-use ottla_tools::output::{self, announce};
+use ottla_tools::output::announce;
 
+use super::REGISTRY_SCRIPT;
 use crate::{loading, logging};
 
-const SCRIPT: &str = "schema-registry-start";
 const PREFIX: &str = "SCHEMA_REGISTRY_";
 /// Pause between two attempts to read the topic at the start.
 const START_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs the registry if this process was called as [`SCRIPT`], by its name or by its first argument.
-pub(crate) fn run() -> Option<Exit> {
-    let words: Vec<_> = std::env::args_os().collect();
-    let at = words
-        .iter()
-        .take(2)
-        .position(|word| Path::new(word).file_name() == Some(SCRIPT.as_ref()))?;
+pub(super) fn run(arguments: &[OsString]) -> Result<(), String> {
     logging::start();
-    let served = match &words[at + 1..] {
+    match arguments {
         [] => start(None),
         [file] if !file.to_string_lossy().starts_with('-') => start(Some(Path::new(file))),
-        _ => Err(format!("USAGE: {SCRIPT} [schema-registry.properties]")),
-    };
-    Some(served.map_or_else(
-        |message| {
-            output::complain(&format!("error: {message}"));
-            Exit::Failed
-        },
-        |()| Exit::Done,
-    ))
+        _ => Err(format!("USAGE: {REGISTRY_SCRIPT} [schema-registry.properties]")),
+    }
 }
 
 fn start(file: Option<&Path>) -> Result<(), String> {
@@ -56,14 +43,16 @@ fn start(file: Option<&Path>) -> Result<(), String> {
     let given = from_file.into_iter().map(|one| (one.key, one.value)).chain(variables);
     let mut given = LoneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
     ottla_tools::outside::resolve_client(&mut given.0)?;
-    let (http, options, brokers) = (given.http()?, given.options()?, given.brokers()?);
+    let http = given.http()?;
+    let options = given.options()?;
+    let brokers = given.brokers()?;
     let security =
         client_security(|key| given.get(&[&format!("kafkastore.{key}")]).map(str::to_owned));
     let security = security.map_err(|fault| format!("{PREFIX}KAFKASTORE_*: {fault}"))?;
     os::raise_file_limit();
     let served = os::run(None, async |env| {
         let client = Client::with_security(env.clone(), brokers, security);
-        serve(&env, &http, ottla_on_os::schemas_of(client, options)).await
+        serve(&env, &http, Arc::new(SchemaRegistry::new(client, options))).await
     });
     served.map_err(|error| format!("cannot start threads: {error}"))?
 }
@@ -71,11 +60,13 @@ fn start(file: Option<&Path>) -> Result<(), String> {
 async fn serve(
     env: &OsEnv,
     http: &BrokerConfig,
-    registry: Arc<ottla_registry::SchemaRegistry>,
+    registry: Arc<SchemaRegistry>,
 ) -> Result<(), String> {
     let mut signals =
         os::shutdown_signal().map_err(|error| format!("cannot listen for signals: {error}"))?;
-    let _server = HttpServer::start_lone_registry(env, http, Arc::clone(&registry)).await?;
+    let routes = ottla_http_registry::lone_routes(Arc::clone(&registry));
+    let table = RouteTable { routes, ..RouteTable::default() }.with_document();
+    let _server = HttpServer::start_without_node(env, http, table).await?;
     let running = async {
         // The brokers of a compose file may start later. The registry logs why it waits.
         while registry.catch_up().await.is_err() {
@@ -121,7 +112,8 @@ impl LoneSettings {
             ));
         }
         // The registry retries by itself, and reports the cause.
-        let (client_id, api_timeout) = ("ottla-schema-registry".to_owned(), Duration::from_secs(2));
+        let client_id = "ottla-schema-registry".to_owned();
+        let api_timeout = Duration::from_secs(2);
         Ok(ClientOptions { bootstrap, client_id, api_timeout, ..ClientOptions::default() })
     }
 

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use ottla_config::TopicConfig;
 use ottla_log::validate::UNPACKED_BYTES_MAX;
 use ottla_metadata::topic_name;
-use ottla_registry::TopicValidation;
-use ottla_schema::registry::{SubjectRule, SubjectStrategy};
+use ottla_validation::{SchemaDemand, TopicValidation};
 
 /// `None` if the topic takes any record.
 pub(super) fn validation(name: &str, topic: &TopicConfig) -> Option<Arc<TopicValidation>> {
@@ -29,21 +28,13 @@ pub(super) fn validation(name: &str, topic: &TopicConfig) -> Option<Arc<TopicVal
         ),
     ];
     let validated = parts.into_iter().filter(|(_, has_id, decodes, _)| *has_id || *decodes);
-    let rules = validated.map(|(is_key, _, decodes, class)| SubjectRule {
+    let context = if topic.schema_context == "default" { "" } else { &topic.schema_context };
+    let demands = Vec::from_iter(validated.map(|(is_key, _, decodes, strategy)| SchemaDemand {
         is_key,
-        strategy: match class.rsplit('.').next() {
-            Some("RecordNameStrategy") => SubjectStrategy::RecordName,
-            Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
-            _ => SubjectStrategy::TopicName,
-        },
-        context: if topic.schema_context == "default" {
-            String::new()
-        } else {
-            topic.schema_context.clone()
-        },
+        strategy: strategy.clone(),
+        context: context.to_owned(),
         decodes,
-    });
-    let rules: Vec<_> = rules.collect();
-    (!rules.is_empty())
-        .then(|| Arc::new(TopicValidation { rules, unpacked_bytes_max: UNPACKED_BYTES_MAX }))
+    }));
+    (!demands.is_empty())
+        .then(|| Arc::new(TopicValidation { demands, unpacked_bytes_max: UNPACKED_BYTES_MAX }))
 }

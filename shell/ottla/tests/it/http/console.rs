@@ -140,3 +140,12 @@ fn the_table_of_groups_has_a_group_that_is_younger_than_the_last_measure() {
     node.run("consume t -g late -n 1");
     assert_eq!(first_cells(), ["\"group\"", "\"late\""]);
 }
+
+#[test]
+fn an_unknown_page_gets_a_sentence_and_a_terminal_the_list_of_paths() {
+    let node = WebNode::start(&[]);
+    let page = node.client().with("Accept: text/html").get("/console/nothing").text();
+    assert!(page.contains(">the console has no page at this address</p>"), "{page}");
+    let list = node.client().get("/console/nothing").text();
+    assert!(list.starts_with("/console/ ") && list.ends_with("schemas and records\n"), "{list}");
+}

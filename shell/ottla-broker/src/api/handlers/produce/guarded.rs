@@ -7,7 +7,8 @@ use bytes::Bytes;
 use ottla_env::{Env, contained};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::BatchError;
-use ottla_registry::{BatchVerdict, SchemaRegistry, TopicValidation};
+pub(super) use ottla_validation::RegistryWait;
+use ottla_validation::{BatchVerdict, SchemaJudge, TopicValidation};
 
 use super::batch::only_batch;
 use super::{FailedAppend, NONE, ProducedBatch};
@@ -18,15 +19,6 @@ use crate::partition::registry::{HostedPartition, HostedTopic};
 
 /// Client id of Kafka's own tools. They may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
-
-/// The last thing that the schema registry did for one request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RegistryWait {
-    None,
-    Refreshed,
-    CaughtUp,
-    Failed,
-}
 
 /// Checks a batch for a topic that [`HostedTopic::is_guarded`].
 #[cold]
@@ -47,14 +39,13 @@ pub(super) fn check<E: Env>(
 }
 
 fn validate(
-    registry: Option<&Weak<SchemaRegistry>>,
+    registry: Option<&Weak<dyn SchemaJudge>>,
     topic: (&str, &TopicValidation),
     records: &Bytes,
     waited: RegistryWait,
 ) -> Result<(), FailedAppend> {
     let Some(registry) = registry.and_then(Weak::upgrade) else { return Err(unavailable()) };
-    let done = (waited != RegistryWait::None, waited == RegistryWait::CaughtUp);
-    match contained(|| registry.check_batch(topic, records, done))? {
+    match contained(|| registry.check_batch(topic, records, waited))? {
         BatchVerdict::Accepted => Ok(()),
         BatchVerdict::NeedsRefresh | BatchVerdict::NeedsCatchUp => Err(match waited {
             RegistryWait::None | RegistryWait::Refreshed => FailedAppend {
@@ -89,15 +80,11 @@ fn validate(
 
 /// Lets the registry read its topic: briefly if its state is only old, and to the end if that was not enough.
 pub(super) async fn wait(
-    registry: Option<&Weak<SchemaRegistry>>,
+    registry: Option<&Weak<dyn SchemaJudge>>,
     waited: RegistryWait,
 ) -> RegistryWait {
     let Some(registry) = registry.and_then(Weak::upgrade) else { return RegistryWait::Failed };
-    if waited == RegistryWait::None && registry.is_due() {
-        registry.refresh().await;
-        return RegistryWait::Refreshed;
-    }
-    registry.catch_up().await.map_or(RegistryWait::Failed, |()| RegistryWait::CaughtUp)
+    registry.read_schemas(waited == RegistryWait::None).await
 }
 
 /// Producers of all versions retry after this error.

@@ -1,0 +1,133 @@
+//! The first page.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use ottla_broker::activity::ActivitySample;
+use ottla_config::{Advertised, HostPort, SecurityProtocol};
+use ottla_console::name::ShownName;
+use ottla_console::pages::overview::{BusyTopic, FirstSteps, OverviewPage, SlowGroup};
+use ottla_console::plot::{PlotUnit, ShareBar, TimePlot};
+use ottla_console::shown::ShownCount;
+use ottla_http::call::HttpCall;
+use ottla_http::error::HttpResult;
+use ottla_http::route::{HttpRoute, RouteRight};
+use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_protocol::acl::AclOperation::Describe;
+use ottla_protocol::acl::AclResourceType::{Cluster, Group, Topic};
+use ottla_protocol::acl::CLUSTER_NAME;
+
+use super::{frame, health, topics};
+use crate::pulse::{self, ClusterPulse};
+
+/// The rows of each of the two lists.
+const LISTED_MAX: usize = 5;
+
+pub(super) fn routes() -> Vec<HttpRoute> {
+    let right = RouteRight::Each(
+        "DESCRIBE on the cluster for health and plots, and on each topic and group",
+    );
+    vec![frame::page("/console/", right, "The overview", overview)]
+}
+
+async fn overview(call: Arc<HttpCall>) -> HttpResult<OverviewPage> {
+    let node = call.node()?;
+    let pulse = pulse::of(node).await;
+    let image = node.gateway.image();
+    let sees_cluster = call.may(Describe, Cluster, CLUSTER_NAME);
+    let topics: Vec<_> =
+        topics::visible(&call, &image).filter(|topic| !topics::is_internal(topic)).collect();
+    let activities = || topics.iter().filter_map(|topic| pulse.topics.get(&topic.name));
+    let records = activities().map(|one| one.records).fold(0, i64::saturating_add);
+    let bytes = activities().map(|one| one.bytes).fold(0, u64::saturating_add);
+    let mut groups = groups(&call, &pulse);
+    let group_count = i64::try_from(groups.len()).ok().filter(|_| pulse.has_groups);
+    groups.retain(|group| !group.lag.is_zero());
+    groups.sort_by_key(|group| Reverse((group.lag_ms.0, group.lag.0)));
+    groups.truncate(LISTED_MAX);
+    let is_new = topics.len() <= LISTED_MAX
+        && records == 0
+        && group_count == Some(0)
+        && pulse.silent.is_empty();
+    Ok(OverviewPage {
+        cluster_id: node.gateway.cluster_id().to_owned(),
+        health: sees_cluster
+            .then(|| health::verdict(&image, &node.gateway.config().layers, &pulse)),
+        plots: if sees_cluster { plots(&pulse) } else { Vec::new() },
+        topics: ShownCount::of(topics.len()),
+        partitions: ShownCount::of(topics.iter().map(|topic| topic.partitions.len()).sum()),
+        groups: group_count.into(),
+        records: pulse.is_measured().then_some(records).into(),
+        bytes: pulse.is_measured().then_some(bytes).into(),
+        busiest: busiest(&topics, &pulse),
+        slowest: groups,
+        first_steps: (is_new && sees_cluster).then(|| first_steps(&call, &image)).flatten(),
+    })
+}
+
+fn plots(pulse: &ClusterPulse) -> Vec<TimePlot> {
+    let history = pulse.history();
+    let now_ms = history.last().map_or(pulse.at_ms, |last| last.at_ms);
+    let line = |value: fn(&ActivitySample) -> f32| {
+        history.iter().map(|sample| (sample.at_ms, f64::from(value(sample)))).collect()
+    };
+    vec![
+        TimePlot::new("Bytes", PlotUnit::ByteRate, now_ms)
+            .line("in", line(|one| one.bytes_in))
+            .line("out", line(|one| one.bytes_out)),
+        TimePlot::new("Records", PlotUnit::Rate, now_ms).line("in", line(|one| one.records_in)),
+        TimePlot::new("Produce latency", PlotUnit::Millis, now_ms)
+            .line("median", line(|one| one.produce_ms[0]))
+            .line("99th percentile", line(|one| one.produce_ms[1])),
+        TimePlot::new("Furthest behind", PlotUnit::Millis, now_ms)
+            .line("of all groups", line(|one| one.worst_lag_ms)),
+    ]
+}
+
+fn busiest(topics: &[&TopicImage], pulse: &ClusterPulse) -> Vec<BusyTopic> {
+    let known = topics.iter().filter_map(|topic| pulse.topics.get_key_value(&topic.name));
+    let mut busy: Vec<_> = known.filter(|(_, one)| one.bytes_in > 0.0).collect();
+    busy.sort_by(|(_, one), (_, other)| other.bytes_in.total_cmp(&one.bytes_in));
+    let lines = busy.iter().take(LISTED_MAX).map(|(name, one)| BusyTopic {
+        name: name.to_string(),
+        records_in: f64::from(one.records_in).into(),
+        bytes_in: f64::from(one.bytes_in).into(),
+        share: ShareBar((one.bytes_in / busy[0].1.bytes_in).into()),
+    });
+    lines.collect()
+}
+
+fn groups(call: &HttpCall, pulse: &ClusterPulse) -> Vec<SlowGroup> {
+    let visible = pulse.groups.iter().filter(|(id, _)| call.may(Describe, Group, id));
+    let lines = visible.map(|(id, group)| {
+        let topics: Vec<_> =
+            group.topics.iter().filter(|read| call.may(Describe, Topic, &read.topic)).collect();
+        SlowGroup {
+            id: ShownName::of(id),
+            members: ShownCount::of(group.members),
+            lag: topics.iter().filter_map(|read| read.records).reduce(i64::saturating_add).into(),
+            lag_ms: topics.iter().filter_map(|read| read.millis).max().into(),
+        }
+    });
+    lines.collect()
+}
+
+/// Prefers a listener that the brokers do not use themselves. Without an advertised host it takes the browser's.
+fn first_steps(call: &HttpCall, image: &MetadataImage) -> Option<FirstSteps> {
+    let config = call.started.as_ref()?.gateway.config();
+    let listeners = config.served_listeners().filter(|one| !one.is_controller);
+    let listener = listeners.min_by_key(|one| Some(*one) == config.inter_broker_listener())?;
+    let host = match &listener.advertised {
+        Advertised::At { host, .. } if !host.is_empty() => host.clone(),
+        _ => {
+            let asked: hyper::http::uri::Authority = call.header("host")?.parse().ok()?;
+            asked.host().trim_matches(['[', ']']).to_owned()
+        }
+    };
+    let port = image.brokers.get(config.node_id)?.endpoint(&listener.name)?.port;
+    Some(FirstSteps {
+        bootstrap: HostPort { host, port }.to_string(),
+        protocol: (listener.protocol != SecurityProtocol::Plaintext)
+            .then(|| listener.protocol.name()),
+    })
+}

@@ -1,0 +1,229 @@
+//! The list that an address asks for: its partitions, its beginning, its search, and the look of its rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_console::link;
+use ottla_console::pages::records::RecordLine;
+use ottla_console::payload::{PayloadView, ShownPayload};
+use ottla_http::call::HttpCall;
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http_records::filtering;
+use ottla_http_records::payload::RecordPart;
+
+use super::scan::{NO_LEADER, RecordScan};
+use super::search::RecordSearch;
+use super::sought::SoughtText;
+use super::stored::{KnownSchemas, StoredRecord};
+use crate::leaders::{TopicLeaders, TopicPosition};
+
+/// Larger records are put into words in a turn.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// That work makes copies of a record, with escapes.
+const WORDING_COPIES: usize = 16;
+
+pub(super) struct RecordQuery {
+    pub(super) call: Arc<HttpCall>,
+    start: ListStart,
+    /// Empty for all.
+    chosen: Vec<i32>,
+    pub(super) search: Option<Arc<RecordSearch>>,
+    /// The names of the views of keys and of values.
+    views: [String; 2],
+    reads_uncommitted: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ListStart {
+    Newest,
+    Time(i64),
+    Offset(i64),
+}
+
+impl RecordQuery {
+    pub(super) fn of(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
+        let text = |name: &str| call.queries(name).next().unwrap_or_default();
+        let number = |name: &str| {
+            let number = text(name).parse::<i64>().ok().filter(|number| *number >= 0);
+            number.ok_or_else(|| {
+                HttpError::new(422, format!("fill in the {name} at which the list begins"))
+            })
+        };
+        let start = match text("from").as_str() {
+            "" | "newest" => ListStart::Newest,
+            "oldest" => ListStart::Offset(0),
+            "time" => ListStart::Time(number("time")?),
+            "offset" => ListStart::Offset(number("offset")?),
+            _ => {
+                return Err(HttpError::new(
+                    422,
+                    "the parameter from is newest, oldest, time or offset",
+                ));
+            }
+        };
+        let chosen: Result<_, _> = text("partition")
+            .split([',', ' '])
+            .filter(|one| !one.is_empty())
+            .map(str::parse)
+            .collect();
+        let chosen = chosen
+            .map_err(|_| HttpError::new(422, "write partitions as numbers, separated by commas"))?;
+        let sought = Some(text("q")).filter(|sought| !sought.is_empty());
+        let search = RecordSearch {
+            text: sought
+                .map(|sought| SoughtText::new(&sought, text("regex") == "true"))
+                .transpose()?,
+            place: text("in"),
+            as_numbers: ["key", "value"].map(|part| text(part) == "number"),
+            filter: filtering::of_query(&call, 422)?,
+            ..RecordSearch::default()
+        };
+        let views = ["key", "value"].map(text);
+        let reads_uncommitted = text("uncommitted") == "true";
+        Ok(Arc::new(RecordQuery {
+            start,
+            chosen,
+            search: (search.text.is_some() || search.filter.is_some()).then(|| Arc::new(search)),
+            views,
+            reads_uncommitted,
+            call,
+        }))
+    }
+
+    pub(super) fn is_backward(&self) -> bool {
+        self.start == ListStart::Newest
+    }
+
+    /// The current leaders, and the partitions of the list.
+    pub(super) fn leaders(&self) -> HttpResult<(TopicLeaders, Vec<i32>)> {
+        let leaders = TopicLeaders::of(&self.call, self.reads_uncommitted)?;
+        let all = &leaders.topic.partitions;
+        if let Some(lacking) = self.chosen.iter().find(|index| all.get(index).is_none()) {
+            let count = all.len();
+            return Err(HttpError::new(
+                422,
+                format!("the topic has no partition {lacking}: it has {count}, counted from 0"),
+            ));
+        }
+        let indexes = all.iter().map(|(index, _)| *index);
+        let partitions =
+            indexes.filter(|index| self.chosen.is_empty() || self.chosen.contains(index)).collect();
+        Ok((leaders, partitions))
+    }
+
+    /// A scan from the beginning of the list, or from `resumed`. A partition that `resumed` lacks has nothing more.
+    pub(super) async fn scan(&self, resumed: Option<&TopicPosition>) -> HttpResult<RecordScan> {
+        let (mut leaders, partitions) = self.leaders()?;
+        if self.search.is_some() {
+            // Connections of its own: under a quota they stand still, and the caller's other pages must not.
+            leaders.client = ottla_on_os::client_of(&self.call.node()?.gateway, &self.call.caller);
+        }
+        let at_time = match self.start {
+            ListStart::Time(millis) if resumed.is_none() => {
+                leaders.offsets(&partitions, millis).await
+            }
+            _ => TopicPosition::new(),
+        };
+        let bounds = leaders.bounds(&partitions).await;
+        let range_of = |index: &i32| {
+            let (start, end) = *bounds.get(index)?;
+            let edge = match (resumed, self.start) {
+                (Some(resumed), ListStart::Newest) => resumed.get(index).copied().unwrap_or(start),
+                (Some(resumed), _) => resumed.get(index).copied().unwrap_or(end),
+                (None, ListStart::Newest) => end,
+                (None, ListStart::Offset(offset)) => offset,
+                (None, ListStart::Time(_)) => {
+                    Some(*at_time.get(index)?).filter(|found| *found >= 0).unwrap_or(end)
+                }
+            };
+            let edge = edge.clamp(start, end);
+            Some((*index, if self.is_backward() { start..edge } else { edge..end }))
+        };
+        let ranges: BTreeMap<_, _> = partitions.iter().filter_map(range_of).collect();
+        let silent: Vec<i32> =
+            partitions.into_iter().filter(|index| !ranges.contains_key(index)).collect();
+        let mut scan = RecordScan::new(
+            self.call.node()?,
+            leaders,
+            (ranges, self.is_backward()),
+            self.search.clone(),
+        )?;
+        scan.schemas = Arc::new(KnownSchemas::new(&self.call)?);
+        scan.faults.extend(silent.into_iter().map(|index| (index, NO_LEADER.to_owned())));
+        Ok(scan)
+    }
+
+    pub(super) async fn line(
+        self: &Arc<Self>,
+        record: StoredRecord,
+        scan: &RecordScan,
+    ) -> HttpResult<RecordLine> {
+        let query = Arc::clone(self);
+        let schemas = Arc::clone(&scan.schemas);
+        away_if_large(&self.call, record, move |record| query.line_of(&record, &schemas)).await
+    }
+
+    fn line_of(&self, record: &StoredRecord, schemas: &KnownSchemas) -> RecordLine {
+        let sought = |place: &str| self.search.as_ref()?.text_for(place);
+        let [key, value] = [(RecordPart::Key, 0), (RecordPart::Value, 1)].map(|(part, at)| {
+            let reading = schemas.read_part(record, part);
+            let view = PayloadView::by_name(&self.views[at]);
+            ShownPayload::line(record.bytes(part), reading.as_ref(), view, &|text| {
+                sought(part.name())?.find(text.as_bytes())
+            })
+        });
+        let found_header = sought("headers").and_then(|sought| {
+            let (name, value) =
+                record.header_pairs().find(|one| sought.is_in_header(*one, true))?;
+            let pair = [name, b"=", value.unwrap_or_default()].concat();
+            let find = |text: &str| sought.find(text.as_bytes());
+            Some(ShownPayload::line(Some(&pair), None, PayloadView::Text, &find))
+        });
+        let path = link::record(self.call.parameter("topic"), record.partition, record.offset);
+        RecordLine {
+            link: link::with_query(
+                &path,
+                ["key", "value"].into_iter().zip(self.views.each_ref().map(String::as_str)),
+            ),
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp.into(),
+            transaction: record.transaction,
+            key,
+            value,
+            headers: record.headers_count,
+            found_header,
+        }
+    }
+}
+
+/// Keeps the work on a record from the network threads if it is large, or may be with its schema.
+pub(super) async fn away_if_large<T: Send + 'static>(
+    call: &HttpCall,
+    record: StoredRecord,
+    work: impl FnOnce(StoredRecord) -> T + Send + 'static,
+) -> HttpResult<T> {
+    let has_schema = [RecordPart::Key, RecordPart::Value].map(|part| record.framed(part).is_some());
+    let size = record.size() + record.headers_count;
+    let turns = call.work(size > INLINE_BYTES_MAX || has_schema.contains(&true))?;
+    let wording = async {
+        let _room = turns.workers.room(size * WORDING_COPIES).await;
+        work(record)
+    };
+    Ok(turns.run(wording).await)
+}
+
+/// `0:12,1:7`
+pub(super) fn write_position(position: &TopicPosition) -> String {
+    position.iter().map(|(index, offset)| format!("{index}:{offset}")).collect::<Vec<_>>().join(",")
+}
+
+pub(super) fn read_position(text: &str) -> HttpResult<TopicPosition> {
+    let pair = |pair: &str| {
+        let (index, offset) = pair.split_once(':')?;
+        Some((index.parse().ok()?, offset.parse().ok()?))
+    };
+    let position = text.split(',').filter(|pair| !pair.is_empty()).map(pair).collect::<Option<_>>();
+    position
+        .ok_or_else(|| HttpError::new(422, "write a position as PARTITION:OFFSET,PARTITION:OFFSET"))
+}

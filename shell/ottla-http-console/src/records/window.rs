@@ -1,0 +1,360 @@
+//! The scan of one partition, without any I/O. A log can only be read forwards, so a scan towards the past reads it in
+//! windows, each before the last, and keeps the end of each.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_console::pages::records::TransactionMark;
+use ottla_http::error::HttpError;
+use ottla_http::memory::{HttpMemory, USUAL_BYTES_MAX};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::records::control::{ControlRecord, first_of};
+use ottla_protocol::records::{
+    BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordRef, RecordRefs, TimestampType,
+    batches, decompress,
+};
+use ottla_table::filter::{FilterMisses, FilterVerdict};
+
+use super::search::RecordSearch;
+use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
+
+/// The records that a partition keeps ready.
+pub(super) const KEPT_MAX: usize = 100;
+/// The size that a window aims at, and the limits for one read of it.
+const WINDOW_BYTES: f64 = 2e6;
+const READ_BYTES_MIN: usize = 16 << 10;
+const READ_BYTES_MAX: usize = USUAL_BYTES_MAX / 2;
+const UNPACKED_BYTES_MAX: usize = 256 << 20;
+
+/// The rules for all partitions of a scan.
+#[derive(Clone, Copy)]
+pub(super) struct SiftRules<'a> {
+    pub(super) is_backward: bool,
+    pub(super) search: Option<&'a RecordSearch>,
+    pub(super) schemas: &'a KnownSchemas,
+    /// A larger record is not kept, but read again when its turn comes.
+    pub(super) record_bytes_max: usize,
+    pub(super) shows_aborted: bool,
+    pub(super) memory: &'a Arc<HttpMemory>,
+}
+
+#[derive(Debug)]
+pub(super) enum SiftFault {
+    /// The scan goes on without the partition.
+    Batch(String),
+    /// The scan ends: memory is lacking, or the filter costs too much.
+    Limit(HttpError),
+}
+
+impl From<BatchError> for SiftFault {
+    fn from(error: BatchError) -> SiftFault {
+        SiftFault::Batch(error.to_string())
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct FoundRecord {
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) whole: Option<StoredRecord>,
+    /// Those before this record: in its window by offsets, and once it is ready, in the scan of its partition.
+    misses: FilterMisses,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct PartitionScan {
+    /// The offsets that have not been read.
+    pub(super) unread: Range<i64>,
+    /// The time of the record beside them. `None` before the first one.
+    pub(super) reached_ms: Option<i64>,
+    /// In the order of the scan.
+    pub(super) ready: VecDeque<FoundRecord>,
+    /// The records in the offsets that were read which the filter could not judge.
+    misses: FilterMisses,
+    /// The window that has been read in part.
+    window: Option<ScanWindow>,
+    /// The offsets of the next window.
+    span: i64,
+    bytes_per_offset: f64,
+}
+
+#[derive(Debug, Clone, Default)]
+struct ScanWindow {
+    begin: i64,
+    next: i64,
+    bytes: usize,
+    first_ms: Option<i64>,
+    last_ms: Option<i64>,
+    misses: FilterMisses,
+    found: VecDeque<FoundRecord>,
+}
+
+impl PartitionScan {
+    pub(super) fn new(unread: Range<i64>) -> PartitionScan {
+        PartitionScan {
+            unread,
+            reached_ms: None,
+            ready: VecDeque::new(),
+            misses: FilterMisses::default(),
+            window: None,
+            span: 1,
+            bytes_per_offset: 0.0,
+        }
+    }
+
+    /// The offsets that have been neither passed nor taken from `ready`.
+    pub(super) fn rest(&self, is_backward: bool) -> Range<i64> {
+        match self.ready.front() {
+            Some(first) if is_backward => self.unread.start..first.offset + 1,
+            Some(first) => first.offset..self.unread.end,
+            None => self.unread.clone(),
+        }
+    }
+
+    /// Those outside of [`Self::rest`], so that a scan which goes on from there counts none twice.
+    pub(super) fn passed_misses(&self) -> FilterMisses {
+        self.ready.front().map_or(self.misses, |first| first.misses)
+    }
+
+    /// The offset and the most bytes of the next read.
+    pub(super) fn next_read(&self, is_backward: bool) -> (i64, usize) {
+        let offset = match &self.window {
+            Some(window) => window.next,
+            None if is_backward => self.unread.start.max(self.unread.end - self.span),
+            None => self.unread.start,
+        };
+        let offsets = if is_backward { self.unread.end - offset } else { self.span };
+        let bytes = (offsets as f64 * self.bytes_per_offset * 1.25) as usize;
+        (offset, bytes.saturating_add(READ_BYTES_MIN).min(READ_BYTES_MAX))
+    }
+
+    /// Takes the answer to [`Self::next_read`]. It may take long. `is_unlimited` says that the leader would have sent a
+    /// batch of any size.
+    pub(super) fn advance(
+        &mut self,
+        answer: &PartitionData,
+        is_unlimited: bool,
+        rules: SiftRules<'_>,
+        lacking: &mut BTreeSet<SchemaName>,
+    ) -> Result<(), SiftFault> {
+        let read = self.sift(answer, rules, lacking)?;
+        if read.bytes > 0 {
+            self.take(read, rules);
+        } else if is_unlimited {
+            // Compaction has removed all records up to the end.
+            self.take(ScanWindow { next: self.unread.end, bytes: 1, ..read }, rules);
+        } else {
+            // The next batch may be larger than the read.
+            self.bytes_per_offset = self.bytes_per_offset.max(READ_BYTES_MIN as f64) * 8.0;
+        }
+        Ok(())
+    }
+
+    fn sift(
+        &self,
+        answer: &PartitionData,
+        rules: SiftRules<'_>,
+        lacking: &mut BTreeSet<SchemaName>,
+    ) -> Result<ScanWindow, SiftFault> {
+        let (asked, _) = self.next_read(rules.is_backward);
+        let mut read = ScanWindow { begin: asked, next: asked, ..ScanWindow::default() };
+        let mut aborted = AbortedProducers::of(answer);
+        for batch in batches(answer.records.as_ref().unwrap_or(&Bytes::new())) {
+            let (header, bytes) = match batch {
+                // A broker cuts an answer at its limit.
+                Err(BatchError::Truncated { .. }) => break,
+                batch => batch?,
+            };
+            if header.next_offset() <= read.next {
+                continue;
+            }
+            if rules.is_backward && self.window.is_none() && read.bytes == 0 {
+                // The whole batch is here, so the window begins with it.
+                read.begin = header.base_offset.clamp(self.unread.start, asked);
+            }
+            (read.next, read.bytes) = (header.next_offset(), read.bytes + bytes.len());
+            let mark = aborted.mark(&header, &bytes);
+            let is_shown = mark != Some(TransactionMark::Aborted) || rules.shows_aborted;
+            if is_shown && !header.is_control() && header.base_offset < self.unread.end {
+                read.sift_batch(
+                    (answer.partition_index, self.unread.end),
+                    (&header, &bytes, mark),
+                    rules,
+                    lacking,
+                )?;
+            }
+            if read.next >= self.unread.end || !rules.is_backward && read.found.len() >= KEPT_MAX {
+                break;
+            }
+        }
+        Ok(read)
+    }
+
+    fn take(&mut self, mut read: ScanWindow, rules: SiftRules<'_>) {
+        if let Some(mut earlier) = self.window.take() {
+            read.found.iter_mut().for_each(|one| one.misses = one.misses + earlier.misses);
+            earlier.misses = earlier.misses + read.misses;
+            earlier.found.append(&mut read.found);
+            earlier.found.drain(..earlier.found.len().saturating_sub(KEPT_MAX));
+            let first_ms = earlier.first_ms.or(read.first_ms);
+            let bytes = earlier.bytes + read.bytes;
+            read = ScanWindow { next: read.next, first_ms, bytes, ..earlier };
+        }
+        self.bytes_per_offset = read.bytes as f64 / (read.next - read.begin) as f64;
+        if rules.is_backward && read.next < self.unread.end {
+            self.window = Some(read);
+            return;
+        }
+        // A full window may have left out records, so the scan goes on beside the last one that it has kept.
+        let is_full = read.found.len() >= KEPT_MAX;
+        for one in &mut read.found {
+            one.misses =
+                self.misses + if rules.is_backward { read.misses - one.misses } else { one.misses };
+        }
+        let last = if rules.is_backward { read.found.front() } else { read.found.back() };
+        let last = last.filter(|_| is_full);
+        self.misses = last.map_or(self.misses + read.misses, |one| one.misses);
+        if rules.is_backward {
+            self.unread.end = last.map_or(read.begin, |one| one.offset);
+            self.reached_ms = last.map(|one| one.timestamp).or(read.first_ms).or(self.reached_ms);
+        } else {
+            self.unread.start = last.map_or(read.next, |one| one.offset + 1).min(self.unread.end);
+            self.reached_ms = last.map(|one| one.timestamp).or(read.last_ms).or(self.reached_ms);
+        }
+        // Windows grow while they find little, up to a size in bytes.
+        let growth = if rules.search.is_none() && !read.found.is_empty() { 2 } else { 16 };
+        let grown =
+            if is_full { self.span } else { self.span.saturating_mul(growth).saturating_add(8) };
+        self.span = grown.min((WINDOW_BYTES / self.bytes_per_offset) as i64).max(1);
+        if rules.is_backward {
+            self.ready.extend(read.found.into_iter().rev())
+        } else {
+            self.ready.extend(read.found)
+        }
+    }
+
+    /// Retention has removed the records before `start`.
+    pub(super) fn begin_at(&mut self, start: i64) {
+        (self.unread.start, self.window) = (start.clamp(self.unread.start, self.unread.end), None);
+    }
+}
+
+impl ScanWindow {
+    fn sift_batch(
+        &mut self,
+        (partition, end): (i32, i64),
+        (header, batch, mark): (&BatchHeader, &Bytes, Option<TransactionMark>),
+        rules: SiftRules<'_>,
+        lacking: &mut BTreeSet<SchemaName>,
+    ) -> Result<(), SiftFault> {
+        header.verify_crc(batch)?;
+        let body = match (header.compression()?, batch.slice(BATCH_HEADER_SIZE..)) {
+            (codec, body) if codec == Compression::None || body.is_empty() => body,
+            (codec, body) => unpack(codec, &body, rules.memory)?,
+        };
+        let may_be_in = rules.search.is_none_or(|search| search.may_be_in(&body));
+        let mut hits = VecDeque::<(RecordRef<'_>, FilterMisses)>::new();
+        for record in RecordRefs::new(header, &body) {
+            let record = record?;
+            if record.offset >= end
+                || !rules.is_backward && self.found.len() + hits.len() >= KEPT_MAX
+            {
+                break;
+            }
+            if record.offset < self.begin {
+                continue;
+            }
+            (self.first_ms, self.last_ms) =
+                (self.first_ms.or(Some(record.timestamp)), Some(record.timestamp));
+            let judge = |search: &RecordSearch| {
+                search.judge((partition, &record), may_be_in, rules.schemas, lacking)
+            };
+            let verdict =
+                rules.search.map_or(Ok(FilterVerdict::Match), judge).map_err(SiftFault::Limit)?;
+            self.misses.count(&verdict);
+            if verdict == FilterVerdict::Match {
+                if hits.len() == KEPT_MAX {
+                    hits.pop_front();
+                }
+                hits.push_back((record, self.misses));
+            }
+        }
+        let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+        for (hit, misses) in &hits {
+            let overhead = hit.headers_count * size_of::<(Vec<u8>, Vec<u8>)>();
+            let is_small = overhead + stored::size_of_parts(hit.key, hit.value, hit.headers())
+                <= rules.record_bytes_max;
+            let copy = || StoredRecord::of(partition, hit, (is_append_time, mark), rules.memory);
+            let whole = is_small.then(copy).transpose().map_err(SiftFault::Limit)?;
+            self.found.push_back(FoundRecord {
+                offset: hit.offset,
+                timestamp: hit.timestamp,
+                whole,
+                misses: *misses,
+            });
+        }
+        self.found.drain(..self.found.len().saturating_sub(KEPT_MAX));
+        Ok(())
+    }
+}
+
+/// A batch does not tell its unpacked size, so each try gets twice the memory of the last.
+fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result<Bytes, SiftFault> {
+    let mut limit = USUAL_BYTES_MAX;
+    loop {
+        let room = memory.hold_if_large(limit).map_err(SiftFault::Limit)?;
+        match decompress(codec, packed, limit) {
+            Err(BatchError::TooLarge { .. }) if limit < UNPACKED_BYTES_MAX => limit *= 2,
+            body => {
+                let body = body?;
+                drop(room);
+                return Ok(memory.hold_if_large(body.len()).map_err(SiftFault::Limit)?.with(body));
+            }
+        }
+    }
+}
+
+/// The transactions that a leader has named as aborted in one answer.
+struct AbortedProducers {
+    /// First offset and producer, the earliest last.
+    later: Vec<(i64, i64)>,
+    current: BTreeSet<i64>,
+    last_stable_offset: i64,
+}
+
+impl AbortedProducers {
+    fn of(answer: &PartitionData) -> AbortedProducers {
+        let all = answer.aborted_transactions.iter().flatten();
+        let mut later: Vec<_> = all.map(|one| (one.first_offset, one.producer_id)).collect();
+        later.sort_unstable_by(|one, other| other.cmp(one));
+        AbortedProducers {
+            later,
+            current: BTreeSet::new(),
+            last_stable_offset: answer.last_stable_offset,
+        }
+    }
+
+    /// `None` for committed records. It must see all batches in order.
+    fn mark(&mut self, header: &BatchHeader, batch: &Bytes) -> Option<TransactionMark> {
+        while let Some((_, producer)) =
+            self.later.pop_if(|(first, _)| *first <= header.last_offset())
+        {
+            self.current.insert(producer);
+        }
+        if header.is_control()
+            && matches!(first_of(header, batch), Ok(Some(ControlRecord::Abort(_))))
+        {
+            self.current.remove(&header.producer_id);
+        }
+        match header.is_transactional() {
+            true if self.current.contains(&header.producer_id) => Some(TransactionMark::Aborted),
+            true if header.base_offset >= self.last_stable_offset => Some(TransactionMark::Pending),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,188 @@
+//! Measures of the cluster that only some pages need. A thread repeats each while somebody looks, so that trends have
+//! no holes. They are taken as the node: pages must check their user's rights.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_broker::callers::HttpCaller;
+use ottla_client::Admin;
+use ottla_client::admin::{
+    ClusterStatus, ClusterTraffic, FailedBrokers, GroupSurvey, GroupTrends, TrafficRates,
+    TransactionDescription,
+};
+use ottla_env::os::OsEnv;
+use ottla_env::{Env, MonoTime};
+use ottla_http::call::HttpCall;
+use ottla_http::error::{HttpError, HttpResult};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::frame;
+
+/// The thread ends, and its memory is freed, if no page has asked for this long.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+/// A page waits this long for the first measure.
+const WAIT_MAX: Duration = Duration::from_millis(200);
+/// An export waits this long for a measure of its own.
+const EXPORT_WAIT_MAX: Duration = Duration::from_secs(50);
+/// A pause is at least this many times as long as its measure, within a limit.
+const PAUSE_FACTOR: u32 = 8;
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The rates are the mean over this many readings.
+const READINGS_MAX: usize = 3;
+
+/// The measures that the routes share.
+#[derive(Default)]
+pub(super) struct ConsoleWatches {
+    pub(super) groups: Arc<MeasureLoop<GroupsMeasure>>,
+    pub(super) traffic: Arc<MeasureLoop<TrafficMeasure>>,
+    pub(super) cluster: Arc<MeasureLoop<ClusterMeasure>>,
+}
+
+pub(super) trait WatchedMeasure: Sized + Send + Sync + 'static {
+    const PAUSE: Duration;
+
+    fn take(
+        admin: &Admin<OsEnv>,
+        last: Option<&Self>,
+    ) -> impl Future<Output = ottla_client::Result<Self>> + Send;
+}
+
+pub(super) struct MeasureLoop<T> {
+    /// The time of the last question. `None` while no thread runs.
+    asked: Mutex<Option<MonoTime>>,
+    latest: watch::Sender<Option<ottla_client::Result<Arc<T>>>>,
+    changed: Notify,
+}
+
+impl<T> Default for MeasureLoop<T> {
+    fn default() -> Self {
+        MeasureLoop {
+            asked: Mutex::new(None),
+            latest: watch::Sender::new(None),
+            changed: Notify::new(),
+        }
+    }
+}
+
+impl<T: WatchedMeasure> MeasureLoop<T> {
+    /// `None` if the first measure takes a while.
+    pub(super) async fn get(self: &Arc<Self>, call: &HttpCall) -> HttpResult<Option<Arc<T>>> {
+        let node = call.node()?;
+        if self.asked.lock().replace(node.env.now()).is_none() {
+            let admin = Admin::new(ottla_on_os::client_of(&node.gateway, &HttpCaller::node()));
+            drop(node.env.spawn_dedicated("ottla-watch", Arc::clone(self).repeat(admin)));
+        }
+        let mut latest = self.latest.subscribe();
+        // The first measure may have begun before the request, and lack a group that the caller knows of.
+        let mut changes = latest.clone();
+        let fresh = async {
+            for _ in 0..2 {
+                self.outdate();
+                let _sender_lives = changes.changed().await;
+            }
+        };
+        if frame::is_export(call) && node.env.timeout(EXPORT_WAIT_MAX, fresh).await.is_err() {
+            return Err(HttpError::new(503, "the brokers have not all answered yet; try again"));
+        }
+        let _late = node
+            .env
+            .timeout(WAIT_MAX, async { latest.wait_for(Option::is_some).await.is_ok() })
+            .await;
+        let latest = latest.borrow().clone();
+        Ok(latest.transpose()?)
+    }
+
+    /// Ends the pause, because the console has changed the cluster.
+    pub(super) fn outdate(&self) {
+        self.changed.notify_one();
+    }
+
+    async fn repeat(self: Arc<Self>, admin: Admin<OsEnv>) {
+        let env = admin.client().env();
+        let mut last = None;
+        loop {
+            let began = env.now();
+            let taken = T::take(&admin, last.as_deref()).await.map(Arc::new);
+            // A rate needs two measures, so the second comes early.
+            let least = if last.is_none() { T::PAUSE / 3 } else { T::PAUSE };
+            last = taken.clone().ok().or(last);
+            drop(self.latest.send_replace(Some(taken)));
+            let pause = ((env.now() - began) * PAUSE_FACTOR).clamp(least, PAUSE_MAX);
+            let _passed = env.timeout(pause, self.changed.notified()).await;
+            let mut asked = self.asked.lock();
+            if asked.take_if(|at| env.now() - *at > IDLE_MAX).is_some() {
+                return drop(self.latest.send_replace(None));
+            }
+        }
+    }
+}
+
+pub(super) struct GroupsMeasure {
+    pub(super) survey: GroupSurvey,
+    pub(super) trends: GroupTrends,
+}
+
+impl WatchedMeasure for GroupsMeasure {
+    const PAUSE: Duration = Duration::from_secs(2);
+
+    async fn take(admin: &Admin<OsEnv>, last: Option<&Self>) -> ottla_client::Result<Self> {
+        let survey = admin.survey_groups(&|_| true).await?;
+        let mut trends = last.map(|last| last.trends.clone()).unwrap_or_default();
+        trends.add(&survey, (admin.client().env().now() - MonoTime::default()).as_millis() as i64);
+        Ok(GroupsMeasure { survey, trends })
+    }
+}
+
+pub(super) struct TrafficMeasure {
+    readings: VecDeque<Arc<ClusterTraffic>>,
+    pub(super) rates: TrafficRates,
+    pub(super) failed: FailedBrokers,
+}
+
+impl TrafficMeasure {
+    /// False after the first reading, whose rates are all zero.
+    pub(super) fn has_rates(&self) -> bool {
+        self.readings.len() > 1
+    }
+}
+
+impl WatchedMeasure for TrafficMeasure {
+    const PAUSE: Duration = Duration::from_secs(2);
+
+    async fn take(admin: &Admin<OsEnv>, last: Option<&Self>) -> ottla_client::Result<Self> {
+        let traffic = Arc::new(admin.traffic().await?);
+        let mut readings = last.map(|last| last.readings.clone()).unwrap_or_default();
+        let rates = traffic.rates_since(readings.front().unwrap_or(&traffic));
+        let failed = traffic.failed.clone();
+        readings.push_back(traffic);
+        readings.drain(..readings.len().saturating_sub(READINGS_MAX));
+        Ok(TrafficMeasure { readings, rates, failed })
+    }
+}
+
+pub(super) struct ClusterMeasure {
+    pub(super) status: ClusterStatus,
+    pub(super) transactions: Vec<TransactionDescription>,
+    pub(super) failed: FailedBrokers,
+}
+
+impl WatchedMeasure for ClusterMeasure {
+    /// Each measure logs in at each node.
+    const PAUSE: Duration = Duration::from_secs(4);
+
+    async fn take(admin: &Admin<OsEnv>, _: Option<&Self>) -> ottla_client::Result<Self> {
+        let (status, open) = tokio::join!(admin.cluster_status(), admin.open_transactions());
+        let (transactions, failed) = open?;
+        Ok(ClusterMeasure { status: status?, transactions, failed })
+    }
+}
+
+/// One sentence for each broker whose part of `things` is missing.
+pub(super) fn gaps(things: &str, failed: &FailedBrokers) -> Vec<String> {
+    failed
+        .iter()
+        .map(|(id, error)| format!("The {things} of broker {id} may be missing: {error}"))
+        .collect()
+}

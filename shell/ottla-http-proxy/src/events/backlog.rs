@@ -1,0 +1,134 @@
+//! Reads older records for one stream, as its caller. It runs in a task of its own and for one turn only: a client that
+//! takes nothing must not keep a reader from the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{Admin, Client, Consumer, Isolation, OffsetSpec, TopicPartition};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_http::error::HttpResult;
+use ottla_http::memory::HeldMemory;
+use ottla_http::started::StartedNode;
+use ottla_http::work::WorkOwner;
+use ottla_http_records::reading::PollFault;
+use ottla_protocol::ErrorCode;
+use tokio::sync::mpsc;
+
+use super::event::{EventFormat, RecordEvent};
+use super::position::StreamOffsets;
+use super::reader::{EventSource, MEMORY_PAUSE};
+use super::tail::{self, TailRead, TopicTail, TopicTails};
+
+const TURN_MAX: Duration = Duration::from_secs(5);
+/// Short, because a stream that has reached the end should go over to the tail.
+const POLL_MAX: Duration = Duration::from_millis(50);
+
+pub(super) struct BacklogReader {
+    pub(super) node: Arc<StartedNode>,
+    pub(super) client: Client<OsEnv>,
+    pub(super) owner: WorkOwner,
+    pub(super) tail: Arc<TopicTail>,
+    pub(super) format: EventFormat,
+    pub(super) partitions: Vec<TopicPartition>,
+    /// Has an entry for each of the partitions.
+    pub(super) offsets: StreamOffsets,
+}
+
+pub(super) enum BacklogPart {
+    /// The records of a partition below this offset are deleted.
+    Gap { partition: i32, to: i64 },
+    /// `reached` also passes aborted records and the markers of transactions.
+    Events { events: Vec<RecordEvent>, reached: StreamOffsets, _memory: HeldMemory },
+}
+
+type PartSender = mpsc::Sender<HttpResult<BacklogPart>>;
+
+impl BacklogReader {
+    /// The parts end with the turn, or when the tail has the rest.
+    pub(super) fn start(self, tails: Arc<TopicTails>) -> mpsc::Receiver<HttpResult<BacklogPart>> {
+        let ((sender, parts), env) = (mpsc::channel(1), self.node.env.clone());
+        drop(env.spawn("http backlog", async move {
+            let reading = async {
+                let _turn = tails.own_readers.acquire().await;
+                self.read(&sender).await
+            };
+            let outcome = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                outcome = reading => outcome,
+            };
+            if let Err(error) = outcome {
+                let _stream_is_gone = sender.send(Err(error)).await;
+            }
+        }));
+        parts
+    }
+
+    async fn read(mut self, sender: &PartSender) -> HttpResult<()> {
+        let node = Arc::clone(&self.node);
+        let env = self.node.env.clone();
+        let mut consumer = Consumer::new(self.client.clone(), tail::reader_options());
+        consumer.assign(self.partitions.iter().cloned());
+        self.partitions
+            .iter()
+            .try_for_each(|one| consumer.seek(one, self.offsets[&one.partition]))?;
+        let ends_at = env.now() + TURN_MAX;
+        let mut source = EventSource::new(&node, self.owner.clone(), self.format);
+        while env.now() < ends_at && self.is_behind()? {
+            // Half of the memory stays free for the pieces of streams, without which no reader would ever finish.
+            let Some(mut memory) = node.memory.hold_spare(tail::FETCH_BYTES) else {
+                env.sleep(MEMORY_PAUSE).await;
+                continue;
+            };
+            let events = match source.next(&mut consumer, POLL_MAX).await {
+                Err(PollFault::Client(error))
+                    if error.code() == Some(ErrorCode::OffsetOutOfRange) =>
+                {
+                    return self.report_gaps(sender).await?.then_some(()).ok_or(error.into());
+                }
+                events => events?,
+            };
+            let _one_part_may_be_larger =
+                memory.resize(events.iter().map(RecordEvent::uncounted_bytes).sum());
+            self.offsets.extend(events.iter().map(|event| (event.partition, event.offset + 1)));
+            // The consumer is ahead by the records that have no event yet.
+            if source.is_drained() {
+                let position =
+                    |one: &TopicPartition| Some((one.partition, consumer.position(one)?));
+                self.offsets.extend(self.partitions.iter().filter_map(position));
+            }
+            let part =
+                BacklogPart::Events { events, reached: self.offsets.clone(), _memory: memory };
+            // At least the first part always fits, so every turn makes progress.
+            if env.timeout(ends_at.since(env.now()), sender.send(Ok(part))).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_behind(&self) -> HttpResult<bool> {
+        let covers = |floors: &StreamOffsets| {
+            self.offsets.iter().all(|(at, offset)| Some(offset) >= floors.get(at))
+        };
+        Ok(matches!(self.tail.read(&mut None, 0, covers)?, TailRead::Behind))
+    }
+
+    /// Returns whether there are any.
+    async fn report_gaps(&self, sender: &PartSender) -> HttpResult<bool> {
+        let wanted: Vec<_> =
+            self.partitions.iter().map(|one| (one.clone(), OffsetSpec::Earliest)).collect();
+        let mut starts =
+            Admin::new(self.client.clone()).list_offsets(&wanted, Isolation::ReadCommitted).await?;
+        starts.retain(|one, start| start.offset > self.offsets[&one.partition]);
+        for (one, start) in &starts {
+            let gap = BacklogPart::Gap { partition: one.partition, to: start.offset };
+            // The next turn finds the gaps that were not taken.
+            if self.node.env.timeout(TURN_MAX, sender.send(Ok(gap))).await.is_err() {
+                break;
+            }
+        }
+        Ok(!starts.is_empty())
+    }
+}

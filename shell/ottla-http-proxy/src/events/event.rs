@@ -1,0 +1,194 @@
+//! A record as the data of an event.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use ottla_broker::callers::HttpCaller;
+use ottla_client::ConsumedRecord;
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http::memory::HeldMemory;
+use ottla_http::started::StartedNode;
+use ottla_http::work::HttpWork;
+use ottla_http_records::finder::{SchemaAudience, SchemaOwners};
+use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
+use ottla_http_records::schemas::RecordSchemas;
+
+use super::filter::FilteredRecord;
+
+/// Streams of the same format share their events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EventFormat {
+    /// `None` takes the first that fits: a schema, JSON, text.
+    pub(super) wanted: Option<PayloadFormat>,
+    pub(super) is_filtered: bool,
+}
+
+impl EventFormat {
+    pub(super) fn uses_schemas(self) -> bool {
+        self.wanted.is_none() || self.is_filtered
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct RecordEvent {
+    /// If the text was decoded with schemas of other topics: their subjects, and the event without them.
+    pub(super) guarded: Option<Arc<(Vec<SchemaOwners>, RecordEvent)>>,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    /// Bytes of the record, for quotas.
+    pub(super) size: usize,
+    /// The line `data:`, and the empty line that ends the event.
+    pub(super) text: Arc<str>,
+    /// Only for streams with a filter.
+    pub(super) record: Option<Arc<FilteredRecord>>,
+    /// A large text counts for as long as any stream has it.
+    pub(super) memory: Option<Arc<HeldMemory>>,
+}
+
+/// Makes the events for the records of one poll.
+pub(super) struct EventMaker {
+    all: RecordSchemas,
+    own: RecordSchemas,
+    format: EventFormat,
+    bytes_max: usize,
+}
+
+impl EventMaker {
+    pub(super) fn new(node: &StartedNode, format: EventFormat) -> HttpResult<EventMaker> {
+        let bytes_max = node.memory.limit_bytes / 4;
+        let all = RecordSchemas::of(node)?.for_audience(SchemaAudience::CheckedLater);
+        Ok(EventMaker { all, own: RecordSchemas::of(node)?, format, bytes_max })
+    }
+
+    /// Call it inside [`HttpWork::run`].
+    pub(super) async fn make(
+        &self,
+        work: &HttpWork,
+        record: &ConsumedRecord,
+    ) -> HttpResult<RecordEvent> {
+        let form = (self.format, self.bytes_max);
+        let made = RecordEvent::of((work, &self.all), form, record).await;
+        let owners = self.all.finder.take_used();
+        let mut event = made?;
+        if !owners.is_empty() {
+            let bare = RecordEvent::of((work, &self.own), form, record).await?;
+            event.guarded = Some(Arc::new((owners, bare)));
+        }
+        Ok(event)
+    }
+}
+
+impl RecordEvent {
+    /// The event as one caller may see it.
+    pub(super) fn for_caller(&self, node: &StartedNode, caller: &HttpCaller) -> &RecordEvent {
+        match self.guarded.as_deref() {
+            Some((owners, bare)) if !owners.iter().all(|one| one.admit(node, caller)) => bare,
+            _ => self,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len() + self.record.as_ref().map_or(0, |record| record.bytes)
+    }
+
+    /// The bytes that the holder of this event has to count.
+    pub(super) fn uncounted_bytes(&self) -> usize {
+        let bare = self.guarded.as_ref().map_or(0, |guarded| guarded.1.bytes());
+        bare + if self.memory.is_some() { 0 } else { self.bytes() }
+    }
+
+    /// A key or value whose JSON is too large for an event comes without its schema.
+    async fn of(
+        (work, schemas): (&HttpWork, &RecordSchemas),
+        (EventFormat { wanted: format, is_filtered }, bytes_max): (EventFormat, usize),
+        record: &ConsumedRecord,
+    ) -> HttpResult<RecordEvent> {
+        let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
+        let mut text = format!(
+            r#"data: {{"topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp}"#
+        );
+        let size = payload::size_of_record(record);
+        let too_large = || {
+            let mib = bytes_max >> 20;
+            let advice = "raise ottla.memory.budget, or begin behind it";
+            let place = format!("offset {offset} of partition {partition}");
+            HttpError::new(422, format!("the event for {place} has more than {mib} MiB; {advice}"))
+        };
+        if size > bytes_max {
+            return Err(too_large());
+        }
+        for part in [RecordPart::Key, RecordPart::Value] {
+            text.extend([",\"", part.name(), "\":"]);
+            let Some(bytes) = payload::bytes_of(record, part) else {
+                text.push_str("null");
+                continue;
+            };
+            let decoded = if format.is_none() {
+                Some(payload::decode(schemas, record, part).await)
+            } else {
+                None
+            };
+            let used = match decoded {
+                Some(Err(DecodeFault::Registry(error))) => return Err(error),
+                Some(Ok((format, json))) if text.len() + json.len() < bytes_max => {
+                    text.push_str(&json);
+                    PayloadFormat::Schema(format)
+                }
+                unfit => {
+                    drop(unfit);
+                    let _room = work.workers.room(payload::plain_room(bytes)).await;
+                    write_first(&mut text, format, bytes)
+                }
+            };
+            let _memory_takes_all = write!(text, r#","{}_format":"{}""#, part.name(), used.name());
+        }
+        text.push_str(",\"headers\":[");
+        write_headers(&mut text, record);
+        // In JSON these two can only be white space. In an event they would end the line.
+        if text.contains(['\n', '\r']) {
+            text = text.replace(['\n', '\r'], " ");
+        }
+        text.push_str("]}\n\n");
+        // The formats and the headers may stand beside a value of the largest size.
+        if text.len() > bytes_max + bytes_max / 4 {
+            return Err(too_large());
+        }
+        let filtered =
+            if is_filtered { Some(FilteredRecord::of(schemas, record).await?) } else { None };
+        if filtered.as_ref().is_some_and(|filtered| filtered.bytes > bytes_max) {
+            return Err(too_large());
+        }
+        let text = text.into();
+        let record = filtered.map(Arc::new);
+        Ok(RecordEvent { guarded: None, partition, offset, size, text, record, memory: None })
+    }
+}
+
+fn write_headers(text: &mut String, record: &ConsumedRecord) {
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        text.push_str(if index == 0 { "{\"name\":" } else { ",{\"name\":" });
+        payload::write_text(text, name);
+        text.push_str(",\"value\":");
+        match value {
+            Some(value) => drop(write_first(text, Some(PayloadFormat::Binary), value)),
+            None => text.push_str("null"),
+        }
+        text.push('}');
+    }
+}
+
+/// Writes the bytes in the first format that fits, and returns it.
+fn write_first(text: &mut String, wanted: Option<PayloadFormat>, bytes: &[u8]) -> PayloadFormat {
+    // Numbers in big-endian are often valid UTF-8.
+    let is_text =
+        || !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
+    let formats = match wanted {
+        Some(format) => [format; 2],
+        None if is_text() => [PayloadFormat::Json, PayloadFormat::String],
+        None => [PayloadFormat::Binary; 2],
+    };
+    let mut formats = formats.into_iter().chain([PayloadFormat::Binary]);
+    formats
+        .find(|format| payload::write_plain(text, *format, bytes).is_ok())
+        .unwrap_or(PayloadFormat::Binary)
+}

@@ -1,0 +1,101 @@
+//! The filter of one stream. The streams of a topic share their events, so each event carries what a filter sees.
+
+use bytes::Bytes;
+use ottla_client::ConsumedRecord;
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http_records::payload::{self, DecodeFault, RecordPart};
+use ottla_http_records::schemas::RecordSchemas;
+use ottla_schema::JsonStyle;
+use ottla_table::filter::{FilterMisses, FilterVerdict, RecordFilter};
+use ottla_table::{PartView, RecordView};
+use serde_json::json;
+
+/// A copy of a record, so that it does not keep its batch. The text of an event spells schemas as the REST proxy does,
+/// but a filter must see the same here as in the console.
+pub(super) struct FilteredRecord {
+    place: (i32, i64, i64),
+    parts: [FilteredPart; 2],
+    headers: Vec<(Box<[u8]>, Option<Bytes>)>,
+    pub(super) bytes: usize,
+}
+
+enum FilteredPart {
+    Stored(Option<Bytes>),
+    Decoded(String),
+}
+
+/// The memory of a header beside its name and its value.
+const HEADER_BYTES: usize = size_of::<(Box<[u8]>, Option<Bytes>)>();
+
+impl FilteredRecord {
+    /// Call it inside a turn of work.
+    pub(super) async fn of(schemas: &RecordSchemas, record: &ConsumedRecord) -> HttpResult<Self> {
+        let copy = |bytes: Option<&Bytes>| bytes.map(|bytes| Bytes::copy_from_slice(bytes));
+        let mut parts = [FilteredPart::Stored(None), FilteredPart::Stored(None)];
+        let mut bytes = payload::size_of_record(record) + HEADER_BYTES * record.headers.len();
+        for (slot, part) in parts.iter_mut().zip([RecordPart::Key, RecordPart::Value]) {
+            let Some(stored) = payload::bytes_of(record, part) else { continue };
+            *slot = match payload::decode_in(JsonStyle::Plain, schemas, record, part).await {
+                Ok((_, json)) => {
+                    bytes += json.len();
+                    FilteredPart::Decoded(json)
+                }
+                Err(DecodeFault::Payload(_)) => FilteredPart::Stored(copy(Some(stored))),
+                Err(DecodeFault::Registry(error)) => return Err(error),
+            };
+        }
+        let headers = record
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_bytes().into(), copy(value.as_ref())));
+        let place = (record.partition, record.offset, record.timestamp);
+        Ok(FilteredRecord { place, parts, headers: headers.collect(), bytes })
+    }
+}
+
+pub(super) struct StreamFilter {
+    filter: RecordFilter,
+    /// Since the stream began, and as the caller knows them.
+    misses: FilterMisses,
+    told: FilterMisses,
+    first_unfit: Option<String>,
+}
+
+impl StreamFilter {
+    pub(super) fn new(filter: RecordFilter) -> StreamFilter {
+        let (misses, told) = Default::default();
+        StreamFilter { filter, misses, told, first_unfit: None }
+    }
+
+    pub(super) fn passes(&mut self, record: &FilteredRecord) -> HttpResult<bool> {
+        let headers: Vec<_> =
+            record.headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
+        let [key, value] = record.parts.each_ref().map(|part| match part {
+            FilteredPart::Stored(bytes) => PartView::new(bytes.as_deref(), None),
+            FilteredPart::Decoded(json) => PartView::Decoded(json),
+        });
+        let (partition, offset, timestamp) = record.place;
+        let view =
+            RecordView { topic: "", partition, offset, timestamp, key, value, headers: &headers };
+        let verdict = ottla_env::contained(|| self.filter.judge(&view))
+            .unwrap_or_else(|panic| Err(panic.to_string()));
+        let verdict = verdict.map_err(|refusal| HttpError::new(422, refusal))?;
+        self.misses.count(&verdict);
+        if let FilterVerdict::Unfit(reason) = &verdict {
+            self.first_unfit.get_or_insert_with(|| {
+                format!("offset {offset} of partition {partition}: {reason}")
+            });
+        }
+        Ok(verdict == FilterVerdict::Match)
+    }
+
+    /// The event `unmatched`, if its counts have changed.
+    pub(super) fn news(&mut self) -> Option<String> {
+        let FilterMisses { lacking, unfit } = self.misses;
+        (std::mem::replace(&mut self.told, self.misses) != self.misses).then(|| {
+            let counts =
+                json!({"lacking": lacking, "unfit": unfit, "first_unfit": self.first_unfit});
+            format!("event: unmatched\ndata: {counts}\n\n")
+        })
+    }
+}

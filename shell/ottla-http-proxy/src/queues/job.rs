@@ -1,0 +1,85 @@
+//! A job as JSON.
+
+use std::fmt::Write as _;
+
+use ottla_client::ConsumedRecord;
+use ottla_http::error::HttpResult;
+use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
+use ottla_http_records::schemas::RecordSchemas;
+
+use super::job_id::JobId;
+
+/// The same for all jobs of a take.
+pub(super) struct JobForm {
+    pub(super) schemas: RecordSchemas,
+    /// `None` takes the first that fits: a schema, JSON, text.
+    pub(super) format: Option<PayloadFormat>,
+    pub(super) delivery_limit: i32,
+}
+
+/// A larger value comes undecoded: no answer might ever have room for it.
+const DECODED_BYTES_MAX: usize = 16 << 20;
+
+impl JobForm {
+    pub(super) async fn write(
+        &self,
+        text: &mut String,
+        id: JobId,
+        record: &ConsumedRecord,
+    ) -> HttpResult<()> {
+        let ConsumedRecord { topic, partition, offset, timestamp, .. } = record;
+        let delivery = id.delivery;
+        let is_last = i32::from(id.delivery) >= self.delivery_limit;
+        let _memory_takes_all = write!(
+            text,
+            r#"{{"id":"{id}","topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp},"delivery":{delivery},"last_delivery":{is_last}"#
+        );
+        for part in [RecordPart::Key, RecordPart::Value] {
+            text.extend([",\"", part.name(), "\":"]);
+            let Some(bytes) = payload::bytes_of(record, part) else {
+                text.push_str("null");
+                continue;
+            };
+            let decoded = match self.format {
+                None => Some(payload::decode(&self.schemas, record, part).await),
+                Some(_) => None,
+            };
+            let used = match decoded {
+                Some(Err(DecodeFault::Registry(error))) => return Err(error),
+                Some(Ok((format, json))) if json.len() <= DECODED_BYTES_MAX => {
+                    text.push_str(&json);
+                    PayloadFormat::Schema(format)
+                }
+                _ => write_fitting(text, self.format, bytes),
+            };
+            text.extend([",\"", part.name(), "_format\":\"", used.name(), "\""]);
+        }
+        text.push_str(",\"headers\":[");
+        for (index, (name, value)) in record.headers.iter().enumerate() {
+            text.push_str(if index == 0 { "{\"name\":" } else { ",{\"name\":" });
+            payload::write_text(text, name);
+            text.push_str(",\"value\":");
+            match value {
+                Some(value) => drop(write_fitting(text, Some(PayloadFormat::Binary), value)),
+                None => text.push_str("null"),
+            }
+            text.push('}');
+        }
+        text.push_str("]}");
+        Ok(())
+    }
+}
+
+/// Returns the format. Bytes that do not fit the wanted one come as base64, so that the worker can reject their job.
+fn write_fitting(text: &mut String, wanted: Option<PayloadFormat>, bytes: &[u8]) -> PayloadFormat {
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let formats: &[PayloadFormat] = match &wanted {
+        Some(format) => std::slice::from_ref(format),
+        None if bytes.iter().any(is_binary) => &[],
+        None => &[PayloadFormat::Json, PayloadFormat::String],
+    };
+    let mut formats = formats.iter().copied().chain([PayloadFormat::Binary]);
+    formats
+        .find(|format| payload::write_plain(text, *format, bytes).is_ok())
+        .unwrap_or(PayloadFormat::Binary)
+}

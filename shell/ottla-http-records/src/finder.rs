@@ -1,0 +1,166 @@
+//! Finds the schema that a stored record names: in the context of its topic, and only for a reader who may see it.
+//!
+//! Anyone can write any id into a topic of their own. So the right to read a record covers only the schemas of that
+//! topic's subjects, and any other schema needs the right that its route has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_broker::callers::HttpCaller;
+use ottla_config::BrokerConfig;
+use ottla_http::error::{HttpError, HttpResult};
+use ottla_http::started::StartedNode;
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_registry::SchemaRegistry;
+use ottla_schema::ParsedSchema;
+use ottla_schema::registry::{
+    Registry, RegistryCode, RegistryError, SchemaGuid, Subject, SubjectVersion,
+};
+use parking_lot::Mutex;
+
+use crate::context::context_in;
+
+/// Most subjects of one schema that an event remembers.
+const SUBJECTS_MAX: usize = 256;
+/// Most schemas that a finder keeps parsed, beside the registry's cache.
+const RECENT_MAX: usize = 4;
+
+/// It serves one read.
+pub struct SchemaFinder {
+    registry: Arc<SchemaRegistry>,
+    image: Arc<MetadataImage>,
+    config: Arc<BrokerConfig>,
+    pub reader: SchemaAudience,
+    recent: Mutex<Vec<(RecordMark, OwnedSchema)>>,
+    /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
+    /// records, so an id stays unknown for all records of a read.
+    unknown: Mutex<BTreeMap<RecordMark, HttpError>>,
+    used: Mutex<Vec<SchemaOwners>>,
+}
+
+/// The readers of the decoded records. It matters only on a node with ACLs.
+#[derive(Clone)]
+pub enum SchemaAudience {
+    /// All who may read the topic.
+    Topic,
+    Caller(Arc<StartedNode>, HttpCaller),
+    /// Those who pass a check of [`SchemaFinder::take_used`].
+    CheckedLater,
+}
+
+/// The subjects of a schema that belongs to other topics. The right to describe one of them is enough.
+#[derive(Clone)]
+pub struct SchemaOwners(Arc<[Subject]>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchemaName {
+    Guid([u8; 16]),
+    /// With whether a key has it: the subjects of keys and values may be in different contexts.
+    Id(i32, bool),
+}
+
+/// The name of a schema, and the topic of the record.
+type RecordMark = (SchemaName, String);
+/// The owners are known only if a reader has to be checked against them.
+type OwnedSchema = (Arc<ParsedSchema>, Option<SchemaOwners>);
+
+impl SchemaFinder {
+    pub(crate) fn new(node: &StartedNode) -> HttpResult<SchemaFinder> {
+        Ok(SchemaFinder {
+            registry: Arc::clone(node.schemas()?),
+            image: node.gateway.image(),
+            config: node.gateway.config(),
+            reader: SchemaAudience::Topic,
+            recent: Mutex::default(),
+            unknown: Mutex::default(),
+            used: Mutex::default(),
+        })
+    }
+
+    pub async fn find(&self, name: SchemaName, topic: &str) -> HttpResult<Arc<ParsedSchema>> {
+        let is_wanted = |(own, of): &RecordMark| *own == name && of == topic;
+        let known = self
+            .recent
+            .lock()
+            .iter()
+            .find(|(mark, ..)| is_wanted(mark))
+            .map(|(_, known)| known.clone());
+        let (parsed, owners) = match known {
+            Some(known) => known,
+            None => Box::pin(self.ask((name, topic.to_owned()))).await?,
+        };
+        if matches!(self.reader, SchemaAudience::CheckedLater) {
+            self.used.lock().extend(owners);
+        }
+        Ok(parsed)
+    }
+
+    /// The schemas of other topics that were found since the last call.
+    pub fn take_used(&self) -> Vec<SchemaOwners> {
+        std::mem::take(&mut self.used.lock())
+    }
+
+    async fn ask(&self, mark: RecordMark) -> HttpResult<OwnedSchema> {
+        if let Some(error) = self.unknown.lock().get(&mark) {
+            return Err(error.clone());
+        }
+        match self.registry.parsed_version(|registry| self.choose(registry, &mark)).await {
+            Ok(((_, parsed), owners)) => {
+                let mut recent = self.recent.lock();
+                recent.truncate(RECENT_MAX - 1);
+                recent.insert(0, (mark, (Arc::clone(&parsed), owners.clone())));
+                Ok((parsed, owners))
+            }
+            Err(error) => Err(self.unknown.lock().entry(mark).or_insert(error.into()).clone()),
+        }
+    }
+
+    fn choose(
+        &self,
+        registry: &Registry,
+        (name, topic): &RecordMark,
+    ) -> Result<(SubjectVersion, Option<SchemaOwners>), RegistryError> {
+        let (versions, shown): (Box<dyn Iterator<Item = SubjectVersion>>, _) = match *name {
+            SchemaName::Guid(guid) => {
+                (Box::new(registry.with_guid(SchemaGuid(guid))), SchemaGuid(guid).to_string())
+            }
+            SchemaName::Id(id, is_key) => {
+                let subject = format!("{topic}-{}", if is_key { "key" } else { "value" });
+                let hint = context_in(&self.image, &self.config, topic).beside(&subject);
+                (Box::new(registry.with_id(id, &hint)), id.to_string())
+            }
+        };
+        let mut first = None;
+        let mut subjects = Vec::new();
+        for version in versions {
+            let is_allowed = !self.config.has_authorizer()
+                || version.subject.topic() == topic
+                || matches!(&self.reader, SchemaAudience::Caller(node, caller) if may_see(node, caller, &version.subject));
+            if is_allowed {
+                return Ok((version, None));
+            }
+            subjects.extend((subjects.len() < SUBJECTS_MAX).then(|| version.subject.clone()));
+            first.get_or_insert(version);
+        }
+        match (first, &self.reader) {
+            (None, _) => Err(RegistryCode::NoSchema.because(format!("Schema {shown} not found"))),
+            (Some(first), SchemaAudience::CheckedLater) => {
+                Ok((first, Some(SchemaOwners(subjects.into()))))
+            }
+            (Some(_), _) => Err(RegistryCode::Forbidden.because(format!(
+                "the caller may not DESCRIBE the topic of any subject with schema {shown}"
+            ))),
+        }
+    }
+}
+
+impl SchemaOwners {
+    pub fn admit(&self, node: &StartedNode, caller: &HttpCaller) -> bool {
+        self.0.iter().any(|subject| may_see(node, caller, subject))
+    }
+}
+
+fn may_see(node: &StartedNode, caller: &HttpCaller, subject: &Subject) -> bool {
+    node.gateway.may(caller, AclOperation::Describe, (AclResourceType::Topic, subject.topic()))
+}

@@ -1,0 +1,21 @@
+//! Records as JSON, by their schemas, for the routes of the proxy and of the console.
+//!
+//! A module uses only modules that stand before it in this file.
+
+pub mod context;
+
+pub mod filtering;
+
+pub mod finder;
+
+mod naming;
+
+mod room;
+
+pub mod schemas;
+
+pub mod payload;
+
+pub mod reading;
+
+pub mod topics;

@@ -1,0 +1,174 @@
+//! Polls a consumer inside the node, and reads the jobs of a take. Unpacked batches count as memory, and large ones are unpacked in a turn.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::share::lease::{LeasedBatches, LeasedRecords};
+use ottla_client::{ConsumedRecord, Consumer};
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_http::error::HttpError;
+use ottla_http::memory::HttpMemory;
+use ottla_http::started::StartedNode;
+use ottla_http::work::WorkOwner;
+use ottla_protocol::Str;
+use ottla_protocol::records::{
+    BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordIter, RecordRefs, decompress,
+};
+
+/// The bytes that one poll unpacks on a network thread. The memory that a reader has for its fetch covers a batch of
+/// this size without compression.
+const INLINE_BYTES_MAX: usize = 1 << 20;
+/// A header has two bytes in a batch, and this many in a record.
+const HEADER_BYTES: usize = size_of::<(Str, Option<Bytes>)>();
+
+/// Locked jobs wait so long for memory, because a release costs them a delivery.
+const JOBS_PATIENCE: Duration = Duration::from_secs(5);
+const JOBS_PAUSE: Duration = Duration::from_millis(100);
+
+pub enum PollFault {
+    Client(ottla_client::Error),
+    /// The node cannot go on: with status 503 at the moment, with another one never.
+    Node(HttpError),
+}
+
+impl From<PollFault> for HttpError {
+    fn from(fault: PollFault) -> HttpError {
+        match fault {
+            PollFault::Client(error) => error.into(),
+            PollFault::Node(error) => error,
+        }
+    }
+}
+
+/// Like [`Consumer::poll`].
+pub async fn poll(
+    consumer: &mut Consumer<OsEnv>,
+    (node, owner): (&StartedNode, &WorkOwner),
+    wait: Duration,
+) -> Result<Vec<ConsumedRecord>, PollFault> {
+    let deadline = node.env.now() + wait;
+    while consumer.wait_for_batches(deadline).await.map_err(PollFault::Client)? {
+        for is_long in [false, true] {
+            let mut opener = CountingOpener::new(&node.memory, is_long);
+            let taking = async { consumer.take_fetched(&mut |head, all| opener.open(head, all)) };
+            let records = node.workers.work(owner, is_long).run(taking).await;
+            match (records.map_err(PollFault::Client)?, opener.refusal) {
+                (records, _) if !records.is_empty() => return Ok(records),
+                (_, None) => break,
+                (_, Some(error)) if is_long => return Err(PollFault::Node(error)),
+                (_, Some(_)) => {}
+            }
+        }
+        if node.env.now() >= deadline {
+            break;
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Reads the jobs of a take. Also returns the reason if a batch stays closed.
+pub async fn unpack_jobs(
+    batches: &LeasedBatches,
+    (node, owner): (&StartedNode, &WorkOwner),
+) -> (LeasedRecords, Option<HttpError>) {
+    let deadline = node.env.now() + JOBS_PATIENCE;
+    let mut is_long = false;
+    loop {
+        let mut opener = CountingOpener::new(&node.memory, is_long);
+        opener.later_bytes_max = usize::MAX;
+        let unpacking = async { batches.unpack(&mut |head, all| opener.open(head, all)) };
+        let taken = node.workers.work(owner, is_long).run(unpacking).await;
+        let may_pass =
+            |error: &HttpError| error.status.is_server_error() && node.env.now() < deadline;
+        match opener.refusal {
+            Some(_) if !is_long => is_long = true,
+            Some(error) if may_pass(&error) => {
+                drop(taken);
+                node.env.sleep(JOBS_PAUSE).await;
+            }
+            refusal => return (taken, refusal),
+        }
+    }
+}
+
+/// Unpacks the batches of one poll. After the first that it leaves for later it opens no other, so the consumer
+/// finishes its open batches and frees their memory.
+struct CountingOpener<'a> {
+    memory: &'a Arc<HttpMemory>,
+    /// The bytes that the next batch may have.
+    bytes_max: usize,
+    /// The same for all batches behind the first. A poll can leave them for the next one.
+    later_bytes_max: usize,
+    refusal: Option<HttpError>,
+}
+
+impl<'a> CountingOpener<'a> {
+    fn new(memory: &'a Arc<HttpMemory>, is_long: bool) -> CountingOpener<'a> {
+        let most = memory.limit_bytes / 2;
+        let bytes_max = if is_long { most } else { most.min(INLINE_BYTES_MAX) };
+        CountingOpener { memory, bytes_max, later_bytes_max: INLINE_BYTES_MAX, refusal: None }
+    }
+
+    fn open(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<Option<RecordIter>, BatchError> {
+        if self.refusal.is_some() {
+            return Ok(None);
+        }
+        let body = batch.slice(BATCH_HEADER_SIZE.min(batch.len())..);
+        match self.unpack(header, body) {
+            Ok(body) => return Ok(Some(RecordIter::new(header, body))),
+            Err(OpenFault::Damaged(error)) => return Err(error),
+            Err(OpenFault::Memory(error)) => self.refusal = Some(error),
+            Err(OpenFault::TooLarge) => {
+                let offset = header.base_offset;
+                let mib = self.bytes_max >> 20;
+                let advice = "raise ottla.memory.budget, or use `ottla consume`";
+                let text =
+                    format!("the batch at offset {offset} needs more than {mib} MiB; {advice}");
+                self.refusal = Some(HttpError::new(422, text));
+            }
+        }
+        Ok(None)
+    }
+
+    fn unpack(&mut self, header: &BatchHeader, packed: Bytes) -> Result<Bytes, OpenFault> {
+        // A batch without records may lack even an empty compressed stream.
+        let codec = header.compression().map_err(OpenFault::Damaged)?;
+        let codec = if packed.is_empty() { Compression::None } else { codec };
+        let body = if codec == Compression::None { packed } else { self.inflate(codec, &packed)? };
+        let records = RecordRefs::new(header, &body).map_while(Result::ok);
+        let bytes = body.len() + records.map(|one| one.headers_count).sum::<usize>() * HEADER_BYTES;
+        let left = self.bytes_max.checked_sub(bytes).ok_or(OpenFault::TooLarge)?;
+        self.bytes_max = left.min(self.later_bytes_max);
+        if codec == Compression::None && bytes <= INLINE_BYTES_MAX {
+            return Ok(body);
+        }
+        Ok(self.memory.hold(bytes).map_err(OpenFault::Memory)?.with(body))
+    }
+
+    /// A batch does not tell its unpacked size, so each try gets twice the memory of the last.
+    fn inflate(&self, codec: Compression, packed: &[u8]) -> Result<Bytes, OpenFault> {
+        let mut limit = INLINE_BYTES_MAX.min(self.bytes_max);
+        loop {
+            let _room = self.memory.hold_if_large(limit).map_err(OpenFault::Memory)?;
+            match decompress(codec, packed, limit) {
+                Err(BatchError::TooLarge { .. }) if limit < self.bytes_max => {
+                    limit = self.bytes_max.min(2 * limit);
+                }
+                Err(BatchError::TooLarge { .. }) => return Err(OpenFault::TooLarge),
+                body => return body.map_err(OpenFault::Damaged),
+            }
+        }
+    }
+}
+
+enum OpenFault {
+    Damaged(BatchError),
+    TooLarge,
+    Memory(HttpError),
+}

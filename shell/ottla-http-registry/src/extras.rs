@@ -1,0 +1,108 @@
+//! Judges the fields and parameters that a route of the registry does not carry out. One that may change the result is
+//! refused by its name. Any other is ignored, with a header `Warning`.
+
+use std::collections::BTreeMap;
+
+use ottla_http::call::HttpCall;
+use ottla_http::error::{HttpError, HttpResult};
+use serde_json::value::RawValue;
+
+/// Most names in a warning, and the most characters of each.
+const NAMED_MAX: usize = 8;
+const NAME_CHARS_MAX: usize = 64;
+/// The fields of an answer, which tools send back with a schema.
+const ECHOED: [&str; 5] = ["subject", "guid", "ts", "deleted", "maxId"];
+/// Confluent's fields and parameters for tags inside the text of a schema.
+const OF_TAGS: [&str; 5] =
+    ["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags", "schemaTags", "findTags"];
+
+/// The members of a body.
+pub(super) type BodyMembers<'a> = BTreeMap<String, &'a RawValue>;
+
+/// Returns the names that are ignored.
+pub(super) fn check_body(members: &BodyMembers<'_>, known: &[&str]) -> HttpResult<Vec<String>> {
+    let given = members.iter().map(|(name, value)| (name.as_str(), value.get()));
+    let given: Vec<_> = given.filter(|(name, _)| !ECHOED.contains(name)).collect();
+    let ignored = judge(&given, known, (422, "field"))?;
+    match ignored.first() {
+        Some(name) if !members.keys().any(|name| known.contains(&name.as_str())) => {
+            Err(HttpError::new(
+                422,
+                format!("the field {name:?} is unknown: the fields here are {}", known.join(", ")),
+            ))
+        }
+        _ => Ok(ignored),
+    }
+}
+
+/// `rows` has the name and the type of each known parameter. Returns the names that are ignored.
+pub(super) fn check_query(call: &HttpCall, rows: &[(&str, &str, &str)]) -> HttpResult<Vec<String>> {
+    let pairs =
+        call.head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    let given: Vec<_> = pairs
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+        .map(|(name, value)| (usual_name(name), value))
+        .collect();
+    for (name, value) in &given {
+        let is_flag = rows.iter().any(|(own, kind, _)| own == name && *kind == "boolean");
+        // Python's clients write `True`, and `None` for no value.
+        if is_flag && !["true", "false", "0", "none", ""].contains(&&*value.to_ascii_lowercase()) {
+            return Err(HttpError::new(400, format!("the parameter {name} takes true or false")));
+        }
+    }
+    judge(&given, &rows.iter().map(|(name, ..)| *name).collect::<Vec<_>>(), (400, "parameter"))
+}
+
+/// Confluent's client for Python spells two parameters in its own way.
+fn usual_name(name: &str) -> &str {
+    match name {
+        "deleted_only" => "deletedOnly",
+        "reference_format" => "referenceFormat",
+        other => other,
+    }
+}
+
+fn judge(
+    given: &[(&str, &str)],
+    known: &[&str],
+    (code, kind): (u32, &str),
+) -> HttpResult<Vec<String>> {
+    let mut ignored = Vec::new();
+    for (name, value) in given.iter().filter(|(name, _)| !known.contains(name)) {
+        // Such a value asks for nothing, and clients send it for every option that they have.
+        if matches!(*value, "" | "null" | "[]" | "{}") || value.eq_ignore_ascii_case("false") {
+            continue;
+        }
+        let name: String = name.chars().take(NAME_CHARS_MAX).collect();
+        let spelled = letters(&name);
+        let is_absent = |own: &&&str| given.iter().all(|(name, _)| name != *own);
+        let meant = known.iter().find(|own| letters(own) == spelled).filter(is_absent);
+        // Avro is the type of a schema without one.
+        let meant = meant.filter(|_| *value != "\"AVRO\"");
+        let advice = match meant {
+            _ if OF_TAGS.contains(&&*name) => {
+                "write tags into the schema or its metadata".to_owned()
+            }
+            Some(own) => format!("write {own}, or leave it out"),
+            None if spelled == "dryrun" => {
+                "the change would be made; /compatibility checks a schema without storing it"
+                    .to_owned()
+            }
+            None => {
+                ignored.extend((ignored.len() < NAMED_MAX).then_some(name));
+                continue;
+            }
+        };
+        return Err(HttpError::new(
+            code,
+            format!("the {kind} {name:?} is not supported: {advice}"),
+        ));
+    }
+    Ok(ignored)
+}
+
+/// A name without its case, its signs and its plural.
+fn letters(name: &str) -> String {
+    let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+    letters.to_ascii_lowercase().trim_end_matches('s').to_owned()
+}
