@@ -29,7 +29,7 @@ pub struct HeldMemory {
 }
 
 impl HttpMemory {
-    pub(crate) fn new(limit_bytes: usize) -> Arc<HttpMemory> {
+    pub fn new(limit_bytes: usize) -> Arc<HttpMemory> {
         Arc::new(HttpMemory {
             limit_bytes,
             used: AtomicUsize::new(0),

@@ -46,9 +46,8 @@ const TYPES: [&str; 21] = [
 fn each_pair_of_types_has_the_oracles_verdict_in_a_union_and_in_a_record() {
     let mut verdicts = Vec::new();
     for (first, second) in TYPES.iter().flat_map(|first| TYPES.map(|second| (first, second))) {
-        // A type may have a keyword as its name.
-        let first = first.replace('@', "array");
-        let second = second.replace('@', "x.Second").replace(r#","Outer"]}]"#, "]}]");
+        let first = first.replace('@', "First");
+        let second = second.replace('@', "Second");
         for text in [
             record("Outer", &[("a", &format!("[{first},{second}]"))]),
             record("Outer", &[("a", &first), ("b", &second)]),
@@ -58,6 +57,9 @@ fn each_pair_of_types_has_the_oracles_verdict_in_a_union_and_in_a_record() {
         }
     }
     assert!(verdicts.contains(&true) && verdicts.contains(&false));
+    let keyword_as_name =
+        r#"[{"type":"fixed","name":"map","size":1},{"type":"map","values":"int"}]"#;
+    assert!(is_taken(keyword_as_name, keyword_as_name));
 }
 
 /// A type that is defined after its use is printed at that use, where it lies deeper.
