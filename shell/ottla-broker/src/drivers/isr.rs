@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, Task};
-use ottla_metadata::hand_over::LeadershipOffer;
+use ottla_protocol::private_fields::LeadershipOffer;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, alter_partition_response,
@@ -242,7 +242,7 @@ fn partition_request(index: i32, proposal: &Proposal) -> PartitionData {
     let offer =
         proposal.successor.map(|successor| LeadershipOffer { successor, lacks_records: false });
     PartitionData {
-        unknown_tagged_fields: offer.map(LeadershipOffer::field).into_iter().collect(),
+        unknown_tagged_fields: offer.map(|offer| offer.field()).into_iter().collect(),
         partition_index: index,
         leader_epoch: proposal.leader_epoch,
         new_isr_with_epochs: members.collect(),
