@@ -21,6 +21,7 @@ mod followers;
 mod killed;
 mod mixed;
 mod put_back;
+mod seeded;
 mod transactions;
 
 use crate::aside::{Log, numbers, numbers_aside, write};
